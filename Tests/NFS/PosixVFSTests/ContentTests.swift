@@ -8,9 +8,12 @@ import Testing
 @testable import TestTree
 
 @Suite struct ContentTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   @Test("attributes match those from stat(2)", arguments: Mode.allCases)
   func attributes(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o4751, uid: 12, gid: 34)
     link(fixture.path("export/f"), fixture.path("export/g"))
     let tree = try fixture.tree(nil, mode.options)
@@ -39,7 +42,6 @@ import Testing
 
   @Test("every supported attribute is returned, for files and pseudo directories")
   func complete() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/a")])
     for path in ["", "a"] {
       let attributes = try tree.attributes(
@@ -50,7 +52,6 @@ import Testing
 
   @Test("a sparse 5 TB file reports its size and can be read at its end", arguments: Mode.allCases)
   func sparse(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f")
     let size: UInt64 = 5_000_000_000_000
     #expect(truncate(fixture.path("export/f"), off_t(size)) == 0)
@@ -69,7 +70,6 @@ import Testing
 
   @Test("times before 1970 are preserved")
   func oldTimes() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f")
     let old = [
       timespec(tv_sec: -1_000_000, tv_nsec: 5), timespec(tv_sec: -1_000_001, tv_nsec: 999_999_999),
@@ -85,7 +85,6 @@ import Testing
     "FIFOs and devices have attributes, and opening them fails without blocking",
     arguments: Mode.allCases)
   func special(mode: Mode) throws {
-    let fixture = try TreeFixture()
     #expect(mkfifo(fixture.path("export/fifo"), 0o666) == 0)
     let tree = try fixture.tree(nil, mode.options)
     let fifo = try tree.walk("fifo")
@@ -108,7 +107,6 @@ import Testing
 
   @Test("a version settles 2 s after its last change")
   func settling() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "x")
     var status = stat()
     #expect(lstat(fixture.path("export/f"), &status) == 0)
@@ -130,7 +128,6 @@ import Testing
 
   @Test("the change attribute changes with data and metadata and is the same after a restart")
   func change() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "x")
     var status = FileStatus()
     status.ctime.seconds = 1_700_000_000
@@ -150,7 +147,6 @@ import Testing
 
   @Test("reading does not update the access time", .needsRoot)
   func accessTime() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", uid: 1000)
     let old = [timespec(tv_sec: 1000, tv_nsec: 0), timespec(tv_sec: 2000, tv_nsec: 0)]
     #expect(utimensat(AT_FDCWD, fixture.path("export/f"), old, 0) == 0)
@@ -162,7 +158,6 @@ import Testing
 
   @Test("the serve rule receives the path relative to the export and the file size")
   func served() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.file("export/d/f.so", "content")
     try fixture.file("export/secret", "content")

@@ -7,6 +7,10 @@ import VFS
 @testable import TestTree
 
 @Suite struct CreatingTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   private func create(
     _ tree: PosixTree, _ name: String, _ how: CreateMode = .guarded,
     _ attributes: FileAttributes = modeOnly(0o644), in directory: String = "",
@@ -21,7 +25,6 @@ import VFS
 
   @Test("names that RFC 8881 forbids are rejected", arguments: Mode.allCases)
   func names(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let expected: [(String, Nfsstat4)] = [
       ("", .NFS4ERR_INVAL), (".", .NFS4ERR_BADNAME), ("..", .NFS4ERR_BADNAME),
@@ -40,7 +43,6 @@ import VFS
 
   @Test("names with arbitrary bytes are preserved", arguments: Mode.allCases)
   func anyBytes(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let all = (1...255).map { UInt8($0) }.filter { $0 != UInt8(ascii: "/") }
     for start in stride(from: 0, to: all.count, by: 100) {
@@ -58,7 +60,6 @@ import VFS
     "creating in a read-only export or the pseudo file system fails with NFS4ERR_ROFS",
     arguments: Mode.allCases)
   func readOnly(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree(
       [
         ExportDefinition(path: fixture.export, pseudo: "/a/ro", squash: .none),
@@ -95,7 +96,6 @@ import VFS
   @Test(
     "an existing file fails GUARDED and is left unchanged by UNCHECKED", arguments: Mode.allCases)
   func existing(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o600)
     try fixture.directory("export/d")
     let tree = try fixture.writable(mode)
@@ -121,7 +121,6 @@ import VFS
     "a new file has the requested attributes and is writable by its creator",
     arguments: Mode.allCases)
   func attributes(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     var wanted = modeOnly(0o444)
     wanted.size = 1_000_000
@@ -150,7 +149,6 @@ import VFS
 
   @Test("a failed create leaves no file behind", arguments: Mode.allCases)
   func failing(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let all: [(FileAttributes, Nfsstat4)] = [
       (attributesWith { $0.mode = 0o10000 }, .NFS4ERR_INVAL),
@@ -196,7 +194,6 @@ import VFS
   @Test(
     "a repeated EXCLUSIVE4_1 create finds its file, even after a restart", arguments: Mode.allCases)
   func exclusive(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let verifier: Verifier4 = 0xfedc_ba98_8765_4321
     let wanted = modeOnly(0o400)
     let handle: NfsFh4
@@ -239,7 +236,6 @@ import VFS
 
   @Test("a repeated EXCLUSIVE4_1 create finds its file with whole-second timestamps")
   func wholeSeconds() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     #expect(create(tree, "f", .exclusive(.max), FileAttributes()) == .NFS4_OK)
     let status = fixture.status("f")
@@ -253,7 +249,6 @@ import VFS
     "an EXCLUSIVE4_1 create cannot be repeated once the file has been modified",
     arguments: Mode.allCases)
   func exclusiveUsed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let touch = attributesWith {
       $0.timeAccessSet = .serverTime
@@ -277,7 +272,6 @@ import VFS
     "EXCLUSIVE4_1 cannot set attributes that would overwrite the verifier", arguments: Mode.allCases
   )
   func exclusiveAttributes(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let allowed = try tree.exclusiveCreateAttributes(of: try tree.root())
     let refused = [
@@ -302,7 +296,6 @@ import VFS
     "the umask applies unless the directory has a default ACL (RFC 8275)", .needsACLs,
     arguments: Mode.allCases)
   func umask(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/plain")
     try fixture.directory("export/acl")
     let tree = try fixture.writable(mode)
@@ -333,7 +326,6 @@ import VFS
     "new entries belong to their creator, and in a set-group-ID directory to its group",
     .needsRoot, arguments: Mode.allCases)
   func ownership(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/plain", mode: 0o777)
     try fixture.directory("export/group", mode: 0o777)
     chown(fixture.path("export/group"), 0, 5000)
@@ -367,7 +359,6 @@ import VFS
     "a creator can set special mode bits, except set-group-ID for a foreign group",
     .needsRoot, arguments: Mode.allCases)
   func specialBits(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/mine", mode: 0o777)
     try fixture.directory("export/other", mode: 0o777)
     chown(fixture.path("export/other"), 0, 5000)
@@ -388,7 +379,6 @@ import VFS
     "creating needs write and search permission on the directory", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     for bits: mode_t in 0..<8 {
       try fixture.directory("export/d\(bits)", mode: bits)
@@ -406,7 +396,6 @@ import VFS
     "with all squash, files are created as the anonymous user", .needsRoot,
     arguments: Mode.allCases)
   func squashed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     chmod(fixture.export, 0o777)
     let tree = try fixture.writable(mode, squash: .all)
     #expect(create(tree, "f") == .NFS4_OK)
@@ -416,7 +405,6 @@ import VFS
 
   @Test("creating in a removed directory fails with NFS4ERR_STALE", arguments: Mode.allCases)
   func removedDirectory(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     let tree = try fixture.writable(mode)
     let directory = try tree.walk("d")
@@ -430,7 +418,6 @@ import VFS
 
   @Test("creating in a file or a symbolic link fails", arguments: Mode.allCases)
   func noDirectory(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f")
     symlink(".", fixture.path("export/l"))
     let tree = try fixture.writable(mode)
@@ -440,7 +427,6 @@ import VFS
 
   @Test("CREATE creates each object type", arguments: Mode.allCases)
   func types(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let root = try tree.root()
     let all: [(Createtype4, NfsFtype4, mode_t)] = [
@@ -475,7 +461,6 @@ import VFS
 
   @Test("link targets have a maximum length and must not contain NUL", arguments: Mode.allCases)
   func linkTexts(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let all: [([UInt8], Nfsstat4)] = [
       ([], .NFS4ERR_INVAL), ([97, 0], .NFS4ERR_INVAL),
@@ -497,7 +482,6 @@ import VFS
 
   @Test("only the superuser can create devices", .needsRoot, arguments: Mode.allCases)
   func devices(mode: Mode) throws {
-    let fixture = try TreeFixture()
     chmod(fixture.export, 0o777)
     let tree = try fixture.writable(mode)
     let null = Specdata4(specdata1: 1, specdata2: 3)
@@ -525,7 +509,6 @@ import VFS
 
   @Test("the name of an export that is hidden from the caller gets NFS4ERR_EXIST")
   func hidden() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("other")
     let tree = try fixture.tree([
       ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true),
@@ -556,7 +539,6 @@ import VFS
 
   @Test("names that lead to other exports cannot be created")
   func covered() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("other")
     let tree = try fixture.tree([
       ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true),

@@ -7,9 +7,12 @@ import Testing
 @testable import TestTree
 
 @Suite struct DirectoryTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   @Test("a listing has a version once the directory has been unchanged for a moment")
   func version() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     let root = try tree.root()
     try tree.make("f")
@@ -40,7 +43,6 @@ import Testing
     "listing many entries during changes returns each stable entry exactly once",
     arguments: [Mode.native, .both])
   func large(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let directory = open(fixture.export, O_RDONLY | O_DIRECTORY)
     defer { close(directory) }
     func touch(_ name: String) { close(openat(directory, name, O_CREAT | O_WRONLY, 0o644)) }
@@ -81,7 +83,6 @@ import Testing
   @Test(
     "a listing resumes from its cookie alone after a restart", arguments: Mode.allCases)
   func restarted(mode: Mode) throws {
-    let fixture = try TreeFixture()
     for index in 0..<500 { try fixture.file("export/\(index)") }
     var cookie: UInt64 = 0
     var names: [[UInt8]] = []
@@ -104,7 +105,6 @@ import Testing
 
   @Test("repeating READDIR with the same cookie returns the same entries")
   func repeated() throws {
-    let fixture = try TreeFixture()
     for index in 0..<300 { try fixture.file("export/\(index)") }
     let tree = try fixture.tree()
     let root = try tree.root()
@@ -130,7 +130,6 @@ import Testing
 
   @Test("cookies 1 and 2 fail with NFS4ERR_BAD_COOKIE")
   func badCookies() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree()
     let root = try tree.root()
     for cookie: UInt64 in [1, 2, .max] {
@@ -145,7 +144,6 @@ import Testing
 
   @Test("the number of cached unfinished listings is bounded")
   func bounded() throws {
-    let fixture = try TreeFixture()
     for index in 0..<10 { try fixture.file("export/\(index)") }
     var options = PosixTree.Options()
     options.cachedStreamLimit = 4
@@ -164,7 +162,6 @@ import Testing
 
   @Test("a listing uses read-ahead entries only while the directory is unchanged")
   func changed() throws {
-    let fixture = try TreeFixture()
     for index in 0..<10 { try fixture.file("export/\(index)") }
     var options = PosixTree.Options()
     options.now = { (Int64.max / 4, 0) }
@@ -191,7 +188,6 @@ import Testing
     .needsRoot,
     arguments: Mode.allCases)
   func unsearchable(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d", mode: 0o744)
     try fixture.file("export/d/f")
     let tree = try fixture.tree(nil, mode.options)
@@ -206,7 +202,6 @@ import Testing
   @Test(
     "LOOKUP and READDIR in a removed directory fail with NFS4ERR_STALE", arguments: Mode.allCases)
   func removed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     let tree = try fixture.tree(nil, mode.options)
     let directory = try tree.walk("d")

@@ -9,9 +9,12 @@ import Testing
 @testable import TestTree
 
 @Suite struct FilehandleTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   @Test("a handle with any byte changed gets NFS4ERR_BADHANDLE", arguments: Mode.allCases)
   func forgery(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/a")
     let tree = try fixture.tree(nil, mode.options)
     let handle = try tree.walk("a").handle
@@ -27,7 +30,6 @@ import Testing
 
   @Test("a handle of any wrong length gets NFS4ERR_BADHANDLE")
   func lengths() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree()
     let good = Array(try tree.root().handle.bytes.readableBytesView)
     for count in 0...128 where count != good.count {
@@ -41,7 +43,6 @@ import Testing
 
   @Test("a handle made with another key gets NFS4ERR_BADHANDLE")
   func otherKey() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/a")
     let handle = try fixture.tree().walk("a").handle
     let other = try PosixTree(
@@ -54,7 +55,6 @@ import Testing
 
   @Test("handles survive a restart, and are at most 120 bytes", arguments: Mode.allCases)
   func restart(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.directory("export/d/e")
     try fixture.file("export/d/e/f", "content")
@@ -89,7 +89,6 @@ import Testing
 
   @Test("a handle that only READDIR returned survives a restart", arguments: Mode.allCases)
   func listedHandle(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.file("export/d/f", "content")
     let mask = Bitmap4(attributes: [FATTR4.FILEHANDLE])
@@ -107,7 +106,6 @@ import Testing
     "a renamed file keeps its handle, even across directories and restarts",
     arguments: Mode.allCases)
   func renamed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.file("export/a", "content")
     let handle: NfsFh4
@@ -128,7 +126,6 @@ import Testing
 
   @Test("hard links share one handle", arguments: Mode.allCases)
   func hardLinks(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/a")
     link(fixture.path("export/a"), fixture.path("export/b"))
     let tree = try fixture.tree(nil, mode.options)
@@ -137,7 +134,6 @@ import Testing
 
   @Test("a removed file gets NFS4ERR_STALE, cached or not", arguments: Mode.allCases)
   func removed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/a")
     let tree = try fixture.tree(nil, mode.options)
     let object = try tree.walk("a")
@@ -155,7 +151,6 @@ import Testing
 
   @Test("a new file that reuses an inode gets a different handle", arguments: Mode.allCases)
   func reused(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree(nil, mode.options)
     var old: Set<NfsFh4> = []
     for round in 0..<20 {
@@ -175,7 +170,6 @@ import Testing
 
   @Test("a removed file gets NFS4ERR_STALE even while its inode is being reused")
   func beingReused() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/a")
     let path = fixture.path("export/a")
     let handle = try fixture.tree(nil, Mode.native.options).walk("a").handle
@@ -200,7 +194,6 @@ import Testing
 
   @Test("an open file stays usable by its handle after its last name is gone")
   func openUnlinked() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/a", "content")
     let tree = try fixture.tree()
     let object = try tree.walk("a")
@@ -220,7 +213,6 @@ import Testing
     "a directory that was moved out of the export gets NFS4ERR_STALE, cached or not",
     arguments: Mode.allCases)
   func movedOut(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.file("export/d/f")
     let tree = try fixture.tree(nil, mode.options)
@@ -243,7 +235,6 @@ import Testing
 
   @Test("the filehandle key file is rejected if others can read it or it is truncated")
   func keyFile() throws {
-    let fixture = try TreeFixture()
     _ = try fixture.tree()
     let path = fixture.state + "/filehandle.key"
     var status = stat()
@@ -257,7 +248,6 @@ import Testing
 
   @Test("the object cache stays within its limit and closes evicted descriptors")
   func bounded() throws {
-    let fixture = try TreeFixture()
     for index in 0..<100 { try fixture.file("export/\(index)") }
     var options = PosixTree.Options()
     options.cachedObjectLimit = 10

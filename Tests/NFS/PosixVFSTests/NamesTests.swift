@@ -7,9 +7,12 @@ import Testing
 @testable import TestTree
 
 @Suite struct NamesTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   @Test("invalid names fail with the status that the RFC specifies", arguments: Mode.allCases)
   func badNames(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     let tree = try fixture.tree(
       [ExportDefinition(path: fixture.export, pseudo: "/x")], mode.options)
@@ -33,7 +36,6 @@ import Testing
 
   @Test("names with any other bytes are looked up and listed unchanged", arguments: Mode.allCases)
   func oddNames(mode: Mode) throws {
-    let fixture = try TreeFixture()
     var all: Set<[UInt8]> = []
     for byte in UInt8(1)...255 where byte != UInt8(ascii: "/") {
       let name: [UInt8] = byte == UInt8(ascii: ".") ? [byte, byte, byte] : [byte]
@@ -60,7 +62,6 @@ import Testing
 
   @Test("a symbolic link is returned as an object and never followed", arguments: Mode.allCases)
   func links(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("secret", "secret")
     symlink("/etc", fixture.path("export/out"))
     symlink("../secret", fixture.path("export/up"))
@@ -87,7 +88,6 @@ import Testing
 
   @Test("LOOKUP in a file gets NFS4ERR_NOTDIR, and READLINK of a file NFS4ERR_WRONG_TYPE")
   func wrongTypes() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f")
     let tree = try fixture.tree()
     let file = try tree.walk("f")
@@ -107,7 +107,6 @@ import Testing
 
   @Test("LOOKUPP goes up to the root and no further", arguments: Mode.allCases)
   func parents(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.directory("export/d/e")
     let tree = try fixture.tree(
@@ -124,7 +123,6 @@ import Testing
 
   @Test("LOOKUPP from the root of the root export fails with NFS4ERR_NOENT")
   func rootParent() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree()
     let root = try tree.root()
     #expect(
@@ -134,6 +132,10 @@ import Testing
 }
 
 @Suite struct PseudoFileSystemTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   private func definition(
     _ fixture: TreeFixture, _ pseudo: String, _ directory: String,
     _ isAllowed: @escaping @Sendable (HostAddress) -> Bool = { _ in true }
@@ -144,7 +146,6 @@ import Testing
 
   @Test("the pseudo root lists only the exports that the caller's address may use")
   func visibility() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("one")
     try fixture.file("one/f")
     let tree = try fixture.tree([
@@ -172,7 +173,6 @@ import Testing
 
   @Test("pseudo directories form their own file system, which is stable across restarts")
   func stable() throws {
-    let fixture = try TreeFixture()
     let exports = [definition(fixture, "/a/b", "export")]
     let first = try fixture.tree(exports)
     let second = try fixture.tree(exports)
@@ -194,7 +194,6 @@ import Testing
 
   @Test("the paths of other exports hide names in an export at the root")
   func overlay() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("other")
     try fixture.file("other/inside")
     try fixture.file("export/x", "hidden")
@@ -219,7 +218,6 @@ import Testing
 
   @Test("a caller who may not use the root export can still reach an export below it")
   func forbiddenRoot() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("other")
     try fixture.file("export/private")
     let tree = try fixture.tree([
@@ -237,7 +235,6 @@ import Testing
 
   @Test("removing an export makes its handles stale and leaves other exports' handles valid")
   func removedExport() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f")
     let both = [definition(fixture, "/a", "export"), definition(fixture, "/b", "export")]
     let before = try fixture.tree(both)
@@ -257,7 +254,6 @@ import Testing
       "", "a", "/a/", "//", "/a//b", "/.", "/a/..", "/" + String(repeating: "n", count: 256),
     ])
   func malformed(pseudo: String) throws {
-    let fixture = try TreeFixture()
     #expect(throws: PosixTreeError.self) {
       _ = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: pseudo)])
     }
@@ -265,7 +261,6 @@ import Testing
 
   @Test("a duplicate pseudo path, or a path that is not a directory, is an error at startup")
   func unusable() throws {
-    let fixture = try TreeFixture()
     try fixture.file("f")
     let export = ExportDefinition(path: fixture.export, pseudo: "/a")
     #expect(throws: PosixTreeError.self) { _ = try fixture.tree([export, export]) }

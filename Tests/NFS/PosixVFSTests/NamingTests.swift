@@ -7,6 +7,10 @@ import VFS
 @testable import TestTree
 
 @Suite struct NamingTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   private func remove(
     _ tree: PosixTree, _ name: String, in directory: String = "",
     expecting expected: ExpectedEntry = .anything, for caller: Caller = rootCaller
@@ -47,7 +51,6 @@ import VFS
   @Test(
     "REMOVE deletes files, links, special files and empty directories", arguments: Mode.allCases)
   func removing(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let root = try tree.root()
     try tree.make("f")
@@ -81,7 +84,6 @@ import VFS
     "a file with names in several directories keeps its handle while one name remains",
     arguments: Mode.allCases)
   func severalNames(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     for name in ["a", "b", "c"] { try tree.makeDirectory(name) }
     let handle = try tree.make("f", "content", in: try tree.walk("a")).object.handle.detached()
@@ -105,7 +107,6 @@ import VFS
 
   @Test("REMOVE of a non-empty directory fails with NFS4ERR_NOTEMPTY", arguments: Mode.allCases)
   func notEmpty(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     try fixture.file("export/d/f", "content")
     let tree = try fixture.writable(mode)
@@ -115,7 +116,6 @@ import VFS
 
   @Test("a name that now refers to another object gets NFS4ERR_DELAY", arguments: Mode.allCases)
   func expected(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let first = try tree.make("f").object.handle
     let other = try tree.make("g").object.handle
@@ -136,7 +136,6 @@ import VFS
     "only owners can remove and rename in a sticky directory", .needsRoot,
     arguments: Mode.allCases)
   func sticky(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/t", mode: 0o777)
     chmod(fixture.path("export/t"), 0o1777)
     try fixture.file("export/t/alices", uid: 1000)
@@ -158,7 +157,6 @@ import VFS
     "removing and renaming need permission on the directories", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/open", mode: 0o777)
     let tree = try fixture.writable(mode)
     for bits: mode_t in 0..<8 {
@@ -178,7 +176,6 @@ import VFS
 
   @Test("RENAME within and between directories keeps handle and content", arguments: Mode.allCases)
   func renaming(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/a")
     try fixture.directory("export/b")
     let handle: NfsFh4
@@ -206,7 +203,6 @@ import VFS
 
   @Test("handles below a moved directory remain valid", arguments: Mode.allCases)
   func movedDirectory(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let handle: NfsFh4
     do {
       let tree = try fixture.writable(mode)
@@ -225,7 +221,6 @@ import VFS
   @Test(
     "RENAME replaces a target of the same type, unless it has entries", arguments: Mode.allCases)
   func replacing(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let old = try tree.make("old", "old").object.handle
     try tree.make("new", "new")
@@ -248,7 +243,6 @@ import VFS
 
   @Test("renaming one hard link over another keeps both names", arguments: Mode.allCases)
   func sameFile(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let file = try tree.make("a").object
     #expect(link(tree, file, "b") == .NFS4_OK)
@@ -263,7 +257,6 @@ import VFS
 
   @Test("a hard link is another name of the same object", arguments: Mode.allCases)
   func linking(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     let tree = try fixture.writable(mode)
     let file = try tree.make("f", "content").object
@@ -286,7 +279,6 @@ import VFS
     "linking to another user's file needs read and write permission", .needsRoot,
     arguments: Mode.allCases)
   func protectedLinks(mode: Mode) throws {
-    let fixture = try TreeFixture()
     chmod(fixture.export, 0o777)
     try fixture.file("export/private", mode: 0o644, uid: 1000)
     try fixture.file("export/shared", mode: 0o666, uid: 1000)
@@ -311,7 +303,6 @@ import VFS
     "a file that is removed or replaced while open can still be read, written and stat'ed",
     arguments: Mode.allCases)
   func openRemoved(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     for name in ["removed", "replaced"] {
       let handle: NfsFh4
@@ -349,7 +340,6 @@ import VFS
     "a mount point gets NFS4ERR_FILE_OPEN, and no operation crosses it", .needsRoot,
     .needs(.tmpfs), arguments: Mode.allCases)
   func mountPoints(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/m")
     let mounted = try #require(TestMount(.tmpfs, on: fixture.path("export/m")))
     try fixture.file("export/f")

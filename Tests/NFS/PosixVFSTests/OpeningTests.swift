@@ -8,9 +8,12 @@ import VFS
 @testable import TestTree
 
 @Suite struct OpeningTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   @Test("opening for writing in a read-only export gets NFS4ERR_ROFS", arguments: Mode.allCases)
   func readOnly(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o666)
     let tree = try fixture.tree(nil, mode.options)
     let object = try tree.walk("f")
@@ -29,7 +32,6 @@ import VFS
     "opening checks only the permission class that matches the caller", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     for bits: mode_t in 0..<8 {
       try fixture.file("export/\(bits)", mode: bits << 6, uid: 1000)
@@ -56,7 +58,6 @@ import VFS
 
   @Test("an open allows only the access that it was opened for", arguments: Mode.allCases)
   func openMode(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.writable(mode)
     let object = try tree.walk("f")
@@ -80,7 +81,6 @@ import VFS
     "an upgrade keeps the existing access and checks only the added access", .needsRoot,
     arguments: Mode.allCases)
   func upgrade(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o600, uid: 1000)
     let tree = try fixture.writable(mode)
     let object = try tree.walk("f")
@@ -103,7 +103,6 @@ import VFS
     "upgrading a downgraded open checks the current permissions and rules",
     .needsRoot, arguments: Mode.allCases)
   func widenedAgain(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o602)
     let tree = try fixture.writable(mode)
     let object = try tree.walk("f")
@@ -125,7 +124,6 @@ import VFS
 
   @Test("directories, links and devices cannot be opened for writing", arguments: Mode.allCases)
   func types(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     symlink("d", fixture.path("export/l"))
     mkfifo(fixture.path("export/p"), 0o666)
@@ -144,7 +142,6 @@ import VFS
 
   @Test("opening a running executable for writing fails with NFS4ERR_SHARE_DENIED")
   func executed() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     // Let another process write the file, because a concurrently forked child would inherit our
     // descriptor.
@@ -164,7 +161,6 @@ import VFS
     "ACCESS grants modify rights by the same permissions", .needsRoot,
     arguments: Mode.allCases)
   func access(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     for bits: mode_t in 0..<8 {
       try fixture.file("export/f\(bits)", mode: bits)
@@ -179,7 +175,6 @@ import VFS
 
   @Test("a removed file's handle resolves only while the server keeps the file open")
   func kept() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.tree()
     let object = try tree.walk("f")
@@ -198,7 +193,6 @@ import VFS
   @Test(
     "a local process that has a file open or mapped for writing is detected", .needsRoot)
   func beingWritten() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.tree()
     let file = try tree.open(try tree.walk("f"), for: rootCaller)
@@ -216,7 +210,6 @@ import VFS
     "a file's change attribute changes when a local writable mapping ends",
     .needsRoot)
   func mapped() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.tree()
     let file = try tree.open(try tree.walk("f"), for: rootCaller)
@@ -240,7 +233,6 @@ import VFS
 
   @Test("a local open for writing waits until the watch is released", .needsRoot)
   func watched() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.tree()
     let file = try tree.open(try tree.walk("f"), for: rootCaller)
@@ -270,7 +262,6 @@ import VFS
 
   @Test("all readers of a file share a descriptor, which is closed some time after the last")
   func shared() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.tree()
     let object = try tree.walk("f")

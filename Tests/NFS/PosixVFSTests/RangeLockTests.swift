@@ -8,6 +8,9 @@ import VFS
 
 @Suite struct RangeLockTests {
   private let whole = LockRange(offset: 0, count: .max)
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
 
   private func range(_ offset: UInt64, _ count: UInt64) -> LockRange {
     LockRange(offset: offset, count: count)
@@ -28,7 +31,6 @@ import VFS
 
   @Test("locks conflict between owners but not within one owner", arguments: Mode.allCases)
   func owners(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let file = try #require(try tree.make("f").file)
     let first = try tree.locker.makeLockHolder(on: file)
@@ -49,7 +51,6 @@ import VFS
 
   @Test("shared locks coexist, and upgrades and downgrades are atomic", arguments: Mode.allCases)
   func upgrades(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let file = try #require(try tree.make("f").file)
     let first = try tree.locker.makeLockHolder(on: file)
@@ -66,7 +67,6 @@ import VFS
 
   @Test("unlocking the middle leaves both ends", arguments: Mode.allCases)
   func splitting(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let file = try #require(try tree.make("f").file)
     let first = try tree.locker.makeLockHolder(on: file)
@@ -85,7 +85,6 @@ import VFS
     "locks of local processes and of NFS clients conflict with each other",
     arguments: Mode.allCases)
   func localProcesses(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let file = try #require(try tree.make("f").file)
     let locks = try tree.locker.makeLockHolder(on: file)
@@ -103,7 +102,6 @@ import VFS
 
   @Test("releasing an owner releases all of its locks", arguments: Mode.allCases)
   func released(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     let file = try #require(try tree.make("f").file)
     let second = try tree.locker.makeLockHolder(on: file)
@@ -118,7 +116,6 @@ import VFS
 
   @Test("a read lock does not make a file count as being written")
   func notWriting() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.writable()
     let reading = try tree.open(try tree.walk("f"), for: rootCaller)
@@ -129,7 +126,6 @@ import VFS
 
   @Test("a read-only export allows only shared locks")
   func readOnly() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.tree()
     let locks = try tree.locker.makeLockHolder(
@@ -143,7 +139,6 @@ import VFS
 
   @Test("invalid ranges are rejected")
   func ranges() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     let file = try #require(try tree.make("f").file)
     let locks = try tree.locker.makeLockHolder(on: file)
@@ -171,7 +166,6 @@ import VFS
 
   @Test("a removed file that is open keeps its locks")
   func removed() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     let new = try tree.make("f")
     let file = try #require(new.file)

@@ -10,6 +10,9 @@ import VFS
 @Suite("Files that are removed while open")
 struct RemovedFilesTests {
   private static let directory = String(decoding: RemovedFiles.directoryName, as: UTF8.self)
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
 
   /// Returns the names in the hidden directory of removed files.
   private func kept(_ fixture: TreeFixture) throws -> [String] {
@@ -31,7 +34,6 @@ struct RemovedFilesTests {
     "a removed open file can be reclaimed after a restart and lasts until it is closed",
     arguments: Mode.allCases)
   func reclaimed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let previous = try fixture.writable(mode)
     let removed = try previous.make("removed", "one")
     let replaced = try previous.make("replaced", "two")
@@ -65,7 +67,6 @@ struct RemovedFilesTests {
 
   @Test("an open file that loses one of its two names keeps its handle", arguments: Mode.allCases)
   func otherName(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
     endGrace(tree)
     for (kept, removed) in [("a", "b"), ("d", "c")] {
@@ -86,7 +87,6 @@ struct RemovedFilesTests {
 
   @Test("open files are preserved under concurrent removes and renames")
   func contended() async throws {
-    let fixture = try TreeFixture()
     let previous = try fixture.writable()
     let root = try previous.root()
     let count = scaled(40, full: 200)
@@ -125,7 +125,6 @@ struct RemovedFilesTests {
 
   @Test("unreclaimed files are deleted when the grace period ends", arguments: Mode.allCases)
   func abandoned(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let previous = try fixture.writable(mode)
     let new = try previous.make("f", "content")
     try remove("f", previous)
@@ -140,7 +139,6 @@ struct RemovedFilesTests {
 
   @Test("a file that is not open is simply removed")
   func notOpen() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     try tree.make("closed")
     try remove("closed", tree)
@@ -149,7 +147,6 @@ struct RemovedFilesTests {
 
   @Test("an open file that has another name is simply removed", .needsKernelHandles)
   func otherName() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     let open = try tree.make("open")
     _ = try tree.mutator.link(open.object, as: bytes("other"), in: tree.root(), for: rootCaller)
@@ -160,7 +157,6 @@ struct RemovedFilesTests {
 
   @Test("a file is deleted on close, whichever exports it was opened and removed through")
   func severalWays() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/sub")
     func export(_ path: String, _ pseudo: String) -> ExportDefinition {
       ExportDefinition(
@@ -191,7 +187,6 @@ struct RemovedFilesTests {
 
   @Test("clients can neither see nor create the hidden directory")
   func hidden() throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.writable()
     let open = try tree.make("f")
     try remove("f", tree)

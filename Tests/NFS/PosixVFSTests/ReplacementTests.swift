@@ -43,6 +43,9 @@ extension PosixTree {
   private let old = ["b", "c", "d", "e"]
   private let new = ["a", "b", "c", "d", "e"]
   private static let modes: [Mode] = [.native, .indexed]
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
 
   private var afterReboot: PosixTree.Options {
     var options = PosixTree.Options()
@@ -61,7 +64,6 @@ extension PosixTree {
     "a restart keeps an image's cache names, and a rebuilt image reuses none",
     .needsImages, arguments: ImageFormat.available, modes)
   func rebuilt(format: ImageFormat, mode: Mode) throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     try fixture.mountImage(format, of: old, at: "export")
     let before = try fixture.tree(nil, mode.options).cacheNames(old)
@@ -82,7 +84,6 @@ extension PosixTree {
     "an image that replaces another in a running server reuses no cache name",
     .needsImages, arguments: ImageFormat.available, ["", "below/"])
   func swapped(format: ImageFormat, directory: String) throws {
-    let fixture = try TreeFixture()
     let point = "export/" + directory
     try fixture.shell("mkdir -p \(point)")
     defer { fixture.unmount(point) }
@@ -107,7 +108,6 @@ extension PosixTree {
     "another mount of the same superblock, as in a new mount namespace, keeps the cache names",
     .needsImages, arguments: ImageFormat.available)
   func otherMountOfImage(format: ImageFormat) throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     try fixture.mountImage(format, of: old, at: "export")
     let before = try fixture.tree().cacheNames(old)
@@ -139,7 +139,6 @@ extension PosixTree {
     .needs(.ext4), arguments: FileSystemKind.available.filter { [.ext4, .xfs].contains($0) },
     ["", "below/"])
   func cloned(kind: FileSystemKind, directory: String) throws {
-    let fixture = try TreeFixture()
     let point = "export/" + directory
     defer { fixture.unmount(point) }
     try fixture.shell(
@@ -172,7 +171,6 @@ extension PosixTree {
     .needs(.ext4),
     arguments: FileSystemKind.available.filter { [.ext4, .xfs, .btrfs].contains($0) })
   func remounted(kind: FileSystemKind) throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     try fixture.shell(
       """
@@ -208,7 +206,6 @@ extension PosixTree {
     "an export whose path was replaced is reported as a problem until it is reloaded",
     arguments: ["mount -t tmpfs none export", "mv export old", "rmdir export; mkdir export"])
   func replacedRoot(command: String) throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     let exports = [ExportDefinition(path: fixture.export, pseudo: "/")]
     let tree = try fixture.tree(exports)
@@ -227,7 +224,6 @@ extension PosixTree {
     "handles into a nested mount become stale without a lookup when it is gone",
     arguments: ["mount -t tmpfs none export/below", "umount -l export/below"])
   func replacedNestedMount(command: String) throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export/below") }
     try fixture.shell("mkdir export/below; mount -t tmpfs none export/below; echo > export/below/b")
     let tree = try fixture.tree()
@@ -241,7 +237,6 @@ extension PosixTree {
 
   @Test("a file restored with its size and mtime has another cache name")
   func restored() throws {
-    let fixture = try TreeFixture()
     try fixture.shell("printf b > export/b; printf x > other; touch -r export/b other")
     let tree = try fixture.tree()
     let before = try #require(try tree.cacheNames(["b"]).keys.first)
@@ -251,7 +246,6 @@ extension PosixTree {
 
   @Test("an unchanged image file keeps its cache names after a reboot", .needs(image: .squashfs))
   func sameImage() throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     try fixture.mountImage(.squashfs, of: old, at: "export")
     let before = try fixture.tree().cacheNames(old)
@@ -261,7 +255,6 @@ extension PosixTree {
 
   @Test("peers do not serve an image that is overwritten while mounted", .needs(image: .squashfs))
   func overwritten() throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     try fixture.mountImage(.squashfs, of: old, at: "export")
     let tree = try fixture.tree()
@@ -291,7 +284,6 @@ extension PosixTree {
     "an overwritten image stays closed to peers until it is mounted again",
     .needs(image: .squashfs), arguments: [true, false])
   func overwrittenAndRestarted(whileRunning: Bool) throws {
-    let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
     try fixture.mountImage(.squashfs, of: old, at: "export")
     do {
@@ -318,7 +310,6 @@ extension PosixTree {
 
   @Test("a lost or corrupt record starts a new generation", arguments: ["rm", "echo x >"])
   func lostRecord(damage: String) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/b", "b")
     let before = try #require(try fixture.tree().cacheNames(["b"]).keys.first)
     try fixture.shell(damage + " state/generations.json")

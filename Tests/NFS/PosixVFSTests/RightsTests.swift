@@ -7,12 +7,15 @@ import VFS
 @testable import TestTree
 
 @Suite(.needsRoot) struct RightsTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   /// Checks every three-digit mode against the owner, group, supplementary group and others.
   @Test(
     "ACCESS and opening follow the mode bits of the class that matches the caller",
     arguments: Mode.allCases)
   func matrix(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree(nil, mode.options)
     let callers: [(Caller, Int)] = [
       (caller(1000, 1), 6), (caller(1000, 2000, [2000]), 6), (caller(1001, 2000), 3),
@@ -37,7 +40,6 @@ import VFS
 
   @Test("LOOKUP and READDIR need permission on the directory", arguments: Mode.allCases)
   func directories(mode: Mode) throws {
-    let fixture = try TreeFixture()
     let tree = try fixture.tree(nil, mode.options)
     for bits in 0..<8 {
       try fixture.directory("export/d\(bits)", mode: mode_t(0o770 | bits))
@@ -57,7 +59,6 @@ import VFS
 
   @Test("root squash maps root to anonymous, and all squash every user", arguments: Mode.allCases)
   func squash(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/root", mode: 0o600)
     try fixture.file("export/user", mode: 0o600, uid: 1000)
     try fixture.file("export/anonymous", mode: 0o600, uid: 77)
@@ -96,7 +97,6 @@ import VFS
 
   @Test("the thread's identity is restored after acting as a caller, even on errors")
   func restored() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d", mode: 0o700)
     let tree = try fixture.tree()
     guard case .switching(let local) = tree.host.callers else { return }
@@ -113,7 +113,6 @@ import VFS
   @Test(
     "an execute-only file is readable by users who may execute it", arguments: Mode.allCases)
   func executeOnly(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/x", "binary", mode: 0o110, uid: 1000, gid: 2000)
     let tree = try fixture.tree(nil, mode.options)
     let object = try tree.walk("x")
@@ -128,7 +127,6 @@ import VFS
     "with write and execute permission, a user can open for reading or writing, not both",
     arguments: Mode.allCases)
   func writeAndExecute(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/x", "binary", mode: 0o030, uid: 1000, gid: 2000)
     let tree = try fixture.writable(mode)
     let object = try tree.walk("x")
@@ -144,7 +142,6 @@ import VFS
 
   @Test("a read-only export grants no modify rights, even to root")
   func readOnly() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o777)
     let tree = try fixture.tree()
     #expect(try tree.access(to: try tree.walk("f"), wanted: .max, for: rootCaller) == 0x161)

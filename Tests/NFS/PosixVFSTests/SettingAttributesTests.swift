@@ -8,9 +8,12 @@ import VFS
 @testable import TestTree
 
 @Suite struct SettingAttributesTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   @Test("a request with an unsettable attribute changes nothing", arguments: Mode.allCases)
   func refused(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o600)
     try fixture.directory("export/d", mode: 0o700)
     let tree = try fixture.writable(mode)
@@ -62,7 +65,6 @@ import VFS
     "all attributes can be set in one request without undoing each other", .needsRoot,
     arguments: Mode.allCases)
   func everything(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.writable(mode)
     let wanted = attributesWith {
@@ -87,7 +89,6 @@ import VFS
   @Test(
     "attributes set before a failure are reported", .needsRoot, arguments: Mode.allCases)
   func partial(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o666, uid: 1001)
     let tree = try fixture.writable(mode)
     let object = try tree.walk("f")
@@ -108,7 +109,6 @@ import VFS
     .needsRoot,
     arguments: Mode.allCases)
   func owners(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o666, uid: 1000, gid: 1000)
     let tree = try fixture.writable(mode)
     let all: [(FileAttributes, Nfsstat4, Nfsstat4)] = [
@@ -134,7 +134,6 @@ import VFS
     "any user with write permission can set the times to now", .needsRoot,
     arguments: Mode.allCases)
   func touching(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/writable", mode: 0o666, uid: 1000)
     try fixture.file("export/readable", mode: 0o644, uid: 1000)
     let tree = try fixture.writable(mode)
@@ -156,7 +155,6 @@ import VFS
     "a user with write permission can truncate, which sets the time as ftruncate(2) does",
     .needsRoot, arguments: Mode.allCases)
   func truncating(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o666, uid: 1000)
     let tree = try fixture.writable(mode)
     let old = [timespec(tv_sec: 1, tv_nsec: 0), timespec(tv_sec: 1, tv_nsec: 0)]
@@ -186,7 +184,6 @@ import VFS
     "set-group-ID is cleared if the caller is not in the file's group", .needsRoot,
     arguments: Mode.allCases)
   func setGroupID(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", uid: 1000, gid: 5000)
     let tree = try fixture.writable(mode)
     #expect(try tree.set(modeOnly(0o2755), of: "f", for: alice) == .NFS4_OK)
@@ -198,7 +195,6 @@ import VFS
 
   @Test("changing the owner clears set-user-ID", .needsRoot, arguments: Mode.allCases)
   func chownClears(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o4755)
     let tree = try fixture.writable(mode)
     #expect(try tree.set(attributesWith { $0.owner = .id(1000) }, of: "f") == .NFS4_OK)
@@ -207,7 +203,6 @@ import VFS
 
   @Test("mode_set_masked changes only the selected mode bits", arguments: Mode.allCases)
   func maskedMode(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o640)
     let tree = try fixture.writable(mode)
     let wanted = attributesWith {
@@ -223,7 +218,6 @@ import VFS
     "setting the size needs write permission or an open for writing", .needsRoot,
     arguments: Mode.allCases)
   func sizes(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o600, uid: 1000)
     let tree = try fixture.writable(mode)
     let object = try tree.walk("f")
@@ -250,7 +244,6 @@ import VFS
     "owner names are resolved only in this host's ID domain", .needsRoot,
     arguments: Mode.allCases)
   func names(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", uid: 5, gid: 5)
     let tree = try fixture.writable(mode)
     let name = OwnerName.name(bytes("root@\(try #require(IDMap.domain))"))
@@ -265,7 +258,6 @@ import VFS
 
   @Test("a symbolic link has times and an owner, but no mode of its own", arguments: Mode.allCases)
   func links(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o600)
     symlink("f", fixture.path("export/l"))
     let tree = try fixture.writable(mode)
@@ -284,7 +276,6 @@ import VFS
 
   @Test("a removed file gets NFS4ERR_STALE", arguments: Mode.allCases)
   func removed(mode: Mode) throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f")
     let tree = try fixture.writable(mode)
     let object = try tree.walk("f")

@@ -9,13 +9,16 @@ import VFS
 @testable import TestTree
 
 @Suite struct VisibilityTests {
+  private let fixture: TreeFixture
+
+  init() throws { fixture = try TreeFixture() }
+
   private func served(_ paths: [String], by tree: PosixTree) throws -> [String] {
     try paths.filter { tree.mayBeServedByPeers(try tree.walk($0)) }
   }
 
   @Test("a file is public only if every user may read it and search all directories above it")
   func modes() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/closed", mode: 0o750)
     try fixture.directory("export/closed/open")
     try fixture.directory("export/unlisted", mode: 0o711)
@@ -35,7 +38,6 @@ import VFS
 
   @Test("an ACL makes a file private only if it withholds access", .needsRoot)
   func accessLists() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     let names = ["denied", "granted", "d/f"]
     for name in names { try fixture.file("export/" + name) }
@@ -53,7 +55,6 @@ import VFS
 
   @Test("one public name is enough, even if the file was first found under a private one")
   func links() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/closed", mode: 0o700)
     try fixture.file("export/closed/f")
     try #require(link(fixture.path("export/closed/f"), fixture.path("export/f")) == 0)
@@ -62,7 +63,6 @@ import VFS
 
   @Test("if all users are squashed, the anonymous user's rights decide", .needsRoot)
   func squashed() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/anonymous", mode: 0o600, uid: 77)
     try fixture.file("export/root", mode: 0o600)
     #expect(try served(["anonymous", "root"], by: fixture.writable(squash: .all)) == ["anonymous"])
@@ -81,7 +81,6 @@ import VFS
 
   @Test("files that were deleted or made private while the MDS was down are withdrawn")
   func restart() throws {
-    let fixture = try TreeFixture()
     try fixture.directory("export/d")
     let names = ["kept", "touched", "deleted", "closed", "d/f"]
     for name in names { try fixture.file("export/" + name) }
@@ -101,7 +100,6 @@ import VFS
 
   @Test("a remote file is checked only when it is used, and is withdrawn after a week without use")
   func remote() throws {
-    let fixture = try TreeFixture()
     let names = ["used", "unused", "deleted-used", "deleted-unused"]
     for name in names { try fixture.file("export/" + name) }
     let first = try fixture.writable()
@@ -162,7 +160,6 @@ import VFS
 
   @Test("only its holders may keep a private file, and only while the export allows it")
   func holders() throws {
-    let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o600)
     var export = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none)
     export.servesPrivateFiles = true
