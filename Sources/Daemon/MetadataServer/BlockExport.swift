@@ -1,3 +1,4 @@
+import PosixVFS
 import BlockCache
 import ClusterNode
 import ClusterWire
@@ -38,10 +39,10 @@ enum OriginFailure: Error, Hashable {
 /// A peer that prefetches a block will also want the next ones. They are prepared together, on
 /// several processors, and share a manifest that costs each peer one signature verification. If a
 /// client is waiting, only the requested blocks are prepared.
-final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
+final class BlockExport: Sendable {
   typealias Failure = OriginFailure
 
-  private let tree: Tree
+  private let tree: PosixTree
   private let signer: BlockSigner
   private let prepared = PreparedBlocks()
   /// The value of `blocks` when it was last seen to change, and the time of that.
@@ -55,7 +56,9 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   let uncompressedBytes: Counter
   let storedBytes: Counter
 
-  init(tree: Tree, signer: BlockSigner, manifests: ManifestStore? = nil, metrics: MetricRegistry) {
+  init(
+    tree: PosixTree, signer: BlockSigner, manifests: ManifestStore? = nil, metrics: MetricRegistry
+  ) {
     (self.tree, self.manifests) = (tree, manifests)
     describedBlocks = metrics.counter(
       "blocks_described", "Blocks whose digests were sent to peers without the data.")
@@ -240,18 +243,18 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     try Result(catching: body).mapError { Failure($0) }.get()
   }
 
-  private func find(_ handle: NfsFh4, for caller: Caller) throws(Failure) -> Tree.Object {
+  private func find(_ handle: NfsFh4, for caller: Caller) throws(Failure) -> PosixObject {
     let object = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
     guard object.type == .NF4REG else { throw .refused }
     return object
   }
 
-  private func open(_ object: Tree.Object) throws(Failure) -> Tree.OpenFile {
+  private func open(_ object: PosixObject) throws(Failure) -> PosixFile {
     try attempt { () throws(Nfsstat4) in try tree.openUnchecked(object) }
   }
 
   /// Returns a file's version if the peer may cache it and its change attribute equals `change`.
-  private func version(of object: Tree.Object, change: Changeid4, for caller: Caller)
+  private func version(of object: PosixObject, change: Changeid4, for caller: Caller)
     throws(Failure) -> ContentVersion
   {
     let version = try attempt { () throws(Nfsstat4) in try tree.version(of: object) }
@@ -264,7 +267,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   }
 
   /// Checks that a file has not changed while it was read.
-  private func confirm(_ version: ContentVersion, of file: Tree.OpenFile, _ object: Tree.Object)
+  private func confirm(_ version: ContentVersion, of file: PosixFile, _ object: PosixObject)
     throws(Failure)
   {
     try attempt { () throws(Nfsstat4) in
@@ -275,7 +278,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
 
   /// An open file with its size and block size.
   private struct Sized {
-    var file: Tree.OpenFile
+    var file: PosixFile
     var size: UInt64
     var blockBytes: Int
 

@@ -19,7 +19,10 @@ import VFS
 
 /// Serves blocks to peers. This is the I/O shell of an `OriginExchange`, which decides which
 /// requests to serve, when, and which to redirect.
-final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandler {
+final class BlockOrigin: MemberCallHandler {
+  /// The possible block sizes. Each node's configuration selects one.
+  static let blockSizes = (16...20).map { 1 << $0 }
+
   private struct State: Sendable {
     var exchange: OriginExchange
     var calls: [ExchangeToken: (call: MemberCall, request: FetchRequest)] = [:]
@@ -43,7 +46,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   }
 
   private let state: Mutex<State>
-  private let export: BlockExport<Tree>
+  private let export: BlockExport
   /// Returns the exports whose files the peer at an address may cache.
   private let exports: @Sendable (_ address: HostAddress) -> [UInt32]
   private let secureExports: @Sendable () -> SecureExports1
@@ -65,7 +68,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let loans: Counter
 
   init(
-    local: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
+    local: MemberID, locality: Locality, policy: Policy, export: BlockExport,
     exports: @escaping @Sendable (_ address: HostAddress) -> [UInt32],
     secureExports: @escaping @Sendable () -> SecureExports1 = { .SECURE1_ALL }, pool: NIOThreadPool,
     threads: ExportThreads, metrics: MetricRegistry, logger: Logger,
@@ -114,7 +117,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   /// Whether any peer holds a block of a file version, at any block size.
   func isHeld(_ file: NfsFh4, change: Changeid4) -> Bool {
-    let versions = MetadataCluster.blockSizes.map {
+    let versions = Self.blockSizes.map {
       FileVersion(handle: file.bytes, change: change, blockBytes: $0)
     }
     let all = BlockRun(first: 0, last: .max - 1)
@@ -329,7 +332,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     guard let (call, request) = take(token) else { return sent(token, bytes: 0) }
     let caller = Caller.server(for: call.connection.remoteHost)
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
-    do throws(BlockExport<Tree>.Failure) {
+    do throws(BlockExport.Failure) {
       let audience = try access?.admit(request.file, member: call.member, caller: caller)
       let following = request.isDemand ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
       let block = call.needed(

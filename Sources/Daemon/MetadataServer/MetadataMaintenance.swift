@@ -48,8 +48,8 @@ final class MetadataMaintenance: Sendable {
   private let isExpiring = Atomic<Bool>(false)
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
-  private let origin: BlockOrigin<PosixTree>
-  private let blocks: BlockExport<PosixTree>
+  private let origin: BlockOrigin
+  private let blocks: BlockExport
   private let peers: PeerDirectory
   private let recovery: RecoveryMaintenance
   private let threads: ExportThreads
@@ -64,8 +64,8 @@ final class MetadataMaintenance: Sendable {
 
   /// - Parameter clients: the serial queue on which clients are created and removed.
   init(
-    operations: MetadataOperations<PosixTree>, origin: BlockOrigin<PosixTree>,
-    blocks: BlockExport<PosixTree>, peers: PeerDirectory, recovery: RecoveryMaintenance,
+    operations: MetadataOperations<PosixTree>, origin: BlockOrigin,
+    blocks: BlockExport, peers: PeerDirectory, recovery: RecoveryMaintenance,
     threads: ExportThreads, pool: NIOThreadPool, connections: Connections, clients: DispatchQueue,
     prober: DataServerProber, diagnostics: ClientDiagnostics, clock: MonotonicClock,
     problems: ProblemTracker, logger: Logger

@@ -22,7 +22,7 @@ import Telemetry
 /// clients which peers to read from.
 public struct MetadataRole: Service {
   /// The memory for the blocks that are prepared for peers or being sent, in bytes.
-  public static let blockMemoryBytes = min(192 << 20, MachineMemory.bytes.map { $0 / 8 } ?? .max)
+  public static let blockMemoryBytes = PreparedBlocks.memoryBytes
 
   private let settings: MetadataServerSettings
   private let live: LiveSettings
@@ -290,12 +290,7 @@ public struct MetadataRole: Service {
   }
 }
 
-/// An error that prevents a role from starting. Its description includes the remedy.
-public struct StartError: Error, CustomStringConvertible {
-  public let description: String
-
-  init(_ description: String) { self.description = description }
-
+extension StartError {
   static func listen(_ endpoint: Endpoint, _ error: any Error) -> StartError {
     let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
     if (error as? IOError)?.errnoCode == EADDRNOTAVAIL {

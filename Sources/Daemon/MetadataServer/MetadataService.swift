@@ -22,7 +22,7 @@ import VFS
 
 /// Assembles the metadata server, routes incoming RPC calls to its parts, and passes the NFS
 /// server's events on to the parts that act on them.
-final class MetadataService: RPCService {
+final class MetadataService: RPCService, ServerParts {
   typealias Tree = PosixTree
 
   /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
@@ -33,8 +33,8 @@ final class MetadataService: RPCService {
 
   let sessions: SessionService
   let operations: MetadataOperations<Tree>
-  let blocks: BlockExport<Tree>
-  let origin: BlockOrigin<Tree>
+  let blocks: BlockExport
+  let origin: BlockOrigin
   let runner: CompoundRunner
   let maintenance: MetadataMaintenance
   let prober: DataServerProber
@@ -153,7 +153,6 @@ final class MetadataService: RPCService {
   /// The gossip metrics; empty until gossip is set up.
   var gossipMetrics: [MetricFamily] { peers.gossip?.metrics ?? [] }
 
-  /// The NFS address that this server announces in gossip; nil before the first registration.
   var announcedAddress: String? { peers.gossip?.announcedAddress }
 
   /// Sets the gossip service that registering peers are told to join.
@@ -162,7 +161,6 @@ final class MetadataService: RPCService {
     authority.start(with: self)
   }
 
-  /// Sets the version of the protocol with which this server calls peers.
   func setProtocolVersion(_ version: UInt32) { peers.gossip?.links.version = version }
 
   /// Applies a gossip event about a member.
@@ -188,7 +186,6 @@ final class MetadataService: RPCService {
     if case .left(let id, _) = event { hooks.withLock { $0.onLeave }?(id) }
   }
 
-  /// Sets the handler for peers that leave the cluster gracefully.
   func onLeave(_ body: @escaping @Sendable (_ member: MemberID) -> Void) {
     hooks.withLock { $0.onLeave = body }
   }
@@ -200,6 +197,7 @@ final class MetadataService: RPCService {
     return servers.flatMap(\.confirmedHosts).filter { seen.insert($0).inserted }
   }
 
+  var sharing: SharingMonitor { runner.sharing }
   var connectionCount: Int { connections.count }
 
   // MARK: Connections

@@ -15,7 +15,7 @@ extension MetadataStatus {
       service.sessions.metrics(role: "mds", paths: exportPaths), trafficMetrics, stateMetrics,
       recoveryMetrics, MetricFamily.memberCalls, registry.families(), service.gossipMetrics,
       [MetricFamily(countsOf: service.problems)], credentials.metrics,
-      service.runner.sharing.metrics, filerMetrics,
+      service.sharing.metrics, filerMetrics,
     ]
     return Array(parts.joined())
   }
@@ -60,7 +60,7 @@ extension MetadataStatus {
   }
 
   private var filerMetrics: [MetricFamily] {
-    let filers = service.runner.sharing.filers
+    let filers = service.sharing.filers
     func samples(_ value: (FilerDocument) -> Int) -> [(String, Int)] {
       filers.map { ("\($0.id)", value($0)) }
     }

@@ -19,7 +19,7 @@ extension Problem.Kind {
 }
 
 /// The MDS's status, health and problems for the admin API.
-struct MetadataStatus: AdminSource {
+struct MetadataStatus: ServingLeader {
   /// How long maintenance may stall before the server reports itself unhealthy.
   private static let timeLimit = Duration.seconds(60)
 
@@ -96,7 +96,7 @@ struct MetadataStatus: AdminSource {
       ],
       peers: state.servers.map { server in
         StatusDocument.Peer(
-          address: Self.text(server),
+          address: server.addressText,
           state: Self.state(of: server),
           zone: server.locality.zone,
           rack: server.locality.rack, node: server.locality.node,
@@ -112,28 +112,15 @@ struct MetadataStatus: AdminSource {
       ])
     let versions = versions()
     (document.protocolVersion, document.peerVersions) = (versions.protocol, versions.peers)
-    document.sharing = service.runner.sharing.documents
-    document.filers = service.runner.sharing.filers
+    document.sharing = service.sharing.documents
+    document.filers = service.sharing.filers
     return document
-  }
-
-  /// The address at which clients reach a data server, or the first that it advertises.
-  static func text(_ server: RegisteredDataServer) -> String {
-    server.addresses.dropFirst(server.usableAddressIndex ?? 0).first.flatMap { Endpoint($0) }?
-      .description ?? server.name
   }
 
   private static func state(of server: RegisteredDataServer) -> String {
     guard server.isReachable else { return "unreachable" }
     if server.usableAddressIndex != nil { return "registered" }
     return server.addressStates.contains(.unprobed) ? "probing" : "unreachable"
-  }
-
-  /// One line for each address of a data server that failed its probes.
-  static func probeFailures(of server: RegisteredDataServer) -> [String] {
-    server.unreachableAddresses.map {
-      "TCP \(Endpoint($0.address)?.description ?? "?"): \($0.reason)"
-    }
   }
 
   /// Returns the server's health. An unresponsive export is only a warning: other exports are still
@@ -157,7 +144,7 @@ struct MetadataStatus: AdminSource {
       let seconds = Int(recovery.graceSecondsLeft.rounded(.up))
       problems.append(Problem(.gracePeriod, subject: nfs, detail: "\(seconds) seconds left"))
     }
-    problems += service.runner.sharing.summary.compactMap(\.problem)
+    problems += service.sharing.summary.compactMap(\.problem)
     return problems + service.problems.active + peerProblems()
   }
 
@@ -165,6 +152,10 @@ struct MetadataStatus: AdminSource {
     action == .failover
       ? .refused("this MDS has no failover section; see docs/guides/failover.md") : .unknown
   }
+
+  func drain() async { await service.runner.drain() }
+
+  func waitUntilAddressLeaves() async { await service.clientConnections.waitUntilAddressLeaves() }
 
   func configuration() -> [String: String] { live.valuesInUse }
 }

@@ -11,7 +11,7 @@ import Synchronization
 final class PeerDirectory: ClusterQueries {
   private let local: MemberID
   private let signingKey: [UInt8]
-  private let origin: BlockOrigin<PosixTree>
+  private let origin: BlockOrigin
   private let connections: Connections
   private let authority: NodeAuthority
   private let lateGossip = Mutex<MetadataGossip?>(nil)
@@ -20,7 +20,7 @@ final class PeerDirectory: ClusterQueries {
 
   init(
     member: MemberID, signingKey: [UInt8],
-    origin: BlockOrigin<PosixTree>, connections: Connections, authority: NodeAuthority
+    origin: BlockOrigin, connections: Connections, authority: NodeAuthority
   ) {
     self.authority = authority
     self.connections = connections

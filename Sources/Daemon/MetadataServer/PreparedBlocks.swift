@@ -1,3 +1,4 @@
+import RPC
 import BlockCache
 import Dispatch
 import Support
@@ -6,9 +7,12 @@ import Synchronization
 /// The blocks that the MDS has recently read, compressed and signed, and those that a thread is
 /// preparing now. Concurrent requests for a block share one preparation.
 final class PreparedBlocks: Sendable {
+  /// The memory for the blocks that are cached here or being sent, in bytes.
+  static let memoryBytes = min(192 << 20, MachineMemory.bytes.map { $0 / 8 } ?? .max)
+
   private struct State {
     var ready = RecentBlocks(
-      limitBytes: MetadataRole.blockMemoryBytes / 3 * 2, limitCount: RecentBlocks.daemonLimitCount)
+      limitBytes: PreparedBlocks.memoryBytes / 3 * 2, limitCount: RecentBlocks.daemonLimitCount)
     var pending: [BlockKey: DispatchGroup] = [:]
   }
 

@@ -1,3 +1,4 @@
+import Settings
 import Glibc
 
 /// Prevents two metadata servers from sharing a state directory, where each would delete the

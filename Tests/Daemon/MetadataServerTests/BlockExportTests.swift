@@ -19,7 +19,7 @@ import VFS
 @Suite struct BlockExportTests {
   private let fixture: TreeFixture
   private let tree: PosixTree
-  private let export: BlockExport<PosixTree>
+  private let export: BlockExport
   private let signer = BlockSigner(
     secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
   private let content = (0..<200_000).map { UInt8($0 / 100 % 128) }
@@ -48,7 +48,7 @@ import VFS
   @Test("a request for a version other than the current one fails as gone")
   func otherVersion() throws {
     let (handle, version) = try file()
-    #expect(throws: BlockExport<PosixTree>.Failure.gone) {
+    #expect(throws: BlockExport.Failure.gone) {
       try export.read(named(handle, version.change &+ 1), 0, for: rootCaller)
     }
   }
@@ -57,7 +57,7 @@ import VFS
   func beingWritten() throws {
     let (handle, version) = try file()
     let writer = open(fixture.path("export/file"), O_RDWR)
-    #expect(throws: BlockExport<PosixTree>.Failure.busy) {
+    #expect(throws: BlockExport.Failure.busy) {
       try export.read(named(handle, version.change), 0, for: rootCaller)
     }
     close(writer)
@@ -68,10 +68,10 @@ import VFS
   @Test("a directory is refused, and an unknown filehandle is reported as gone")
   func noFile() throws {
     let directory = try tree.root().handle
-    #expect(throws: BlockExport<PosixTree>.Failure.refused) {
+    #expect(throws: BlockExport.Failure.refused) {
       try export.read(named(directory, 0), 0, for: rootCaller)
     }
-    #expect(throws: BlockExport<PosixTree>.Failure.gone) {
+    #expect(throws: BlockExport.Failure.gone) {
       try export.read(named(NfsFh4(ByteBuffer(bytes: [1, 2, 3])), 0), 0, for: rootCaller)
     }
   }
@@ -84,7 +84,7 @@ import VFS
     let object = try tree.lookup(Array("file".utf8), in: try tree.root(), for: rootCaller)
     let version = try tree.version(of: object)
     let export = BlockExport(tree: tree, signer: signer, metrics: MetricRegistry(prefix: "test"))
-    #expect(throws: BlockExport<PosixTree>.Failure.gone) {
+    #expect(throws: BlockExport.Failure.gone) {
       try export.read(named(object.handle, version.change), 0, for: rootCaller)
     }
   }
@@ -164,7 +164,7 @@ import VFS
       #expect(try export.read(named, index, for: rootCaller) == block)
     }
     for index in [4, .max] as [UInt32] {
-      #expect(throws: BlockExport<PosixTree>.Failure.refused) {
+      #expect(throws: BlockExport.Failure.refused) {
         try export.read(named, index, for: rootCaller)
       }
     }

@@ -25,7 +25,7 @@ import Testing
 private struct ServedBlocks {
   let files: TreeFixture
   let tree: PosixTree
-  let origin: BlockOrigin<PosixTree>
+  let origin: BlockOrigin
   let member: TestMember
   let port: Int
 

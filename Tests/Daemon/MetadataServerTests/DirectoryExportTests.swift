@@ -41,7 +41,7 @@ import VFS
   private let host = Host()
   private let tree: PosixTree
   private let operations: MetadataOperations<PosixTree>
-  private let blocks: BlockExport<PosixTree>
+  private let blocks: BlockExport
   private let directories: DirectoryExport
   private let access: BlockAccess
   private let peer = Caller(principal: .none, address: [127, 0, 0, 1])

@@ -70,7 +70,7 @@ private struct EtcdFixture: Sendable {
     return try EtcdStorage(
       client: client, prefix: "/t/", leaderKey: "/t/leader",
       leaderRevision: leader?.createRevision ?? -1, stateDirectory: directory(host),
-      leaseSeconds: leaseSeconds, logger: quiet)
+      leaseSeconds: leaseSeconds, otherDocuments: ClusterDocuments.all, logger: quiet)
   }
 }
 

@@ -7,10 +7,10 @@ import Telemetry
 
 /// Explains for `p2pnfs why` what the MDS knows about a client's use of Kerberos. May block.
 struct KerberosExplainer {
-  private let service: MetadataService
+  private let service: any ServerParts
   private let client: IPAddress
 
-  init(_ service: MetadataService, client: IPAddress) {
+  init(_ service: any ServerParts, client: IPAddress) {
     (self.service, self.client) = (service, client)
   }
 

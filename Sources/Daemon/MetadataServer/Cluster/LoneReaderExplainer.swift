@@ -8,7 +8,7 @@ import VFS
 
 /// Explains for `p2pnfs why` whether the MDS serves a large file itself. See `LoneReaders`.
 struct LoneReaderExplainer {
-  let service: MetadataService
+  let service: any ServerParts
 
   /// Adds the decision to a document that names the client's peer.
   func explain(

@@ -14,9 +14,6 @@ import VFS
 
 /// Admin requests that access files. They may block on disk I/O.
 extension MetadataCluster {
-  /// The possible block sizes. Each node's configuration selects one.
-  static let blockSizes = (16...20).map { 1 << $0 }
-
   private struct Found {
     var object: PosixObject
     var version: ContentVersion
@@ -88,7 +85,7 @@ extension MetadataCluster {
   /// Returns which peers hold which blocks of a file, at the block size with the most cached
   /// blocks. A peer that has a bundle with the file counts as holding all of them.
   private func holding(_ found: Found) -> Holding? {
-    let all = Self.blockSizes.compactMap { blockBytes -> Holding? in
+    let all = BlockOrigin.blockSizes.compactMap { blockBytes -> Holding? in
       let file = BlockFile(
         handle: found.object.handle, change: found.version.change, size: found.version.size,
         blockBytes: blockBytes)
@@ -230,7 +227,7 @@ extension MetadataCluster {
       }
       if excluded == nil, let distance, distance > location.maxDistance { excluded = limit }
       return ChoiceDocument.Candidate(
-        name: server.name, address: MetadataStatus.text(server),
+        name: server.name, address: server.addressText,
         distance: distance.map(Self.words) ?? "-",
         excluded: excluded,
         queueSeconds: server.queueSeconds, isOverloaded: server.isOverloaded,
@@ -243,7 +240,7 @@ extension MetadataCluster {
     } else if let refusal = found.refusal {
       document.reason = "the file is read from the metadata server: \(refusal)"
     } else if let best = ranked.first, let server = servers.first(where: { $0.id == best.id }) {
-      document.choice = MetadataStatus.text(server)
+      document.choice = server.addressText
       document.reason = Self.reason(document.candidates)
       LoneReaderExplainer(service: service)
         .explain(found.object.handle, found.version, client: client.host, in: &document)
@@ -311,7 +308,7 @@ extension MetadataCluster {
   ) -> String? {
     if !server.isReachable { return "its connection is down" }
     if server.usableAddressIndex == nil {
-      let failures = MetadataStatus.probeFailures(of: server)
+      let failures = server.probeFailures
       return failures.isEmpty
         ? "its address is being probed" : "unreachable: " + failures.joined(separator: "; ")
     }
@@ -359,7 +356,7 @@ extension FileMapDocument.Holder {
     _ member: MemberID, _ server: RegisteredDataServer?, blockCount: Int, runs: [[Int]]
   ) {
     self.init(
-      name: server?.name ?? "\(member)", address: server.map(MetadataStatus.text) ?? "?",
+      name: server?.name ?? "\(member)", address: server.map(\.addressText) ?? "?",
       rack: PeerReport.rackName(zone: server?.locality.zone, rack: server?.locality.rack),
       blockCount: blockCount, runs: runs)
   }

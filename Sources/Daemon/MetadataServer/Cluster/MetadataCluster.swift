@@ -19,7 +19,7 @@ import Telemetry
 ///     peer ── REPORT ─▶ PeerReportTable, EventLog         GET /v1/cluster, /v1/events
 ///          ◀── jobs ─── JobTable ◀────────────────── POST /v1/jobs
 final class MetadataCluster: ClusterSource {
-  let service: MetadataService
+  let service: any ServerParts
   let state: Mutex<ClusterTables>
   /// The block exchange settings from the configuration file.
   let fileSettings: OriginExchange.Settings
@@ -31,7 +31,7 @@ final class MetadataCluster: ClusterSource {
   ///   - events: the log that receives the peers' events.
   ///   - nfs: the address on which NFS is served.
   init(
-    service: MetadataService, documents: ClusterDocuments, events: EventLog,
+    service: any ServerParts, documents: ClusterDocuments, events: EventLog,
     nfs: String
   ) {
     self.documents = documents
@@ -84,7 +84,7 @@ final class MetadataCluster: ClusterSource {
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
     service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
-    service.runner.sharing.tick(now: now)
+    service.sharing.tick(now: now)
     tickTuning(now)
     documents.tick(self)
   }
@@ -106,7 +106,7 @@ final class MetadataCluster: ClusterSource {
     // The MDS knows the address that clients use better than a peer that listens on a wildcard
     // address.
     if let server {
-      report.address = MetadataStatus.text(server)
+      report.address = server.addressText
       let accepts = report.acceptsKerberos == true
       service.operations.withState { $0.devices.setAcceptsKerberos(accepts, of: server.id) }
     } else if let listening = Endpoint(report.address), listening.isEverywhere,
@@ -131,7 +131,7 @@ final class MetadataCluster: ClusterSource {
       let exports = isKnown ? state.reports.entries[member]?.exports : nil
       return (state.reply(to: report, by: member, isKnown: isKnown, now: now), exports)
     }
-    service.runner.sharing.record(exports ?? [])
+    service.sharing.record(exports ?? [])
     let reply = addressed(work, to: server)
     guard let encoded = last?.reply == reply ? last?.json : try? reply.json() else { return nil }
     // Do not cache a reply with jobs or a policy: the MDS resends those until they are confirmed.
@@ -199,7 +199,7 @@ final class MetadataCluster: ClusterSource {
   }
 
   private static func standing(of server: RegisteredDataServer) -> PeerReportTable.Standing {
-    let failures = MetadataStatus.probeFailures(of: server)
+    let failures = server.probeFailures
     if server.isSelectable { return failures.isEmpty ? .used : .partlyUnreachable(failures) }
     guard server.isReachable, server.usableAddressIndex == nil else { return .notUsed }
     return failures.isEmpty ? .probing : .unreachable(failures)
@@ -218,7 +218,7 @@ final class MetadataCluster: ClusterSource {
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument {
     try await threads.run(for: [path]) { () throws(AdminRefusal) in
       var document = try self.fileMap(path)
-      document.unshared = self.service.runner.sharing.paths(below: path)
+      document.unshared = self.service.sharing.paths(below: path)
       return document
     }.get()
   }
@@ -235,7 +235,7 @@ final class MetadataCluster: ClusterSource {
       document.kerberos = try KerberosExplainer(self.service, client: address).notes(on: document) {
         self.state.withLock { $0.reports.entries.values.map(\.report) }
       }
-      document.unshared = self.service.runner.sharing.paths(below: path)
+      document.unshared = self.service.sharing.paths(below: path)
       if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
       return document
     }.get()
@@ -330,7 +330,7 @@ final class MetadataCluster: ClusterSource {
 
 extension MetadataCluster {
   var tableSizes: [TableSize] {
-    let sharing = service.runner.sharing.tableSizes
+    let sharing = service.sharing.tableSizes
     return state.withLock { state -> [TableSize] in
       let parts = [
         state.reports.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,

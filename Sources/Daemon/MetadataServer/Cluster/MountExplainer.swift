@@ -11,7 +11,7 @@ import VFS
 
 /// Explains for `p2pnfs why` which server handles an export with `serve.metadata`. May block.
 struct MountExplainer {
-  let service: MetadataService
+  let service: any ServerParts
   /// Whether the client would mount the export with Kerberos.
   let usesKerberos: Bool
 

@@ -7,7 +7,7 @@ import PosixVFS
 
 /// Carries out `p2pnfs refresh`. See `ClusterSource.refresh`.
 struct Refresh {
-  let service: MetadataService
+  let service: any ServerParts
   let threads: AdminThreads
 
   func run(_ path: String) async throws(AdminRefusal) {

@@ -8,6 +8,9 @@ import Synchronization
 /// The stores of an elected leader. The first leader of a cluster fills them from its state
 /// directory, if a single MDS has used that.
 struct EtcdStorage: Sendable {
+  /// Returns documents of a store by their names.
+  typealias DocumentReader = (any StateStore) throws -> [String: [UInt8]]
+
   /// The file that names the cluster to which a state directory belongs. The directory's other
   /// contents are out of date, and an empty etcd means that the cluster's state was lost.
   private static let markerName = "state-is-in-etcd"
@@ -22,9 +25,10 @@ struct EtcdStorage: Sendable {
   /// - Parameters:
   ///   - leaderRevision: the revision at which this process created `leaderKey`.
   ///   - leaseSeconds: the NFS lease period.
+  ///   - otherDocuments: reads what else an import must copy from the state directory.
   init(
     client: EtcdClient, prefix: String, leaderKey: String, leaderRevision: Int64,
-    stateDirectory: String, leaseSeconds: UInt32, logger: Logger
+    stateDirectory: String, leaseSeconds: UInt32, otherDocuments: DocumentReader, logger: Logger
   ) throws {
     let writer = try EtcdWriter(
       client: client, prefix: prefix, leaderKey: leaderKey, leaderRevision: leaderRevision)
@@ -35,7 +39,8 @@ struct EtcdStorage: Sendable {
       try Self.join(prefix, stateDirectory: stateDirectory)
     } else {
       try Self.create(
-        store, from: stateDirectory, isResuming: format != nil, leaseSeconds: leaseSeconds, logger)
+        store, from: stateDirectory, isResuming: format != nil, leaseSeconds: leaseSeconds,
+        otherDocuments, logger)
     }
     self.store = store
     reclaims = try EtcdRecoveryStore(store: store, leaseSeconds: leaseSeconds, logger: logger)
@@ -128,7 +133,7 @@ struct EtcdStorage: Sendable {
 
   private static func create(
     _ store: EtcdStateStore, from directory: String, isResuming: Bool, leaseSeconds: UInt32,
-    _ logger: Logger
+    _ otherDocuments: DocumentReader, _ logger: Logger
   ) throws {
     let local = DirectoryStateStore(directory: directory)
     guard try local.read(markerName) == nil else {
@@ -147,7 +152,7 @@ struct EtcdStorage: Sendable {
       let records = SQLiteRecoveryStore(
         stateDirectory: directory, leaseSeconds: leaseSeconds, reservedBytes: 0, logger: logger)
       history = records.history
-      documents.merge(try ClusterDocuments.all(in: local)) { $1 }
+      documents.merge(try otherDocuments(local)) { $1 }
     }
     documents.merge(EtcdRecoveryStore.documents(for: history)) { $1 }
     if isImport { try store.replace(StateFormat.documentName, with: []) }

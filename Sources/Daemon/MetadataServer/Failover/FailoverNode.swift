@@ -31,13 +31,22 @@ extension Problem.Kind {
     remedy: "check this host's link to the clients' network")
 }
 
+/// The server that an elected MDS runs.
+protocol ServingLeader: AdminSource {
+  /// Stops starting requests, and waits for those that are running.
+  func drain() async
+
+  /// Waits briefly for the service address to move to another host.
+  func waitUntilAddressLeaves() async
+}
+
 /// The state of one process of an MDS with failover, and what its admin API shows of it.
 final class FailoverNode: Sendable {
   enum Phase {
     case standby
     /// Elected, and loading the state.
     case starting
-    case serving(MetadataStatus, flush: @Sendable () -> Void)
+    case serving(any ServingLeader, flush: @Sendable () -> Void)
     case stopping
   }
 
@@ -55,6 +64,8 @@ final class FailoverNode: Sendable {
     var progressDue = Instant.zero
   }
 
+  /// The exit status that asks for a new process: `EX_TEMPFAIL` of sysexits.h.
+  static let restartStatus: Int32 = 75
   /// How long etcd may be unreachable before it is reported. Its own elections take less.
   private static let contactLimit = Duration.seconds(3)
   /// How long a leader or a standby may be missing before it is reported.
@@ -97,7 +108,7 @@ final class FailoverNode: Sendable {
     return false
   }
 
-  var serving: MetadataStatus? {
+  var serving: (any ServingLeader)? {
     guard case .serving(let status, _) = state.withLock({ $0.phase }) else { return nil }
     return status
   }
@@ -155,7 +166,7 @@ final class FailoverNode: Sendable {
   /// Ends the process immediately. The supervisor starts a standby.
   func abort(_ reason: String) -> Never {
     logger.error("leadership ends", metadata: ["reason": "\(reason)"])
-    _exit(FailoverRole.restartStatus)
+    _exit(FailoverNode.restartStatus)
   }
 
   func abortIfHung() {
@@ -167,7 +178,7 @@ final class FailoverNode: Sendable {
   ///
   /// The process does not resign itself. Only its exit proves that no thread still changes a file,
   /// so the term is ended by the supervisor or, if that fails, by the next process.
-  func handOver(_ reason: String, status: Int32 = FailoverRole.restartStatus) {
+  func handOver(_ reason: String, status: Int32 = FailoverNode.restartStatus) {
     guard !isHandingOver.exchange(true, ordering: .relaxed) else { return }
     logger.notice(isStandby ? "stopping" : "leadership ends", metadata: ["reason": "\(reason)"])
     AuditLog.shared.endInterval(logger: logger)
@@ -176,11 +187,11 @@ final class FailoverNode: Sendable {
       .asyncAfter(deadline: .now() + .milliseconds(Self.handoverMilliseconds)) { _exit(status) }
     Task<Void, Never> {
       // A request whose reply is lost would be executed again by the next leader.
-      await leader.service.runner.drain()
+      await leader.drain()
       self.state.withLock { $0.phase = .stopping }
       let flushing = Task { try? await NIOThreadPool.singleton.runIfActive(flush) }
       // Keep the port open for now, because a Linux client waits three seconds after a refusal.
-      await leader.service.clientConnections.waitUntilAddressLeaves()
+      await leader.waitUntilAddressLeaves()
       _ = await flushing.value
       _exit(status)
     }

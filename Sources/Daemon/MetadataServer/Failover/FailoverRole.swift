@@ -31,8 +31,8 @@ struct Leadership: Sendable {
 /// A process leads at most once. When its leadership ends, it exits with ``restartStatus`` or is
 /// killed, and its supervisor must start another.
 public struct FailoverRole: Service {
-  /// The exit status that asks for a new process: `EX_TEMPFAIL` of sysexits.h.
-  public static let restartStatus: Int32 = 75
+  /// The exit status that asks for a new process.
+  public static let restartStatus: Int32 = FailoverNode.restartStatus
   /// How often a standby checks that it could serve the exports.
   private static let checkInterval = Duration.seconds(10)
   /// How long a leader's event loops or tables may be blocked before it steps down.
@@ -188,7 +188,8 @@ public struct FailoverRole: Service {
         try EtcdStorage(
           client: node.client, prefix: node.settings.keyPrefix, leaderKey: node.keys.leader,
           leaderRevision: revision, stateDirectory: settings.stateDirectory,
-          leaseSeconds: UInt32(settings.leaseSeconds), logger: logger)
+          leaseSeconds: UInt32(settings.leaseSeconds), otherDocuments: ClusterDocuments.all,
+          logger: logger)
       }
       let loaded = reloadedSettings
       let store: any StateStore = storage.store

@@ -1,3 +1,4 @@
+import Settings
 import CLinux
 import Glibc
 import Support

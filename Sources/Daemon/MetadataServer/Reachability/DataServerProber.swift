@@ -190,3 +190,15 @@ final class DataServerProber: Sendable {
     }
   }
 }
+
+extension RegisteredDataServer {
+  /// The address at which clients reach it, or the first that it advertises.
+  var addressText: String {
+    addresses.dropFirst(usableAddressIndex ?? 0).first.flatMap { Endpoint($0) }?.description ?? name
+  }
+
+  /// One line for each address that failed its probes.
+  var probeFailures: [String] {
+    unreachableAddresses.map { "TCP \(Endpoint($0.address)?.description ?? "?"): \($0.reason)" }
+  }
+}

@@ -28,16 +28,20 @@ actor JobRunner {
   }
 
   private let worker: JobWorker
-  private let service: ServiceSwitch
+  private let perform: @Sendable (AdminAction) -> AdminOutcome
   private let blockBytes: Int
   private let logger: Logger
   private var jobs: [String: Job] = [:]
   /// The job IDs in order of arrival.
   private var names: [String] = []
 
-  init(worker: JobWorker, service: ServiceSwitch, blockBytes: Int, logger: Logger) {
+  /// - Parameter perform: drains the peer, or switches it on or off.
+  init(
+    worker: JobWorker, perform: @escaping @Sendable (AdminAction) -> AdminOutcome, blockBytes: Int,
+    logger: Logger
+  ) {
     self.worker = worker
-    self.service = service
+    self.perform = perform
     self.blockBytes = blockBytes
     self.logger = logger
   }
@@ -111,7 +115,7 @@ actor JobRunner {
       case .serveOff: .serveOff
       default: .serveOn
       }
-    switch service.perform(action) {
+    switch perform(action) {
     case .done: jobs[part.id]?.progress.state = .done
     case .refused(let reason): fail(part.id, reason)
     case .unknown: fail(part.id, "this peer does not support the action")

@@ -28,7 +28,7 @@ extension Problem.Kind {
 /// Without such an export the port closes with the process, which makes readers with layouts fall
 /// back to the MDS immediately.
 final class MountPort: Sendable {
-  static let number = 2049
+  static let number = MountSocket.port
   /// The default port of a peer if another server has port 2049. It is fixed, because
   /// clients wait for a restarted data server at its previous port.
   static let fallbackNumber = 2050
@@ -173,5 +173,23 @@ final class MountPort: Sendable {
     return MountSocket.unusedAddress.withSockAddr {
       sendto(probe, nil, 0, Int32(MSG_DONTWAIT), $0, socklen_t($1)) < 0 && errno == EPERM
     }
+  }
+}
+
+/// An error that prevents a peer from binding its NFS listen address.
+public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertible {
+  /// The failure and its remedy.
+  public let description: String
+  /// The text of the system's error.
+  let reason: String
+  let isPortInUse: Bool
+
+  init(_ endpoint: Endpoint, _ error: any Error) {
+    isPortInUse = (error as? IOError)?.errnoCode == EADDRINUSE
+    reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
+    description = """
+      cannot listen on \(endpoint): \(reason). Stop any other NFS server on this port or change \
+      'listen' (port 0 selects a free port). A port below 1024 requires CAP_NET_BIND_SERVICE
+      """
   }
 }

@@ -13,7 +13,7 @@ import Synchronization
 /// respond, it sends heartbeats to the supervisor, if any, which does detect a pause.
 final class LoopWatchdog: Sendable {
   /// The number of consecutive checks without a response after which the process is killed.
-  static let checkLimit = Supervision.checkLimit
+  static let checkLimit = SupervisorState.checkLimit
   /// The number of checks without a response after which heartbeats stop. It tolerates a late one.
   static let quietAfter = 2
   /// Just under a second, so that a heartbeat arrives before the supervisor's timer wakes it.

@@ -157,7 +157,7 @@ struct PeerProcess {
             guard client.session.connection != nil else { return nil }
             return MonotonicClock.now() - client.state.withLock { $0.registeredAt }
           }),
-        service: service, blockBytes: settings.cache.blockBytes, logger: logger),
+        perform: service.perform, blockBytes: settings.cache.blockBytes, logger: logger),
       registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)
     try await serve(client, exchange, gossip, admin, reporter, main)

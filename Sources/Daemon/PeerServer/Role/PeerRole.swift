@@ -12,24 +12,6 @@ import Support
 import Synchronization
 import Telemetry
 
-/// An error that prevents a peer from binding its NFS listen address.
-public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertible {
-  /// The failure and its remedy.
-  public let description: String
-  /// The text of the system's error.
-  let reason: String
-  let isPortInUse: Bool
-
-  init(_ endpoint: Endpoint, _ error: any Error) {
-    isPortInUse = (error as? IOError)?.errnoCode == EADDRINUSE
-    reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
-    description = """
-      cannot listen on \(endpoint): \(reason). Stop any other NFS server on this port or change \
-      'listen' (port 0 selects a free port). A port below 1024 requires CAP_NET_BIND_SERVICE
-      """
-  }
-}
-
 extension Problem.Kind {
   static let memoryLimited = Self(
     "memory_limited",

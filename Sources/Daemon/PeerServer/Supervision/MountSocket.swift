@@ -10,10 +10,11 @@ import Support
 /// among the sockets of one user. It then gives a connection to the specific one. That is how the
 /// mount addresses of several clusters coexist with one peer that listens on all addresses.
 enum MountSocket {
+  static let port = 2049
   /// Port 2049 of an address in the mount network on which no peer listens.
   static let unusedAddress = SocketAddress(
     sockaddr_in(
-      sin_family: sa_family_t(AF_INET), sin_port: UInt16(MountPort.number).bigEndian,
+      sin_family: sa_family_t(AF_INET), sin_port: UInt16(port).bigEndian,
       sin_addr: in_addr(s_addr: UInt32(0x7f50_0000).bigEndian), sin_zero: (0, 0, 0, 0, 0, 0, 0, 0)))
 
   /// Returns a listening socket, which the caller must close.

@@ -8,7 +8,7 @@ import Synchronization
 ///
 /// The Linux client waits indefinitely for a data server that is connected but unresponsive. A
 /// stopped or deadlocked process cannot close its own connections, so another process has to kill
-/// it. `Supervision` makes the decisions.
+/// it. `SupervisorState` makes the decisions.
 ///
 /// The child inherits the supervisor's descriptors, working directory, environment and process
 /// group. Termination and reload signals are forwarded to it, and it dies with the supervisor. The
@@ -75,7 +75,7 @@ public struct Supervisor {
   ) throws -> Int32 {
     let signals = try SignalPipe()
     defer { signals.end() }
-    var supervision = Supervision(restartStatus: restartStatus)
+    var supervision = SupervisorState(restartStatus: restartStatus)
     let inherited = (ProcessInfo.processInfo.environment[Self.upgradeVariable] ?? "")
       .split(separator: " ").compactMap { Int32($0) }
     unsetenv(Self.upgradeVariable)
@@ -85,7 +85,7 @@ public struct Supervisor {
     let previous = inherited.first.flatMap { $0 > 0 && waitpid($0, nil, WNOHANG) == 0 ? $0 : nil }
     var child = try previous.map { Child(pid: $0, heartbeat: PipeEnd(-1)) } ?? start(sockets)
     defer { child.heartbeat.close() }
-    var firstEvents: [Supervision.Event]? = previous == nil ? nil : [.adopted]
+    var firstEvents: [SupervisorState.Event]? = previous == nil ? nil : [.adopted]
     while true {
       onCheck()
       for var event in firstEvents.take() ?? wait(for: child, signals, sockets) {
@@ -104,7 +104,7 @@ public struct Supervisor {
           case .kill:
             logger.error(
               "the \(role) process stopped sending heartbeats; killing it",
-              metadata: ["pid": "\(child.pid)", "timeout_seconds": "\(Supervision.checkLimit)"])
+              metadata: ["pid": "\(child.pid)", "timeout_seconds": "\(SupervisorState.checkLimit)"])
             kill(child.pid, SIGKILL)
           case .restarting(.code, _): child.heartbeat.close()
           case .restarting(let ending, let checks):
@@ -229,7 +229,7 @@ public struct Supervisor {
   // MARK: Waiting
 
   /// Waits for events. Returns `.check` if the interval passes without any.
-  private func wait(for child: Child, _ signals: SignalPipe, _ sockets: Sockets) -> [Supervision
+  private func wait(for child: Child, _ signals: SignalPipe, _ sockets: Sockets) -> [SupervisorState
     .Event]
   {
     var descriptors = [
@@ -240,7 +240,7 @@ public struct Supervisor {
     ]
     let count = poll(&descriptors, nfds_t(descriptors.count), checkMilliseconds)
     guard count != 0 else { return [.check] }
-    var events: [Supervision.Event] = []
+    var events: [SupervisorState.Event] = []
     if descriptors[1].revents != 0 {
       let bytes = readAll(child.heartbeat.descriptor)
       if bytes.count > 0 { events.append(.beat) }

@@ -47,9 +47,10 @@ import Testing
       settings: .lan, control: running.exchange.control, logger: quiet)
     return JobRunner(
       worker: worker(running),
-      service: ServiceSwitch(
+      perform: ServiceSwitch(
         mayServe: false, cacheDirectory: "/nonexistent", client: client,
-        exchange: running.exchange, gossip: gossip),
+        exchange: running.exchange, gossip: gossip
+      ).perform,
       blockBytes: running.exchange.blockBytes, logger: quiet)
   }
 

@@ -3,14 +3,16 @@ import Testing
 
 @testable import PeerServer
 
-@Suite struct SupervisionTests {
-  private func after(_ events: Supervision.Event...) -> Supervision {
-    var supervision = Supervision()
+@Suite struct SupervisorStateTests {
+  private func after(_ events: SupervisorState.Event...) -> SupervisorState {
+    var supervision = SupervisorState()
     for event in events { _ = supervision.handle(event) }
     return supervision
   }
 
-  private func checks(_ count: Int, _ supervision: inout Supervision) -> [Supervision.Directive] {
+  private func checks(_ count: Int, _ supervision: inout SupervisorState) -> [SupervisorState
+    .Directive]
+  {
     (0..<count).flatMap { _ in supervision.handle(.check) }
   }
 
@@ -27,8 +29,10 @@ import Testing
 
   @Test("with a restart status, a child that asks for it or is killed is replaced without backoff")
   func replaced() {
-    var supervision = Supervision(restartStatus: 75)
-    let endings: [Supervision.Ending] = [.code(75), .signal(SIGKILL), .signal(SIGKILL), .code(75)]
+    var supervision = SupervisorState(restartStatus: 75)
+    let endings: [SupervisorState.Ending] = [
+      .code(75), .signal(SIGKILL), .signal(SIGKILL), .code(75),
+    ]
     for ending in endings {
       #expect(supervision.handle(.ended(ending)) == [.restarting(ending, afterChecks: 0), .start])
     }
@@ -39,9 +43,9 @@ import Testing
 
   @Test("a child from before an upgrade is replaced even if it hangs, unless the service stops")
   func upgraded() {
-    var supervision = Supervision()
+    var supervision = SupervisorState()
     #expect(supervision.handle(.adopted) == [.forward(SIGINT)])
-    #expect(checks(Supervision.replacementLimit, &supervision) == [.kill])
+    #expect(checks(SupervisorState.replacementLimit, &supervision) == [.kill])
     #expect(supervision.handle(.ended(.signal(SIGKILL))).last == .start)
     #expect(supervision.handle(.ended(.code(0))) == [.finish(0)])
     supervision = after(.adopted, .signal(SIGTERM))
@@ -51,7 +55,7 @@ import Testing
 
   @Test("each heartbeat resets the timeout")
   func beating() {
-    var supervision = Supervision()
+    var supervision = SupervisorState()
     for _ in 0..<100 {
       #expect(supervision.handle(.beat).isEmpty)
       #expect(checks(5, &supervision).isEmpty)
@@ -60,7 +64,7 @@ import Testing
 
   @Test("there is no timeout before the first heartbeat or during shutdown")
   func noTimeout() {
-    var starting = Supervision()
+    var starting = SupervisorState()
     #expect(checks(1000, &starting).isEmpty)
     var ending = after(.beat, .shuttingDown)
     #expect(checks(1000, &ending).isEmpty)
@@ -75,13 +79,13 @@ import Testing
 
   @Test("a child that dies before its first heartbeat is not restarted")
   func stillborn() {
-    var supervision = Supervision()
+    var supervision = SupervisorState()
     #expect(supervision.handle(.ended(.signal(SIGABRT))) == [.finish(128 + SIGABRT)])
   }
 
   @Test("restarts back off exponentially until the child has been stable for a while")
   func backoff() {
-    var supervision = Supervision()
+    var supervision = SupervisorState()
     for delay in [0, 1, 2, 4, 8, 16, 32, 32] {
       _ = supervision.handle(.beat)
       let ended = supervision.handle(.ended(.signal(SIGSEGV)))
@@ -91,7 +95,7 @@ import Testing
         #expect(supervision.handle(.check) == [.start])
       }
     }
-    for _ in 0..<Supervision.stableBeats { _ = supervision.handle(.beat) }
+    for _ in 0..<SupervisorState.stableBeats { _ = supervision.handle(.beat) }
     #expect(
       supervision.handle(.ended(.signal(SIGSEGV))).first
         == .restarting(.signal(SIGSEGV), afterChecks: 0))

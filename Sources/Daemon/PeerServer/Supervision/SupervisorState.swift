@@ -8,7 +8,7 @@ import Glibc
 ///
 /// It counts one-second checks instead of elapsed time, so that a suspended machine, or a
 /// supervisor that was paused together with its child, is not mistaken for a hang.
-struct Supervision {
+struct SupervisorState {
   /// How a process ended.
   enum Ending: Equatable {
     case code(Int32)
