@@ -1,3 +1,5 @@
+import ClusterControl
+import Origin
 import ClusterWire
 import Dispatch
 import NFSServer
@@ -44,13 +46,14 @@ final class CompoundRunner: Sendable {
 
   /// - Parameter clients: the serial queue on which clients are created and removed.
   init(
-    operations: MetadataOperations<PosixTree>, threads: ExportThreads, connections: Connections,
+    operations: MetadataOperations<PosixTree>, sharing: SharingMonitor, threads: ExportThreads,
+    connections: Connections,
     clients: DispatchQueue, callbacks: CallbackSender, prober: DataServerProber,
     diagnostics: ClientDiagnostics, directories: DirectoryExport?,
     loop: any EventLoop, clock: MonotonicClock
   ) {
     sessions = operations.sessions
-    sharing = SharingMonitor(operations: operations)
+    self.sharing = sharing
     self.operations = operations
     self.directories = directories
     self.threads = threads

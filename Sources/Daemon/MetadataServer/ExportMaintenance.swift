@@ -1,3 +1,4 @@
+import Origin
 import PosixVFS
 import CLinux
 import NFSServer

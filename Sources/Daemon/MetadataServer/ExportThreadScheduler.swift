@@ -1,3 +1,4 @@
+import Origin
 import NFSServer
 import NIOCore
 

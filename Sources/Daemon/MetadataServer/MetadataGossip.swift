@@ -1,3 +1,4 @@
+import Origin
 import ClusterNode
 import ClusterRPC
 import Availability
@@ -147,34 +148,35 @@ final class MetadataGossip: Sendable {
 }
 
 extension BlockOrigin: ClusterView {
-  var now: Instant { clock() }
+  package var now: Instant { clock() }
 
-  func insert(_ member: Neighbor) { withExchange { $0.neighborhood.insert(member) } }
+  package func insert(_ member: Neighbor) { withExchange { $0.neighborhood.insert(member) } }
 
-  func remove(_ id: MemberID) {
+  package func remove(_ id: MemberID) {
     forgetReports(about: id)
     apply(withExchange { $0.remove(id) })
   }
 
-  func setOrigin(_ id: MemberID, locality: Locality) {}
+  package func setOrigin(_ id: MemberID, locality: Locality) {}
 
-  func setLoad(_ load: MemberLoad, of id: MemberID) {
+  package func setLoad(_ load: MemberLoad, of id: MemberID) {
     withExchange { $0.neighborhood.setLoad(load, of: id) }
   }
 
-  func withAvailability<Value: Sendable>(_ body: (inout AvailabilityView) -> Value) -> Value {
+  package func withAvailability<Value: Sendable>(_ body: (inout AvailabilityView) -> Value) -> Value
+  {
     withExchange { body(&$0.availability) }
   }
 
-  func takeDelta(limitBytes: Int) -> [UInt8]? { nil }
+  package func takeDelta(limitBytes: Int) -> [UInt8]? { nil }
 
-  func announcement() -> [UInt8]? { nil }
+  package func announcement() -> [UInt8]? { nil }
 
   /// The MDS tracks every member's availability, because it is the last resort for locating a
   /// block.
-  func wantsAvailability(of member: MemberID) -> Bool { true }
+  package func wantsAvailability(of member: MemberID) -> Bool { true }
 
-  func load() -> MemberLoad {
+  package func load() -> MemberLoad {
     let now = now
     let (directives, slowDownloader) = withExchange {
       ($0.tick(now: now), $0.slowDownloader)

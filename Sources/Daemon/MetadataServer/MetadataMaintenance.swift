@@ -1,3 +1,5 @@
+import ClusterControl
+import Origin
 import Dispatch
 import Logging
 import NFSServer
@@ -19,9 +21,6 @@ extension Problem.Kind {
   static let exportSlow = Self(
     "export_slow", summary: "most requests to the file system of an export take over half a second",
     remedy: "check the load and health of its disk, or of the server it is mounted from")
-  static let clusterTooLarge = Self(
-    "cluster_too_large", summary: "the MDS has as many peers as it supports, and refuses new ones",
-    remedy: "remove peers that are not needed, or divide the nodes among several clusters")
 }
 
 /// The metadata server's periodic work, and the work that follows a reload of the exports.
@@ -129,13 +128,13 @@ final class MetadataMaintenance: Sendable {
     operations.fileSystem.registry.startWaitingExports { self.exportsChanged(rulesOf: []) }
     // Do this only every five seconds, because every peer then has to request its grants again.
     if Int(now.sinceOrigin / .seconds(1)) % 5 == 0 {
-      let moves = operations.fileSystem.serveRules.movedDirectories.load(ordering: .acquiring)
+      let moves = blocks.serveRules.movedDirectories.load(ordering: .acquiring)
       if appliedMoves.exchange(moves, ordering: .relaxed) != moves {
         applyRules(of: [])
       }
     }
-    origin.ruleScanner.withdrawNewlyExcluded(operations.fileSystem)
-    let needsEarlyWalk = operations.fileSystem.serveRules.excludedNames.withLock { $0.needsWalk }
+    origin.ruleScanner.withdrawNewlyExcluded(blocks.serveRules)
+    let needsEarlyWalk = blocks.serveRules.excludedNames.withLock { $0.needsWalk }
     if origin.ruleScanner.isDue() || needsEarlyWalk && origin.ruleScanner.isDue(after: .seconds(10))
     {
       findExcludedFiles()
@@ -302,6 +301,6 @@ final class MetadataMaintenance: Sendable {
 
   /// Starts a background walk of the exports to find the files that peers must purge.
   private func findExcludedFiles() {
-    walks.async { self.origin.ruleScanner.walk(self.operations.fileSystem) }
+    walks.async { self.origin.ruleScanner.walk(self.blocks.serveRules) }
   }
 }

@@ -1,3 +1,6 @@
+import ClusterControl
+import StateStorage
+import Origin
 import AdminServer
 import ClusterRPC
 import Glibc

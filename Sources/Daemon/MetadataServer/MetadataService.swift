@@ -1,3 +1,6 @@
+import ClusterControl
+import StateStorage
+import Origin
 import ClusterNode
 import ClusterRPC
 import ClusterWire
@@ -33,6 +36,7 @@ final class MetadataService: RPCService, ServerParts {
 
   let sessions: SessionService
   let operations: MetadataOperations<Tree>
+  let serveRules: ServeRules
   let blocks: BlockExport
   let origin: BlockOrigin
   let runner: CompoundRunner
@@ -72,8 +76,9 @@ final class MetadataService: RPCService, ServerParts {
     policy.delegatedFiles = tree.cache.budget.delegatedFiles
     admitRequests = metrics.counter(
       "admit_requests", "Requests from peers for a user's rights to a permission class.")
+    serveRules = ServeRules(tree)
     blocks = BlockExport(
-      tree: tree, signer: tree.blockSigner, manifests: manifests, metrics: metrics)
+      serveRules: serveRules, signer: tree.blockSigner, manifests: manifests, metrics: metrics)
     origin = BlockOrigin(
       local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
       exports: { tree.registry.exportIDs(forPeerAt: $0) }, secureExports: { tree.secureExports },
@@ -85,7 +90,7 @@ final class MetadataService: RPCService, ServerParts {
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity,
+      fileSystem: tree, exportPolicy: serveRules, policy: policy, identity: identity,
       sessionLimits: sessionLimits,
       recovery: Recovery(
         ledger: ReclaimLedger(
@@ -97,7 +102,7 @@ final class MetadataService: RPCService, ServerParts {
       scheduler: ExportThreadScheduler(threads: threads, copying: copying, loop: loop),
       now: { clock.now })
     let directories = DirectoryExport(
-      operations: operations, metrics: metrics, problems: problems
+      operations: operations, serveRules: serveRules, metrics: metrics, problems: problems
     ) { export, work in
       threads.submit(UInt64(export)) { turn in
         if case .now = turn { work(true) } else { work(false) }
@@ -106,7 +111,8 @@ final class MetadataService: RPCService, ServerParts {
     blocks.directories = directories
     directories.startNotifications()
     origin.access = BlockAccess(
-      operations: operations, directories: blocks.directories, logger: logger)
+      operations: operations, serveRules: serveRules, directories: blocks.directories,
+      logger: logger)
     sessions = operations.sessions
     sessions.withTable { $0.secureExports = tree.secureExports }
     let diagnostics = ClientDiagnostics(sessions: sessions, problems: problems, clock: clock)
@@ -123,13 +129,16 @@ final class MetadataService: RPCService, ServerParts {
     let recovery = RecoveryMaintenance(
       operations: operations,
       rounds: ExportMaintenance(operations: operations, sessions: sessions, threads: threads),
-      revalidator: Revalidator(operations: operations, directories: directories, threads: threads),
+      revalidator: Revalidator(
+        operations: operations, serveRules: serveRules, directories: directories, threads: threads),
       store: store, leaseSeconds: identity.leaseSeconds, logger: logger)
     // The queue on which clients are created and destroyed. A client may have a hundred thousand
     // opens, and releasing them must not block an event loop.
     let clients = DispatchQueue(label: "p2pnfs.Clients")
     runner = CompoundRunner(
-      operations: operations, threads: threads, connections: connections, clients: clients,
+      operations: operations,
+      sharing: SharingMonitor(operations: operations, serveRules: serveRules), threads: threads,
+      connections: connections, clients: clients,
       callbacks: callbacks, prober: prober, diagnostics: diagnostics,
       directories: blocks.directories, loop: loop, clock: clock)
     maintenance = MetadataMaintenance(
@@ -471,6 +480,7 @@ extension MetadataService {
       sessions.withTable { $0.tableSizes }, operations.tableSizes, operations.fileSystem.tableSizes,
       origin.tableSizes, authority.tableSizes, callbacks.tableSizes, threads.tableSizes,
       peers.gossip?.tableSizes ?? [], sessions.traffic.tableSizes, kerberos.tableSizes,
+      serveRules.tableSizes,
     ]
     return local + parts.joined()
   }

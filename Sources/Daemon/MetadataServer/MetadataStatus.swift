@@ -1,3 +1,5 @@
+import ClusterControl
+import StateStorage
 import AdminAPI
 import AdminServer
 import NFSServer

@@ -1,3 +1,5 @@
+import ClusterControl
+import Origin
 import ClusterRPC
 import NFSServer
 import NFSv4

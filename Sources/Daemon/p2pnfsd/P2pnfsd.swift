@@ -1,3 +1,6 @@
+import PeerCache
+import Supervision
+import StateStorage
 import AdminServer
 import ArgumentParser
 import CLinux

@@ -1,8 +1,8 @@
+import Supervision
 import AdminServer
 import Dispatch
 import Glibc
 import Logging
-import PeerServer
 import Settings
 
 /// Reloads the configuration on SIGHUP. The cluster keys and the settings that can change at run

@@ -6,17 +6,17 @@ import VFS
 /// Either an exported object, kept usable by an open descriptor, or a directory of the pseudo file
 /// system.
 public final class PosixObject: FileObject {
-  enum Backing {
+  package enum Backing {
     case pseudo(PseudoNode)
     case file(File)
   }
 
   /// A class, because every request uses it and one reference is cheaper to count than one per
   /// field.
-  final class File: Sendable {
+  package final class File: Sendable {
     /// Opened with `O_PATH | O_NOFOLLOW`.
-    let descriptor: Descriptor
-    let export: Export
+    package let descriptor: Descriptor
+    package let export: Export
     let mount: FileSystemMount
     let identity: FileIdentity
     /// When the last uncached read of its attributes began, if the mount is remote.
@@ -36,9 +36,9 @@ public final class PosixObject: FileObject {
     }
 
     /// Identifies a file independently of the export through which it is reached.
-    struct Key: FastHashable {
+    package struct Key: FastHashable {
       let device: UInt64
-      let inode: UInt64
+      package let inode: UInt64
       let birthSeconds: Int64
       let birthNanoseconds: UInt32
 
@@ -47,7 +47,7 @@ public final class PosixObject: FileObject {
         (birthSeconds, birthNanoseconds) = (identity.birthSeconds, identity.birthNanoseconds)
       }
 
-      var hashedWords: (UInt64, UInt64) { (inode, device) }
+      package var hashedWords: (UInt64, UInt64) { (inode, device) }
     }
 
     /// Whether its export was withdrawn or its mount replaced, so that its handle may now refer to
@@ -61,7 +61,7 @@ public final class PosixObject: FileObject {
 
   public let handle: NfsFh4
   public let type: NfsFtype4
-  let backing: Backing
+  package let backing: Backing
   /// The read descriptor from the last open, kept for a few seconds to make the next open cheap.
   let idleReader = Mutex<Descriptor?>(nil)
   /// The last result of `AccessControl.isWorldReadable`, and the version that it is for.
@@ -83,7 +83,7 @@ public final class PosixObject: FileObject {
   }
 
   /// Whether the object can change without this kernel's knowledge.
-  var isRemote: Bool {
+  package var isRemote: Bool {
     guard case .file(let file) = backing else { return false }
     return file.mount.remote != nil
   }
@@ -125,7 +125,7 @@ public final class PosixObject: FileObject {
   }
 
   /// Nil for a directory of the pseudo file system.
-  var fileKey: File.Key? {
+  package var fileKey: File.Key? {
     guard case .file(let file) = backing else { return nil }
     return File.Key(file.identity, file.mount)
   }

@@ -180,14 +180,8 @@ extension PosixTree: AttributeReading {
   }
 }
 
-extension PosixTree: ExportPolicy {
-  public func mayBeServedByPeers(_ object: PosixObject) -> Bool {
-    serveRules.mayBeServedByPeers(object)
-  }
-
-  public func isServedPrivately(_ object: PosixObject) -> Bool {
-    object.servesPrivateFiles && !serveRules.isPublic(object)
-  }
+/// What the exports' definitions and the files' permissions allow.
+extension PosixTree {
 
   public func peersAllowed(
     for object: PosixObject
@@ -227,7 +221,7 @@ extension PosixTree: ExportPolicy {
     let status = try host.liveStatus(of: object, file)
     let wanted = Access4(rawValue: .max).applicable(to: object.type)
     let access = Access4(rawValue: try access(to: object, wanted: wanted.rawValue, for: caller))
-    let (value, isReachable) = try serveRules.visibility.classify(
+    let (value, isReachable) = try visibility.classify(
       file, status,
       at: object.handle == directory.handle ? above : Visibility.path(ofEntryIn: above),
       for: permissions.identity(of: caller, in: file.export))

@@ -68,16 +68,17 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public let remoteLocks: RemoteLocks
   /// The cached users and groups of this host.
   public let accounts: NameService
-  /// The rules that decide which files peers may cache.
-  public let serveRules: ServeRules
   /// Lists the files of an export.
   public let scanner: ExportScanner
   /// Finds files by path, for the admin API.
   public let paths: PathResolver
 
   let options: Options
-  let problems: ProblemTracker
-  let host: HostFiles
+  package let store: any StateStore
+  package let visibility: Visibility
+  package let events: TreeEvents
+  package let problems: ProblemTracker
+  package let host: HostFiles
   let changes: ChangeTracker
   let resolver: ObjectResolver
   let permissions: AccessControl
@@ -180,9 +181,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     host = HostFiles(procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles)
     changes = ChangeTracker(host: host, options: options)
     let storage = StableStorage(host: host)
-    serveRules = ServeRules(
-      host: host, key: key,
-      distributed: DistributedFiles(store: store, problems: problems))
+    self.store = store
+    visibility = Visibility(host: host, key: key)
+    events = TreeEvents(visibility: visibility)
     let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
     mountTracker = MountTracker(
       procFD: procFD, cache: cache, removedFiles: removedFiles,
@@ -190,7 +191,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       problems: problems, logger: logger)
     registry = ExportRegistry(
       table: table, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
-      codec: codec, mountTracker: mountTracker, serveRules: serveRules,
+      codec: codec, mountTracker: mountTracker, events: events,
       fileSystemGenerations: fileSystemGenerations, generations: generations,
       portability: portability, options: options, problems: problems, logger: logger)
     monitor = ExportMonitor(
@@ -217,13 +218,13 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       permissions: permissions, changes: changes, attributeReader: attributeReader)
     opener = FileOpener(
       host: host, cache: cache, removedFiles: removedFiles, permissions: permissions,
-      serveRules: serveRules, storage: storage)
+      events: events, storage: storage)
     writer = FileWriter(
       host: host, permissions: permissions, changes: changes, storage: storage, opener: opener)
     mutator = NamespaceMutator(
       host: host, cache: cache, removedFiles: removedFiles, index: index, codec: codec,
       mountTracker: mountTracker, registry: registry, resolver: resolver, permissions: permissions,
-      changes: changes, serveRules: serveRules, storage: storage, names: names, opener: opener,
+      changes: changes, events: events, storage: storage, names: names, opener: opener,
       writer: writer)
     xattrs = ExtendedAttributeStore(
       host: host, permissions: permissions, changes: changes, storage: storage)
@@ -267,7 +268,6 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   ) throws(StateStoreError) -> [String: [UInt8]] {
     let names = [
       FilehandleKey.document, ExportGenerations.document, FileSystemGenerations.document,
-      DistributedFiles.document,
     ]
     var documents: [String: [UInt8]] = [:]
     for name in names { documents[name] = try DirectoryStateStore(directory: directory).read(name) }
@@ -316,7 +316,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
     names.expire(now: now)
-    serveRules.visibility.expire(now: now)
+    visibility.expire(now: now)
   }
 
   /// The number of entries in each long-lived table. docs/design/state.md describes them.
@@ -330,9 +330,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     ]
     let parts: [[TableSize]] = [
       permissions.tableSizes, counts, cache.objects.withLock { $0.tableSizes }, names.tableSizes,
-      serveRules.excludedNames.withLock { $0.tableSizes }, index.tableSizes,
+      index.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
-      accounts.tableSizes, serveRules.visibility.tableSizes, serveRules.distributed.tableSizes,
+      accounts.tableSizes, visibility.tableSizes,
       locker.proxies.tableSizes, remoteLocks.tableSizes,
     ]
     return Array(parts.joined())

@@ -1,3 +1,4 @@
+@testable import ClusterControl
 import FoundationEssentials
 import NIOCore
 import Synchronization
@@ -6,7 +7,6 @@ import Testing
 
 @testable import AdminAPI
 @testable import AdminServer
-@testable import MetadataServer
 
 /// A fake MDS with one file and one job.
 private final class Cluster: ClusterSource {

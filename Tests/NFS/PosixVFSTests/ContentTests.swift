@@ -156,26 +156,6 @@ import Testing
     #expect(try tree.attributes(of: object, mask: Bitmap4()).timeAccess?.seconds == 1000)
   }
 
-  @Test("the serve rule receives the path relative to the export and the file size")
-  func served() throws {
-    try fixture.directory("export/d")
-    try fixture.file("export/d/f.so", "content")
-    try fixture.file("export/secret", "content")
-    let asked = Mutex<[String]>([])
-    let tree = try fixture.tree([
-      ExportDefinition(
-        path: fixture.export, pseudo: "/x",
-        mayServe: { path, size in
-          asked.withLock { $0.append("\(path ?? "?") \(size)") }
-          return path?.hasSuffix(".so") == true
-        })
-    ])
-    #expect(tree.mayBeServedByPeers(try tree.walk("x/d/f.so")))
-    #expect(!tree.mayBeServedByPeers(try tree.walk("x/secret")))
-    #expect(!tree.mayBeServedByPeers(try tree.walk("x/d")))
-    #expect(asked.withLock { $0 } == ["d/f.so 7", "secret 7"])
-  }
-
   @Test("errno values map to NFS statuses, and unknown ones to NFS4ERR_IO")
   func errors() {
     let table: [(Int32, Nfsstat4)] = [

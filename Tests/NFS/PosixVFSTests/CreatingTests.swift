@@ -141,7 +141,7 @@ import VFS
     let file = try #require(new.file)
     #expect(try tree.put("x", at: 999_999, to: file) == 1)
     #expect(try tree.attributes(of: new.object, mask: Bitmap4()).fileid == UInt64(status.st_ino))
-    #expect(tree.mayBeServedByPeers(new.object))
+    #expect(try tree.visibility.publicPath(of: new.object) { nil } == bytes("f"))
     #expect(try tree.walk("f").handle == new.object.handle)
     let later = try fixture.writable(mode)
     #expect(try later.object(new.object.handle, for: rootCaller).handle == new.object.handle)

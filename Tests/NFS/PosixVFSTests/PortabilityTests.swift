@@ -9,48 +9,7 @@ import Testing
 @testable import PosixVFS
 @testable import TestTree
 
-/// A directory that several trees use as their shared store.
-private struct SharedDirectory: StateStore {
-  let files: DirectoryStateStore
-  /// Called before each read with the document's name. The read fails if it returns false.
-  var admits: @Sendable (String) -> Bool = { _ in true }
-  var location: String { "the shared directory" }
-  var isShared: Bool { true }
-
-  init(_ fixture: TreeFixture) { files = DirectoryStateStore(directory: fixture.base) }
-
-  func read(_ name: String) throws(StateStoreError) -> [UInt8]? {
-    guard admits(name) else { throw StateStoreError("\(name) cannot be read") }
-    return try files.read(name)
-  }
-
-  func replace(_ name: String, with bytes: [UInt8]) throws(StateStoreError) {
-    try files.replace(name, with: bytes)
-  }
-
-  func append(_ bytes: [UInt8], to name: String) throws(StateStoreError) {
-    try files.append(bytes, to: name)
-  }
-
-  func remove(_ name: String) throws(StateStoreError) { try files.remove(name) }
-}
-
 extension TreeFixture {
-  fileprivate func definitions(_ name: String) -> [ExportDefinition] {
-    [ExportDefinition(path: path(name), pseudo: "/data", squash: .none)]
-  }
-
-  /// Returns the tree of a new leader, which has an empty state directory.
-  fileprivate func leader(
-    of name: String = "export", options: PosixTree.Options = .init(), store: SharedDirectory? = nil
-  ) throws -> PosixTree {
-    let shared: SharedDirectory = store ?? SharedDirectory(self)
-    return try PosixTree(
-      exports: definitions(name), stateDirectory: path("state\(UInt64.random(in: 0...(.max)))"),
-      store: shared, logger: quiet,
-      options: options)
-  }
-
   /// Checks that neither a standby nor a leader accepts a directory.
   fileprivate func expectRefusal(
     of name: String, options: PosixTree.Options = .init(), because reason: String
@@ -159,39 +118,4 @@ extension TreeFixture {
     #expect(throws: PosixTreeError.self) { _ = try fixture.leader() }
   }
 
-  @Test("a leader serves while the distributed files load, and peers keep their blocks meanwhile")
-  func slowJournal() throws {
-    let fixture = try TreeFixture(on: .tmpfs)
-    func distribute(_ name: String, _ tree: PosixTree) throws -> UInt64 {
-      try fixture.file("export/" + name)
-      let object = try tree.walk("data/" + name)
-      let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
-      try tree.serveRules.recordDistributed(version, of: object)
-      return version.file.high
-    }
-    let first = try fixture.leader()
-    let old = try distribute("old", first)
-    first.serveRules.distributed.queue.sync {}
-    let gate = DispatchSemaphore(value: 0)
-    var store = SharedDirectory(fixture)
-    store.admits = { name in
-      if name == DistributedFiles.document { gate.wait() }
-      return true
-    }
-    let second = try fixture.leader(store: store)
-    let list = second.serveRules.distributed
-    let (new, position) = (try distribute("new", second), list.position)
-    #expect(list.mayKeep(old, 1))
-    #expect(list.mayIncludePrivateFiles(of: 1))
-    gate.signal()
-    list.queue.sync {}
-    #expect(list.withdrawn(since: position) == nil)
-    let next = try fixture.leader().serveRules.distributed
-    next.queue.sync {}
-    for loaded in [list, next] {
-      let kept: [UInt64] = [old, new, 7].filter { loaded.mayKeep($0, 1) }
-      #expect(kept == [old, new])
-      #expect(!loaded.mayIncludePrivateFiles(of: 1))
-    }
-  }
 }

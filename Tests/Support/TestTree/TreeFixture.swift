@@ -265,3 +265,20 @@ extension PosixTree {
     try version(of: object).change
   }
 }
+
+extension TreeFixture {
+  /// Runs a script in the fixture's directory. `attach FILE DIRECTORY [-r]` mounts an image on a
+  /// new loop device; `mount -o loop` would reuse one that another process still holds.
+  func shell(_ script: String) throws {
+    let prelude = """
+      cd \(base); exec >/dev/null
+      attach() {
+        device=$(losetup -f --show $3 $1); status=0
+        mount $3 $device $2 || status=1
+        losetup -d $device; return $status
+      }
+
+      """
+    guard try RunningProgram("sh", ["-ec", prelude + script]).succeeds() else { throw Errno(EIO) }
+  }
+}

@@ -26,8 +26,9 @@ import Testing
     "VFS": [],
     "PosixVFS": ["VFS"],
     "NFSSessions": ["ClusterWire", "VFS"],
-    "NFSState": ["ClusterWire", "NFSSessions", "Placement", "VFS"],
-    "NFSServer": ["ClusterWire", "NFSSessions", "NFSState", "Placement", "VFS"],
+    "Coherence": ["ClusterWire", "VFS"],
+    "NFSState": ["NFSSessions", "Placement", "VFS"],
+    "NFSServer": ["ClusterWire", "Coherence", "NFSSessions", "NFSState", "Placement", "VFS"],
     // Cluster
     "NodeIdentity": ["RPC"],
     "GossipCipher": [],
@@ -49,9 +50,32 @@ import Testing
     "Etcd": ["HTTPClient"],
     "AdminAPI": ["HTTPClient", "Placement"],
     "AdminServer": ["AdminAPI", "CResources", "Placement", "Settings", "Swarm"],
-    "p2pnfsd": [
-      "AdminAPI", "AdminServer", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerServer",
+    "Supervision": ["RPC", "Settings"],
+    "Origin": [
+      "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
+      "Coherence", "NFSServer", "NFSState", "Placement", "PosixVFS", "RPC", "Swarm", "VFS",
+    ],
+    "StateStorage": [
+      "AdminAPI", "AdminServer", "Etcd", "NFSServer", "NFSSessions", "NFSState", "PosixVFS",
       "Settings",
+    ],
+    "ClusterControl": [
+      "AdminAPI", "AdminServer", "Availability", "ClusterRPC", "ClusterWire", "Coherence",
+      "NFSServer", "NFSSessions", "NFSState", "NodeIdentity", "Origin", "Placement", "PosixVFS",
+      "RPC", "Settings", "Swarm", "VFS",
+    ],
+    "PeerCache": [
+      "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "ClusterNode",
+      "ClusterRPC", "ClusterWire", "Coherence", "Membership", "Placement", "RPC",
+      "Swarm",
+    ],
+    "PeerNFS": [
+      "ClusterNode", "ClusterRPC", "ClusterWire", "Coherence", "NFSClient", "NFSSessions",
+      "NodeIdentity", "PeerCache", "RPC", "Settings", "Supervision", "VFS",
+    ],
+    "p2pnfsd": [
+      "AdminServer", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerCache", "PeerServer",
+      "Settings", "StateStorage", "Supervision",
     ],
   ]
 

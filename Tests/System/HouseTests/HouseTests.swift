@@ -136,7 +136,7 @@ enum Repository {
   /// The block exchange's I/O shell is the only exception. NFS operations are not counted.
   @Test("no type is much longer than 800 lines, extensions included")
   func typeLength() throws {
-    let exceptions: Set = ["PeerServer.BlockExchange"]
+    let exceptions: Set = ["PeerCache.BlockExchange"]
     var lengths: [String: Int] = [:]
     for (library, folder) in try Repository.libraries() {
       for file in try Repository.files(folder) where !file.path.contains("/Operations/") {

@@ -1,3 +1,5 @@
+@testable import ClusterControl
+@testable import StateStorage
 import Etcd
 import Foundation
 import Lab
@@ -7,8 +9,6 @@ import NFSSessions
 import NFSState
 import PosixVFS
 import Testing
-
-@testable import MetadataServer
 
 private let timeout = Duration.seconds(30)
 private let quiet = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }

@@ -1,10 +1,9 @@
+@testable import ClusterControl
 import AdminAPI
 import Reports
 import Telemetry
 import TestReports
 import Testing
-
-@testable import MetadataServer
 
 @Suite struct ClusterReportTests {
   private func document() -> ClusterDocument {

@@ -1,3 +1,4 @@
+import Coherence
 import Availability
 import BlockCache
 import ClusterWire

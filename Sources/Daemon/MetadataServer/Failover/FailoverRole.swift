@@ -1,3 +1,5 @@
+import ClusterControl
+import StateStorage
 import AdminServer
 import Etcd
 import Glibc

@@ -1,4 +1,4 @@
-import NFSState
+import Coherence
 import NFSv4
 import NIOCore
 

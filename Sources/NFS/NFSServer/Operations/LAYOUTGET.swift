@@ -1,3 +1,4 @@
+import Coherence
 import NFSSessions
 import NFSState
 import NFSv4

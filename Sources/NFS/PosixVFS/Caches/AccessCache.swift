@@ -91,5 +91,5 @@ struct LookupKey: Hashable, Sendable {
 
 extension FileStatus {
   /// ctime in nanoseconds since 1970.
-  var changed: Int64 { ctime.seconds &* 1_000_000_000 &+ Int64(ctime.nanoseconds) }
+  package var changed: Int64 { ctime.seconds &* 1_000_000_000 &+ Int64(ctime.nanoseconds) }
 }

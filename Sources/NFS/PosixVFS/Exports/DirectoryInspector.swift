@@ -26,8 +26,6 @@ public struct DirectoryInspector {
     public let target: [UInt8]
     /// Whether the file system has extended attributes, and the object has none for clients.
     public let hasNoExtendedAttributes: Bool
-    /// Whether the export's `serve` rules let peers cache its data.
-    public let isCacheable: Bool
     /// The time since its last change; zero if the file system has another clock.
     public let age: Duration
   }
@@ -182,13 +180,11 @@ public struct DirectoryInspector {
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
       if WriterWatch.isBeingWritten(reading) { return nil }
     }
-    let isAvailable = classes[index].value.isPublic || object.servesPrivateFiles
     let age = entry.mount.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
     return Details(
       classIndex: index, target: target,
       hasNoExtendedAttributes: entry.mount.hasExtendedAttributes
         && attributes.lacksUserAttributes,
-      isCacheable: isAvailable && tree.serveRules.isSelected(object),
       age: .seconds(age))
   }
 
@@ -197,7 +193,7 @@ public struct DirectoryInspector {
     _ status: FileStatus
   ) throws(Nfsstat4) -> Class {
     let name = object === directory ? path : Visibility.path(ofEntryIn: path)
-    guard let value = try tree.serveRules.visibility.classify(permissions, entry, status, at: name)
+    guard let value = try tree.visibility.classify(permissions, entry, status, at: name)
     else { throw .NFS4ERR_ACCESS }
     let mask = Bitmap4(attributes: [FATTR4.ACL])
     // A filer would be asked in every directory, whereas a peer asks once for the class.

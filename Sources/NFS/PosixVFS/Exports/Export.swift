@@ -89,7 +89,7 @@ public final class Export: Sendable {
   /// Whether at least some clients may write.
   var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
 
-  var requiresKerberos: Bool { rules.withLock { $0 }.definition.requiresKerberos }
+  package var requiresKerberos: Bool { rules.withLock { $0 }.definition.requiresKerberos }
 
   var updatesAccessTimes: Bool { rules.withLock { $0 }.definition.updatesAccessTimes }
 
@@ -186,7 +186,7 @@ public final class Export: Sendable {
   /// Returns an object's path relative to the export, without leading or trailing slash. Nil if it
   /// lies outside the export or the kernel does not know its path, as on some file systems for a
   /// file opened by handle.
-  func relativePath(of descriptor: borrowing Descriptor, _ procFD: Descriptor) -> [UInt8]? {
+  package func relativePath(of descriptor: borrowing Descriptor, _ procFD: Descriptor) -> [UInt8]? {
     guard let path = try? Linux.linkText("\(descriptor.number)", in: procFD.number),
       var top = try? Linux.linkText("\(root.number)", in: procFD.number)
     else { return nil }

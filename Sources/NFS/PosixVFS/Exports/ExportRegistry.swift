@@ -14,7 +14,7 @@ public final class ExportRegistry: Sendable {
   private let removedFiles: RemovedFiles
   private let codec: FilehandleCodec
   private let mountTracker: MountTracker
-  private let serveRules: ServeRules
+  private let events: TreeEvents
   private let fileSystemGenerations: FileSystemGenerations
   private let generations: ExportGenerations
   private let portability: ExportPortability
@@ -30,7 +30,7 @@ public final class ExportRegistry: Sendable {
   init(
     table: ExportTable, procFD: Descriptor, callers: CallerMode, cache: DescriptorCache,
     removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
-    serveRules: ServeRules,
+    events: TreeEvents,
     fileSystemGenerations: FileSystemGenerations, generations: ExportGenerations,
     portability: ExportPortability, options: PosixTree.Options, problems: ProblemTracker,
     logger: Logger
@@ -41,7 +41,7 @@ public final class ExportRegistry: Sendable {
     self.removedFiles = removedFiles
     self.codec = codec
     self.mountTracker = mountTracker
-    self.serveRules = serveRules
+    self.events = events
     self.fileSystemGenerations = fileSystemGenerations
     self.generations = generations
     self.portability = portability
@@ -76,7 +76,7 @@ public final class ExportRegistry: Sendable {
   public func export(id: UInt32) -> Export? { table.export(id: id) }
 
   /// - Throws: NFS4ERR_DELAY if the export has not started; NFS4ERR_STALE if there is none.
-  func servedExport(id: UInt32) throws(Nfsstat4) -> Export {
+  package func servedExport(id: UInt32) throws(Nfsstat4) -> Export {
     guard let entry = table.entry(id: id) else { throw .NFS4ERR_STALE }
     guard let export = entry.export else { throw .NFS4ERR_DELAY }
     return export
@@ -106,7 +106,7 @@ public final class ExportRegistry: Sendable {
   }
 
   /// Authenticates and decodes a filehandle under the current generation of its export.
-  func decode(_ handle: NfsFh4) throws(Nfsstat4) -> Filehandle {
+  package func decode(_ handle: NfsFh4) throws(Nfsstat4) -> Filehandle {
     let id = Filehandle.exportID(claimedBy: handle) ?? 0
     let generation = table.export(id: id)?.generation.load(ordering: .relaxed) ?? generations[id]
     return try codec.decode(handle, generation: generation)
@@ -227,9 +227,9 @@ public final class ExportRegistry: Sendable {
     generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for (entry, definition) in zip(next.entries, definitions) { entry.export?.adopt(definition) }
-    serveRules.excludedNames.withLock { $0.forget() }
+    events.observer?.exportsWillChange()
     served.withLock { $0 = next }
-    serveRules.permissionsChanged(of: nil)
+    events.permissionsChanged(of: nil)
     let responsive = next.exports.filter(\.isResponsive)
     for export in responsive { removedFiles.prepare(on: export.rootMount, of: export) }
     findAliases(next.exports)

@@ -97,7 +97,7 @@ final class ExportTable: Sendable {
 }
 
 /// A directory of the pseudo file system of one table.
-struct PseudoNode: Sendable {
+package struct PseudoNode: Sendable {
   let table: ExportTable
   let index: Int
 

@@ -14,7 +14,7 @@ import NIOCore
 ///
 /// A filehandle is at most 120 bytes long, stable across restarts and unique per object. It cannot
 /// be forged or altered without the key.
-struct Filehandle: Hashable {
+package struct Filehandle: Hashable {
   enum Body: Hashable {
     case pseudo(fileid: UInt64)
     case kernel(type: Int32, bytes: [UInt8])
@@ -30,7 +30,7 @@ struct Filehandle: Hashable {
   private static let version: UInt8 = 2
 
   var exportID: UInt32
-  var mountID: UInt32
+  package var mountID: UInt32
   var body: Body
   /// Distinguishes the object from one with the same body on a rebuilt or restored file system. See
   /// `FileSystemMount.incarnation(of:_:)`.

@@ -40,7 +40,7 @@ public final class RemovedFiles: Sendable {
   }
 
   /// Whether a path names a file in the hidden directory.
-  static func keeps(_ path: [UInt8]) -> Bool {
+  package static func keeps(_ path: [UInt8]) -> Bool {
     path.split(separator: UInt8(ascii: "/")).dropLast().last.map { $0.elementsEqual(directoryName) }
       ?? false
   }

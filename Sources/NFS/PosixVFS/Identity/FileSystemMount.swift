@@ -3,7 +3,7 @@ import Synchronization
 import Telemetry
 
 /// A file system that is mounted at an export's root or below it.
-final class FileSystemMount: Sendable {
+package final class FileSystemMount: Sendable {
   /// 0 for the export's root, otherwise a hash of the mount point's relative path. Stable across
   /// restarts.
   let id: UInt32

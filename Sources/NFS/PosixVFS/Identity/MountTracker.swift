@@ -46,7 +46,7 @@ public final class MountTracker: Sendable {
   }
 
   /// The mount that a handle names.
-  func mount(id: UInt32, _ export: Export) throws(Nfsstat4) -> FileSystemMount {
+  package func mount(id: UInt32, _ export: Export) throws(Nfsstat4) -> FileSystemMount {
     if let known = export.mount(id: id) { return known }
     return try mount(export) { mountID(of: $0, export) == id }
   }

@@ -1,7 +1,7 @@
 import Glibc
 
 /// The clocks of this host.
-enum HostClock {
+package enum HostClock {
   /// The current time on the clock that the kernel uses for file timestamps.
   static var realtimeNanoseconds: Int64 {
     var time = timespec()
@@ -17,10 +17,10 @@ enum HostClock {
   }
 
   /// The number of days since 1970.
-  static var day: UInt32 { UInt32(clamping: coarse.seconds / 86_400) }
+  package static var day: UInt32 { UInt32(clamping: coarse.seconds / 86_400) }
 
   /// The monotonic time, in seconds.
-  static var uptime: Int64 {
+  package static var uptime: Int64 {
     var time = timespec()
     clock_gettime(CLOCK_MONOTONIC_COARSE, &time)
     return Int64(time.tv_sec)

@@ -6,8 +6,8 @@ import NFSv4
 /// Opens exported objects and reads their status, reporting failures as NFS status codes.
 ///
 /// Objects are held as `O_PATH` descriptors, and are reopened through `procFD` (`/proc/self/fd`).
-final class HostFiles: Sendable {
-  let procFD: Descriptor
+package final class HostFiles: Sendable {
+  package let procFD: Descriptor
   let callers: CallerMode
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
@@ -23,7 +23,7 @@ final class HostFiles: Sendable {
   }
 
   /// The status as clients see it: the hidden link of a removed file is not counted.
-  func status(of descriptor: Descriptor) throws(Nfsstat4) -> FileStatus {
+  package func status(of descriptor: Descriptor) throws(Nfsstat4) -> FileStatus {
     do throws(Errno) {
       return removedFiles.asClientsSee(
         try retryingRefusal(descriptor) { () throws(Errno) in try Linux.status(of: descriptor) })

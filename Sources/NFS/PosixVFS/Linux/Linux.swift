@@ -4,7 +4,7 @@ import NFSv4
 import Synchronization
 
 /// An open file descriptor that is closed when its last reference is released.
-final class Descriptor: Sendable {
+package final class Descriptor: Sendable {
   let number: Int32
   private static let open = Atomic<Int>(0)
   /// The number of open instances.
@@ -22,13 +22,13 @@ final class Descriptor: Sendable {
 }
 
 /// The result of statx(2).
-typealias FileStatus = clinux_statx
+package typealias FileStatus = clinux_statx
 
 extension clinux_statx {
   static let typeMask: UInt16 = 0o170000
 
   /// The object's NFS file type; nil if NFS has no equivalent.
-  var type: NfsFtype4? {
+  package var type: NfsFtype4? {
     switch mode & Self.typeMask {
     case 0o100000: .NF4REG
     case 0o040000: .NF4DIR
@@ -41,7 +41,7 @@ extension clinux_statx {
     }
   }
 
-  var isDirectory: Bool { mode & Self.typeMask == 0o040000 }
+  package var isDirectory: Bool { mode & Self.typeMask == 0o040000 }
 
   /// The device number as one value, for comparison only.
   var device: UInt64 { UInt64(dev_major) << 32 | UInt64(dev_minor) }

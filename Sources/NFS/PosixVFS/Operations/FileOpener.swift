@@ -11,18 +11,18 @@ final class FileOpener: Sendable {
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
   private let permissions: AccessControl
-  let serveRules: ServeRules
+  let events: TreeEvents
   private let storage: StableStorage
 
   init(
     host: HostFiles, cache: DescriptorCache, removedFiles: RemovedFiles, permissions: AccessControl,
-    serveRules: ServeRules, storage: StableStorage
+    events: TreeEvents, storage: StableStorage
   ) {
     self.host = host
     self.cache = cache
     self.removedFiles = removedFiles
     self.permissions = permissions
-    self.serveRules = serveRules
+    self.events = events
     self.storage = storage
   }
 
@@ -207,8 +207,7 @@ final class FileOpener: Sendable {
   ) {
     // Commit data from a request that outlived CLOSE or that opened the file only for itself.
     if isUncommitted { try? storage.synchronize(descriptor) }
-    // If the file has outgrown the size limit for peers, this check records it as excluded.
-    if access.contains(.write) { _ = serveRules.isSelected(object) }
+    if access.contains(.write) { events.observer?.written(object) }
     guard let last = cache.objects.withLock({ $0.unpin(object, for: access) }) else { return }
     removedFiles.release(last)
   }

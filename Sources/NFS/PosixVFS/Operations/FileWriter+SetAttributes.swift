@@ -35,7 +35,7 @@ extension FileWriter {
         }
       }.result
       if new.mode != nil || new.acl != nil || new.uid != nil || new.gid != nil {
-        opener.serveRules.permissionsChanged(
+        opener.events.permissionsChanged(
           of: before, at: file.export.relativePath(of: file.descriptor, host.procFD))
       }
       try storage.synchronize(file, object.type, through: open)

@@ -20,7 +20,7 @@ struct NamespaceMutator: NamespaceMutation {
   let resolver: ObjectResolver
   let permissions: AccessControl
   let changes: ChangeTracker
-  let serveRules: ServeRules
+  let events: TreeEvents
   let storage: StableStorage
   let names: NameResolver
   let opener: FileOpener
@@ -55,8 +55,10 @@ struct NamespaceMutator: NamespaceMutation {
     if let indexed = (try? registry.decode(object.handle))?.indexed {
       record(name, in: parent, of: indexed)
     }
-    serveRules.checkNewName(
-      file.descriptor, object.handle, status, and: (parent, name), file.export)
+    events.observer?.named(
+      object.handle, status,
+      at: [file.export.relativePath(of: file.descriptor, host.procFD), path(of: name, in: parent)],
+      in: file.export)
     try storage.synchronize(file, object.type)
     try storage.synchronize(parent, .NF4DIR)
     return change
@@ -93,7 +95,7 @@ struct NamespaceMutator: NamespaceMutation {
         }
       }
     }.change
-    if let entry { forget(name, in: parent, of: entry) } else { serveRules.recheck(removed) }
+    if let entry { forget(name, in: parent, of: entry) } else { events.observer?.unlinked(removed) }
     try storage.synchronize(parent, .NF4DIR)
     return change
   }
@@ -163,27 +165,23 @@ struct NamespaceMutator: NamespaceMutation {
       }.change
     }.change
     isMoved = true
-    serveRules.permissionsChanged(
+    events.permissionsChanged(
       of: source.status,
-      at: from.export.relativePath(of: from.descriptor, host.procFD).map {
-        $0.isEmpty ? name : $0 + "/".utf8 + name
-      })
+      at: path(of: name, in: from))
     if let target {
       forget(newName, in: to, of: target)
     } else if let replaced {
-      serveRules.recheck(replaced)
+      events.observer?.unlinked(replaced)
     }
     if let indexed {
       record(newName, in: to, of: indexed)
       forgetLocation(name, in: from, of: indexed)
     }
-    serveRules.checkNewName(
-      source.descriptor, codec.encode(source.filehandle), source.status, to.export)
+    events.observer?.named(
+      codec.encode(source.filehandle), source.status,
+      at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export)
     try storage.synchronize(to, .NF4DIR)
     if from.identity != to.identity { try storage.synchronize(from, .NF4DIR) }
-    if source.status.isDirectory, to.export.definition.hasServeRules {
-      serveRules.movedDirectories.wrappingAdd(1, ordering: .releasing)
-    }
     return RenameResult(source: ofSource, target: ofTarget ?? ofSource)
   }
 
@@ -339,10 +337,17 @@ struct NamespaceMutator: NamespaceMutation {
       [PathIndex.Entry(identity: identity, location: location)], exportID: parent.export.id)
   }
 
+  /// Returns the path of a directory's entry below its export.
+  private func path(of name: [UInt8], in parent: PosixObject.File) -> [UInt8]? {
+    parent.export.relativePath(of: parent.descriptor, host.procFD).map {
+      $0.isEmpty ? name : $0 + "/".utf8 + name
+    }
+  }
+
   /// Updates the index and caches after a name was unlinked, and drops the object if that was its
   /// last link. An open file stays usable.
   private func forget(_ name: [UInt8], in parent: PosixObject.File, of entry: Entry) {
-    serveRules.recheck(entry.status)
+    events.observer?.unlinked(entry.status)
     guard let status = try? host.status(of: entry.descriptor) else { return }
     let isGone = status.nlink == 0 || status.isDirectory
     // If the export is an NFS mount, the local NFS client silly-renames a removed file for as long

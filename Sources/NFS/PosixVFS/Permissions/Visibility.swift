@@ -15,7 +15,7 @@ import Synchronization
 /// Changes to the object itself and changes by clients take effect immediately. Changes that local
 /// processes make to the directories above it take effect within a second, which is before peers
 /// can fetch anything that was written after them.
-final class Visibility: Sendable {
+package final class Visibility: Sendable {
   /// Cached results are valid while this value stays the same.
   struct Stamp: Hashable, Sendable {
     var second: Int64
@@ -34,9 +34,9 @@ final class Visibility: Sendable {
   }
 
   /// A path of an object below its export, and the object's class at that path.
-  struct Name: Sendable {
-    var path: [UInt8]
-    var permissionClass: PermissionClass
+  package struct Name: Sendable {
+    package var path: [UInt8]
+    package var permissionClass: PermissionClass
   }
 
   private struct Directory: Hashable, Sendable {
@@ -63,7 +63,8 @@ final class Visibility: Sendable {
   /// Returns a path below the export by which every user can read an object; nil if none is known.
   /// - Parameter hint: a path that the object had earlier. The kernel may know no path for a file
   ///   opened by its handle.
-  func publicPath(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]? {
+  package func publicPath(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]?
+  {
     guard case .file(let file) = object.backing else { return nil }
     let (stamp, export) = (self.stamp, file.export)
     let status = try host.status(of: file.descriptor)
@@ -86,7 +87,7 @@ final class Visibility: Sendable {
   }
 
   /// Whether every user can read the object at a path. Its own permissions are not cached.
-  func isPublic(
+  package func isPublic(
     _ object: Descriptor, _ status: FileStatus, at path: [UInt8], in export: Export
   ) throws(Nfsstat4) -> Bool {
     guard try guards(above: path, in: export) == [] else { return false }
@@ -109,7 +110,7 @@ final class Visibility: Sendable {
 
   /// Returns the known paths of an object. A file with hard links can have a class for each.
   /// - Parameter hint: see `publicPath`.
-  func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [Name] {
+  package func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [Name] {
     guard case .file(let file) = object.backing else { return [] }
     let (stamp, status) = (self.stamp, try host.liveStatus(of: object, file))
     let memo = object.visibility.withLock { $0 }
@@ -201,7 +202,7 @@ final class Visibility: Sendable {
   }
 
   /// Returns the distinct digests of a path's guards, sorted; nil if they cannot be read.
-  func guards(above path: [UInt8], in export: Export) throws(Nfsstat4) -> [UInt64]? {
+  package func guards(above path: [UInt8], in export: Export) throws(Nfsstat4) -> [UInt64]? {
     let stamp = self.stamp
     var (unknown, guards) = ([Directory](), [UInt64]())
     for above in Self.directories(above: path) {
@@ -229,7 +230,7 @@ final class Visibility: Sendable {
   }
 
   /// Opens a path below an export; nil if the path cannot be resolved.
-  func open(_ path: [UInt8], in export: Export) throws(Nfsstat4) -> Descriptor? {
+  package func open(_ path: [UInt8], in export: Export) throws(Nfsstat4) -> Descriptor? {
     guard !path.isEmpty else { return export.root }
     do throws(Errno) {
       return try host.open(path: path, below: export.root)

@@ -1,7 +1,8 @@
+@testable import PeerCache
+import Coherence
 import AdminAPI
 import ClusterNode
 import ClusterWire
-import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
@@ -13,7 +14,6 @@ import Testing
 import VFS
 
 @testable import BlockStore
-@testable import PeerServer
 
 /// The sources to which a peer attributes the bytes that it sends to clients.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct ByteSourceTests {

@@ -1,9 +1,10 @@
+@testable import PeerCache
+import Coherence
 import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
 import NFSServer
-import NFSState
 import NIOCore
 import NIOPosix
 import NodeIdentity

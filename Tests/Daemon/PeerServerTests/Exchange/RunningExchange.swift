@@ -1,7 +1,8 @@
+@testable import PeerCache
+import Coherence
 import ClusterWire
 import Availability
 import NFSServer
-import NFSState
 import NIOCore
 import NIOPosix
 import NodeIdentity
@@ -14,7 +15,6 @@ import Testing
 
 @testable import BlockStore
 @testable import ClusterRPC
-@testable import PeerServer
 @testable import TestMember
 
 /// A running exchange for member 1, with its cache and a scripted MDS.

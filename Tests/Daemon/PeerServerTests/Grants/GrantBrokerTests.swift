@@ -1,6 +1,8 @@
+@testable import PeerNFS
+@testable import PeerCache
+import Coherence
 import ClusterRPC
 import NFSServer
-import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
@@ -13,7 +15,6 @@ import Testing
 import Support
 
 @testable import NFSClient
-@testable import PeerServer
 
 @Suite struct GrantBrokerTests {
   @Test("no READ error makes the Linux client sleep, fail or send every READ twice")
@@ -41,7 +42,7 @@ import Support
         configuration: MetadataClient.Configuration(
           addresses: [Endpoint(host: "127.0.0.1", port: 1)],
           owner: ClientOwner4(verifier: 1, ownerid: [1]),
-          credential: .none, security: NodeCredentials(), registration: nil),
+          credential: .none, security: NodeCredentials()),
         grants: grants, group: MultiThreadedEventLoopGroup.singleton, logger: quiet,
         onRegistered: { _, _ in })
       broker = GrantBroker(

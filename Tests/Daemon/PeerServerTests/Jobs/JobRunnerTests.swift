@@ -1,9 +1,11 @@
+@testable import PeerNFS
+@testable import PeerCache
+import Coherence
 import AdminAPI
 import ClusterNode
 import ClusterRPC
 import Foundation
 import NFSServer
-import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
@@ -39,7 +41,7 @@ import Testing
       configuration: MetadataClient.Configuration(
         addresses: [Endpoint(host: "127.0.0.1", port: 1)],
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
-        credential: .none, security: NodeCredentials(), registration: nil),
+        credential: .none, security: NodeCredentials()),
       grants: GrantStore(lease: LeaseClock()),
       group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _ in })
     let gossip = ClusterGossip(

@@ -1,5 +1,6 @@
+@testable import PeerNFS
+import Coherence
 import Logging
-import NFSState
 import NFSv4
 import NIOPosix
 import NodeIdentity
@@ -10,8 +11,6 @@ import Synchronization
 import TestPKI
 import TestSupport
 import Testing
-
-@testable import PeerServer
 
 @Suite(.timeLimit(.minutes(1))) struct MetadataClientTests {
   @Test(
@@ -28,7 +27,7 @@ import Testing
       configuration: MetadataClient.Configuration(
         addresses: [Endpoint(host: "127.0.0.1", port: server.port)],
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
-        credential: .none, security: local, registration: nil),
+        credential: .none, security: local),
       grants: GrantStore(lease: LeaseClock()), group: group,
       logger: warnings.logger,
       onRegistered: { _, _ in })

@@ -1,3 +1,4 @@
+@testable import PeerNFS
 import Foundation
 import InProcessCluster
 import NFSv4
@@ -6,8 +7,6 @@ import ONCRPC
 import RawNFS
 import TestSupport
 import Testing
-
-@testable import PeerServer
 
 /// Calls of a mount that the peer passes to the MDS. The export /rw is writable.
 @Suite struct RelayTests {

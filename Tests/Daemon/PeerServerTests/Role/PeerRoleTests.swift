@@ -1,3 +1,4 @@
+@testable import PeerNFS
 import Logging
 import NFSv4
 import NIOCore
@@ -8,7 +9,6 @@ import Testing
 
 @testable import ClusterRPC
 @testable import NFSClient
-@testable import PeerServer
 
 @Suite(.serialized, .timeLimit(.minutes(1))) struct PeerRoleTests {
   private static let routed = ScriptedMetadataServer.routedHandle

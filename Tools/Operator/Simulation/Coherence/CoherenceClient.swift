@@ -1,3 +1,4 @@
+import Coherence
 import NFSServer
 import NFSState
 import NFSv4

@@ -1,3 +1,4 @@
+import Coherence
 import BlockCache
 import NFSServer
 import NFSState

@@ -1,3 +1,4 @@
+import Coherence
 import NFSClient
 import NFSServer
 import NFSState

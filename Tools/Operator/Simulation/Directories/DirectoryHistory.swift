@@ -1,4 +1,4 @@
-import NFSState
+import Coherence
 import Support
 
 /// A bug that is injected into a `DirectoryHistory` to test that the checker detects it.

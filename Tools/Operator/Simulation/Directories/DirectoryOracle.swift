@@ -1,5 +1,5 @@
+import Coherence
 import ClusterWire
-import NFSState
 import NFSv4
 import Support
 

@@ -1,6 +1,6 @@
+import Coherence
 import ClusterWire
 import NFSServer
-import NFSState
 import NFSv4
 
 /// Builds the directory objects of one run of the MDS, with the steps of `DirectoryExport`.

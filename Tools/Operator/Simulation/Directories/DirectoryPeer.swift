@@ -1,3 +1,4 @@
+import Coherence
 import ClusterWire
 import NFSClient
 import NFSState

@@ -1,6 +1,6 @@
+import Coherence
 import ClusterWire
 import LoadGenerator
-import NFSState
 import Swarm
 
 /// The directory objects, bundles and blocks that a peer with an empty cache must load to serve a

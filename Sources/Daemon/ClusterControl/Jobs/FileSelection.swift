@@ -1,0 +1,131 @@
+import Origin
+import AdminAPI
+import AdminServer
+import ClusterWire
+import FoundationEssentials
+import NFSv4
+import PosixVFS
+import VFS
+
+/// The files at or below some paths to which a job applies, and those that it has to skip.
+///
+/// Symbolic links are followed within their export, and each file is listed once. With
+/// `serve.metadata`, the list includes the directories for `warm`, and their packs of small files
+/// for `evict` and `check`.
+struct FileSelection: Sendable {
+  private(set) var files: [JobFile] = []
+  private(set) var skipped = JobDocument.Skipped()
+  /// Whether a file has just been written, so that peers cannot fetch it yet.
+  private(set) var hasUnsettled = false
+  private var handles: Set<NfsFh4> = []
+  /// The directories whose packs belong to the job.
+  private var directories: Set<[UInt8]> = []
+
+  /// Lists the files. May block on disk I/O.
+  /// - Parameter within: see `JobRequest.within`.
+  init(_ paths: [String], within: [String]?, for action: JobAction, under serveRules: ServeRules)
+    throws(AdminRefusal)
+  {
+    let tree = serveRules.tree
+    var seen: Set<NfsFh4> = []
+    let allowed = within?.compactMap { try? tree.paths.follow($0).path }
+    for path in paths {
+      let (top, real) = try Self.object(at: path, in: tree)
+      let isWhole = tree.paths.walk(top, path: real, within: allowed, seen: &seen) { found, path in
+        do throws(Nfsstat4) {
+          try add(found.get(), at: path, for: action, under: serveRules)
+        } catch {
+          skipped.add(path, reason: Self.reason(error))
+        }
+        return files.count <= JobTable.fileLimit
+      }
+      guard isWhole else { throw MetadataCluster.tooManyFiles }
+      // A small file is also cached in a bundle of its directory.
+      if [.evict, .check].contains(action), top.type == .NF4REG, top.isMetadataServedByPeers,
+        let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
+      {
+        let parent = try Self.object(at: real + "/..", in: tree).object
+        directories.insert(Array(parent.handle.bytes.readableBytesView))
+      }
+    }
+    files += serveRules.distributed.packs(of: directories).map {
+      JobFile(handle: Data($0.directory).base64EncodedString(), change: $0.id, size: 0)
+    }
+    guard files.count <= JobTable.fileLimit else { throw MetadataCluster.tooManyFiles }
+    guard files.isEmpty, !paths.isEmpty else { return }
+    let example = skipped.examples.first.map { "\($0.path): \($0.reason)" }
+    throw .absent("no cacheable files found: \(example ?? "all are empty")")
+  }
+
+  /// Returns the object to which an operator's path leads, and a path to it without links.
+  static func object(at path: String, in tree: PosixTree) throws(AdminRefusal)
+    -> (object: PosixObject, path: String)
+  {
+    guard path.hasPrefix("/") else {
+      throw .invalid("path must be absolute, as clients see it (starting with /)")
+    }
+    do throws(Nfsstat4) {
+      return try tree.paths.follow(path)
+    } catch {
+      let top = "/" + path.split(separator: "/").prefix(1).joined()
+      let absent =
+        (try? tree.paths.object(atPath: top)) != nil
+        ? "no such file"
+        : "no such file; start the path with the export's name, as in 'mount SERVER:/NAME'"
+      throw .absent("\(path): \(error == .NFS4ERR_NOENT ? absent : reason(error))")
+    }
+  }
+
+  /// Returns why the export's settings keep a file from peers; nil if they do not.
+  static func exclusion(of file: PosixObject, under serveRules: ServeRules) -> String? {
+    if !serveRules.isSelected(file) { return "the export's 'serve' rules exclude it" }
+    guard !serveRules.mayBeServedByPeers(file) else { return nil }
+    if file.requiresKerberos {
+      return
+        "it is private, like every file of an export that requires Kerberos; set 'serve.private'"
+    }
+    return "it is private (its mode, its ACL or a parent directory keeps some user from reading"
+      + " it), and the export does not set 'serve.private'; set that, or make the file readable"
+      + " and its directories searchable for all users (chmod a+rX)"
+  }
+
+  private static func reason(_ status: Nfsstat4) -> String {
+    switch status {
+    case .NFS4ERR_XDEV: "it is a symbolic link that leads out of the export"
+    case .NFS4ERR_NOENT, .NFS4ERR_NOTDIR, .NFS4ERR_STALE:
+      "it is a dangling symbolic link, or has just been removed"
+    case .NFS4ERR_PERM: "it is outside the directories of --within"
+    case .NFS4ERR_SYMLINK: "its symbolic links form a loop"
+    default: "the server cannot read it (\(status))"
+    }
+  }
+
+  private mutating func add(
+    _ object: PosixObject, at path: String, for action: JobAction, under serveRules: ServeRules
+  ) throws(Nfsstat4) {
+    let version = try serveRules.tree.version(of: object)
+    guard handles.insert(object.handle).inserted else { return }
+    let handle = Array(object.handle.bytes.readableBytesView)
+    if object.type == .NF4DIR {
+      guard object.isMetadataServedByPeers else { return }
+      if [.evict, .check].contains(action) { directories.insert(handle) }
+      guard action == .warm, serveRules.isPublic(object) else { return }
+    } else {
+      guard version.size > 0 else { return }
+      // A file that has just become private may still be cached or pinned.
+      let isRemoval = [.evict, .unpin].contains(action) && serveRules.isSelected(object)
+      if !isRemoval, let reason = Self.exclusion(of: object, under: serveRules) {
+        return skipped.add(path, reason: reason)
+      }
+      if action == .warm, object.requiresKerberos {
+        return skipped.add(
+          path, reason: "its export requires Kerberos; read it as a user on each node instead")
+      }
+    }
+    hasUnsettled = hasUnsettled || !version.isSettled
+    files.append(
+      JobFile(
+        handle: Data(handle).base64EncodedString(), change: version.change,
+        size: object.type == .NF4DIR ? 0 : version.size))
+  }
+}

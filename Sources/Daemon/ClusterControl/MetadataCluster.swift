@@ -1,0 +1,342 @@
+import PosixVFS
+import AdminAPI
+import AdminServer
+import Dispatch
+import FoundationEssentials
+import NFSServer
+import NFSState
+import NFSv4
+import NIOCore
+import Settings
+import Support
+import Swarm
+import Synchronization
+import Telemetry
+
+/// The operator's view of the cluster and its jobs. Peers send reports here and receive their jobs
+/// in the replies.
+///
+///     peer ── REPORT ─▶ PeerReportTable, EventLog         GET /v1/cluster, /v1/events
+///          ◀── jobs ─── JobTable ◀────────────────── POST /v1/jobs
+package final class MetadataCluster: ClusterSource {
+  let service: any ServerParts
+  package let state: Mutex<ClusterTables>
+  /// The block exchange settings from the configuration file.
+  let fileSettings: OriginExchange.Settings
+  let threads: AdminThreads
+  let events: EventLog
+  let documents: ClusterDocuments
+
+  /// - Parameters:
+  ///   - events: the log that receives the peers' events.
+  ///   - nfs: the address on which NFS is served.
+  package init(
+    service: any ServerParts, documents: ClusterDocuments, events: EventLog,
+    nfs: String
+  ) {
+    self.documents = documents
+    self.service = service
+    threads = AdminThreads(service.operations.fileSystem.registry)
+    self.events = events
+    fileSettings = service.origin.withExchange { $0.settings }
+    state = Mutex(
+      ClusterTables(
+        reports: PeerReportTable(address: nfs, now: service.operations.currentTime),
+        policies: PolicyRollout(kept: documents.initialPolicy)))
+    service.origin.onReport { [weak self] member, address, json in
+      self?.reported(json, by: member, at: address)
+    }
+    service.origin.access?.onWarmQuery { [weak self] member, file in
+      let handle = Data(file.bytes.readableBytesView).base64EncodedString()
+      return self?.state.withLock { $0.isWarming(handle, at: member) }
+    }
+    service.origin.onUnchangedReport { [weak self] member in
+      self?.reportedUnchanged(by: member) ?? false
+    }
+    service.onLeave { [weak self] member in
+      guard let self else { return }
+      let now = self.now
+      self.state.withLock { $0.reports.left(member, now: now) }
+    }
+    runLocalPolicy()
+    documents.tick(self)
+  }
+
+  package var now: Instant { service.operations.currentTime }
+
+  /// Updates statistics, jobs and policies. Call it about once a second.
+  package func tick() {
+    let (readBytes, blockBytes) = (
+      Int(clamping: service.operations.counters.readByteCount),
+      Int(clamping: service.blocks.storedBytes.value)
+    )
+    let now = now
+    let files = service.operations.counters.takeFileSamples().map { file, byteCount in
+      PeerReport.FileUse(
+        handle: Data(file.bytes.readableBytesView).base64EncodedString(), bytes: byteCount)
+    }
+    state.withLock { state in
+      state.reports.servedDirectly(files, now: now)
+      state.reports.tick(
+        readBytes: readBytes, blockBytes: blockBytes, time: EventLog.wallClock(), now: now)
+      state.handOverJobs(now: now)
+      let reports = state.reports
+      state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
+    }
+    service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
+    service.sharing.tick(now: now)
+    tickTuning(now)
+    documents.tick(self)
+  }
+
+  private func reported(
+    _ json: [UInt8], by caller: MemberIdentity, at address: HostAddress
+  ) -> [UInt8]? {
+    guard var report = try? PeerReport(json: json) else { return nil }
+    let member = caller.id
+    report.name = caller.name
+    let last = state.withLock { $0.reports.entries[member]?.answer }
+    let server = dataServer(of: member, formerly: last?.server)
+    // Jobs select peers by name and locality, so the MDS does not rely on a peer's own claims.
+    let declared = Locality(zone: report.zone, rack: report.rack, node: report.node)
+    let locality =
+      server?.locality
+      ?? service.operations.selector.locality(ofServerAt: [address], declared: declared)
+    (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
+    // The MDS knows the address that clients use better than a peer that listens on a wildcard
+    // address.
+    if let server {
+      report.address = server.addressText
+      let accepts = report.acceptsKerberos == true
+      service.operations.withState { $0.devices.setAcceptsKerberos(accepts, of: server.id) }
+    } else if let listening = Endpoint(report.address), listening.isEverywhere,
+      let host = IPAddress(bytes: address)
+    {
+      report.address = Endpoint(host: "\(host)", port: listening.port).description
+    }
+    // Skip membership events, because every member reports them and the MDS logs them itself.
+    for event in report.events where !event.message.hasPrefix("member ") {
+      var event = event
+      event.node = report.name
+      events.add(event)
+    }
+    report.events = []
+    let (now, time) = (now, EventLog.wallClock())
+    let reads = report.reads.take()
+    let decisions = report.decisions.take()
+    let (work, exports) = state.withLock { state in
+      let isKnown = state.reports.reported(report, by: member, now: now)
+      if let reads { state.reads.reported(reads, by: member, time: time, now: now) }
+      if let decisions { state.decisions.reported(decisions, by: "\(member.rawValue)", time: time) }
+      let exports = isKnown ? state.reports.entries[member]?.exports : nil
+      return (state.reply(to: report, by: member, isKnown: isKnown, now: now), exports)
+    }
+    service.sharing.record(exports ?? [])
+    let reply = addressed(work, to: server)
+    guard let encoded = last?.reply == reply ? last?.json : try? reply.json() else { return nil }
+    // Do not cache a reply with jobs or a policy: the MDS resends those until they are confirmed.
+    if reply.jobs.isEmpty, reply.policy == nil {
+      let answer = PeerReportTable.Answer(reply: reply, json: encoded, server: server?.id)
+      state.withLock { $0.reports.entries[member]?.answer = answer }
+    }
+    return encoded
+  }
+
+  /// Handles an empty report without any JSON, on the event loop.
+  /// - Returns: whether the previous reply is still valid. If not, the peer sends a full report.
+  private func reportedUnchanged(by member: MemberID) -> Bool {
+    let now = now
+    let known = state.withLock { state -> (last: PeerReportTable.Answer, work: ReportReply)? in
+      guard let entry = state.reports.entries[member], let last = entry.answer else { return nil }
+      state.reports.reportedUnchanged(by: member, now: now)
+      return (last, state.reply(to: entry.report, by: member, isKnown: true, now: now))
+    }
+    guard let (last, work) = known else { return false }
+    let server = dataServer(of: member, formerly: last.server)
+    return server?.id == last.server && addressed(work, to: server) == last.reply
+  }
+
+  /// Returns a member's registration. A restarted peer has two until the previous one expires.
+  private func dataServer(of member: MemberID, formerly id: UInt64?) -> RegisteredDataServer? {
+    service.operations.withState { state in
+      if let id, let server = state.devices.servers[id], server.isReachable { return server }
+      let owned = state.devices.servers.values.filter { $0.member == member }
+      return owned.first(where: \.isReachable) ?? owned.first
+    }
+  }
+
+  /// Adds the peer's assignment and the address of the MDS to a reply.
+  private func addressed(_ reply: ReportReply, to server: RegisteredDataServer?) -> ReportReply {
+    var reply = reply
+    reply.assignment = server.map { server in
+      PeerAssignment(
+        zone: server.locality.zone, rack: server.locality.rack, node: server.locality.node,
+        addressIndex: server.usableAddressIndex)
+    }
+    reply.mdsAddress = service.announcedAddress
+    reply.usesKerberos = service.kerberos.keys.isRequired ? true : nil
+    if let server, case .unreachable(let failures) = Self.standing(of: server) {
+      reply.probeFailures = failures
+    }
+    return reply
+  }
+
+  // MARK: Queries
+
+  package func cluster() async -> ClusterDocument {
+    let document = await threads.run { () throws(AdminRefusal) in
+      let (reports, policy) = self.state.withLock { ($0.reports, $0.policies.local) }
+      let servers = self.service.operations.withState { Array($0.devices.servers.values) }
+      let byMember = Dictionary(servers.map { ($0.member, $0) }) { $0.isSelectable ? $0 : $1 }
+      var document = reports.document(
+        time: EventLog.wallClock(), now: self.now,
+        standing: { byMember[$0].map(Self.standing) ?? .unregistered },
+        path: { self.path($0) })
+      document.mds.policy = policy
+      return document
+    }
+    return (try? document.get()) ?? ClusterDocument()
+  }
+
+  private static func standing(of server: RegisteredDataServer) -> PeerReportTable.Standing {
+    let failures = server.probeFailures
+    if server.isSelectable { return failures.isEmpty ? .used : .partlyUnreachable(failures) }
+    guard server.isReachable, server.usableAddressIndex == nil else { return .notUsed }
+    return failures.isEmpty ? .probing : .unreachable(failures)
+  }
+
+  /// Returns the path of a file from its filehandle in base64. May block on disk I/O.
+  func path(_ handle: String) -> String? {
+    guard let bytes = Data(base64Encoded: handle) else { return nil }
+    let (tree, file) = (service.operations.fileSystem, NfsFh4(ByteBuffer(bytes: bytes)))
+    guard tree.registry.export(id: tree.exportID(of: file))?.isResponsive != false else {
+      return nil
+    }
+    return tree.paths.path(of: file)
+  }
+
+  package func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument {
+    try await threads.run(for: [path]) { () throws(AdminRefusal) in
+      var document = try self.fileMap(path)
+      document.unshared = self.service.sharing.paths(below: path)
+      return document
+    }.get()
+  }
+
+  package func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
+    -> ChoiceDocument
+  {
+    guard let address = IPAddress(client) else {
+      throw .invalid("client must be an IPv4 or IPv6 address")
+    }
+    let ids: [UInt32]? = if let user { try MountExplainer.ids(of: user) } else { nil }
+    return try await threads.run(for: [path]) { () throws(AdminRefusal) in
+      var document = try self.choice(path, client: address)
+      document.kerberos = try KerberosExplainer(self.service, client: address).notes(on: document) {
+        self.state.withLock { $0.reports.entries.values.map(\.report) }
+      }
+      document.unshared = self.service.sharing.paths(below: path)
+      if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
+      return document
+    }.get()
+  }
+
+  // MARK: Jobs
+
+  /// How long after startup a job for all peers is delayed, because peers reconnect one by one.
+  private static let returnTime = Duration.seconds(5)
+
+  package func issue(_ request: JobRequest) async throws(AdminRefusal) -> JobDocument {
+    guard request.peers != [] else { throw .emptyPeerList }
+    try await documents.load(self)
+    if request.peers == nil, now.sinceOrigin < Self.returnTime {
+      try? await Task.sleep(for: Self.returnTime - now.sinceOrigin)
+    }
+    let now = now
+    let (peers, unknown) = state.withLock { state in
+      state.handOverJobs(now: now)
+      return state.reports.peers(named: request.peers ?? [], includingUnresponsive: true, now: now)
+    }
+    guard unknown.isEmpty else {
+      throw .absent("no peer matches \(unknown.joined(separator: ", ")); see 'p2pnfs peers'")
+    }
+    guard !peers.isEmpty else { throw .conflict("no peers are reporting to this MDS") }
+    let paths = request.paths ?? []
+    guard paths.isEmpty != request.action.takesFiles else {
+      throw .invalid(
+        request.action.takesFiles
+          ? "\(request.action.rawValue) requires paths"
+          : "\(request.action.rawValue) takes no paths")
+    }
+    if let rate = request.bytesPerSecond, rate < 1 {
+      throw .invalid("bytes_per_second must be greater than 0")
+    }
+    if let copies = request.copies, copies < 1 || request.action != .warm || request.peers != nil {
+      throw .invalid("copies must be at least 1, and is only for warming all peers")
+    }
+    if let copies = request.copies, copies > peers.count {
+      throw .invalid("\(copies) copies need as many peers, but only \(peers.count) are reporting")
+    }
+    let found = try await files(of: request)
+    let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
+    do throws(JobTable.Refusal) {
+      try state.withLock { state throws(JobTable.Refusal) in
+        let reports = state.reports
+        try state.jobs.issue(
+          id: id, request.action, paths: paths, files: found.files, skipped: found.skipped,
+          to: peers,
+          bytesPerSecond: request.bytesPerSecond, copies: request.copies, now: now,
+          peer: { reports.name(of: $0, now: now) })
+      }
+    } catch {
+      switch error {
+      case .tooManyJobs:
+        throw .conflict("\(JobTable.jobLimit) jobs are still running; wait or cancel one")
+      case .tooManyFiles: throw Self.tooManyFiles
+      case .nobody: throw .conflict("no peers are reporting to this MDS")
+      }
+    }
+    return try await saved(job: id)
+  }
+
+  /// Returns a job once its latest change is stored.
+  private func saved(job id: String) async throws(AdminRefusal) -> JobDocument {
+    try await documents.save(self)
+    guard let document = try await jobs().first(where: { $0.id == id }) else {
+      throw .conflict("the job has already been removed")
+    }
+    return document
+  }
+
+  package func jobs() async throws(AdminRefusal) -> [JobDocument] {
+    try await documents.load(self)
+    let now = now
+    return state.withLock { state in
+      state.jobs.documents(now: now) { state.reports.name(of: $0, now: now) }
+    }
+  }
+
+  package func cancel(_ id: String) async throws(AdminRefusal) -> JobDocument {
+    try await documents.load(self)
+    guard state.withLock({ $0.jobs.cancel(id) }) else {
+      throw .absent("no running job has this ID")
+    }
+    return try await saved(job: id)
+  }
+
+  static let tooManyFiles = AdminRefusal.conflict(
+    "more than \(JobTable.fileLimit) files selected; start one job per directory")
+}
+
+extension MetadataCluster {
+  package var tableSizes: [TableSize] {
+    let sharing = service.sharing.tableSizes
+    return state.withLock { state -> [TableSize] in
+      let parts = [
+        state.reports.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,
+        state.reads.tableSizes, sharing,
+      ]
+      return Array(parts.joined())
+    }
+  }
+}

@@ -1,0 +1,193 @@
+import Origin
+import AdminAPI
+import NFSServer
+import NFSSessions
+import NFSState
+import NFSv4
+import PosixVFS
+import Support
+import Telemetry
+import VFS
+
+/// Finds out why calls reach the MDS instead of a peer. Thread-safe.
+package final class SharingMonitor: Sendable {
+  let table = TableLock(SharingTable())
+  private let paths = TableLock(UnsharedPaths())
+  private let operations: MetadataOperations<PosixTree>
+  private let serveRules: ServeRules
+
+  package init(operations: MetadataOperations<PosixTree>, serveRules: ServeRules) {
+    self.operations = operations
+    self.serveRules = serveRules
+  }
+
+  /// Counts a COMPOUND that has ended. Call it on the thread that ran its last operation.
+  package func record(_ work: MetadataOperations<PosixTree>.Work) {
+    let (caller, meter) = (work.run.caller, work.run.meter)
+    guard meter.exportID != 0, caller.member == nil || caller.relay != nil,
+      work.run.status != .NFS4ERR_DELAY, !work.isReferred, let object = work.object
+    else { return }
+    object.filerTraffic?.recordServed(calls: 1, readBytes: meter.readBytes)
+    var reading = meter.readBytes > 0 ? reason(forReading: object, by: caller) : nil
+    if reading == .fallback, work.isDirect { reading = .loneReader }
+    let route: SharingTable.Route =
+      if work.isChange {
+        .change
+      } else if caller.relay != nil {
+        // A peer cannot tell this, because it knows nothing about what is in a private directory.
+        lacksServePrivate(object) ? .private : .relayed
+      } else if caller.usesKerberos {
+        reading ?? .kerberos
+      } else {
+        reading ?? (object.isMetadataServedByPeers ? .directMount : .noMetadata)
+      }
+    table.withLock { table in
+      table.add(route, export: meter.exportID, calls: 1)
+      if route == .directMount {
+        table.directClients[meter.exportID, default: []].insert(work.clientid)
+      }
+      if let reading { table.add(reading, export: meter.exportID, bytes: meter.readBytes) }
+    }
+    // The other reasons apply to a whole export or client, so a path would add nothing.
+    guard caller.relay != nil || [.changed, .notCacheable, .private].contains(reading) else {
+      return
+    }
+    let detail: SharingTable.Route =
+      switch work.stateOperation {
+      case .OP_LOCK, .OP_LOCKU, .OP_LOCKT: .lock
+      case nil: route == .relayed ? .lookup : route == .change ? .write : route
+      default: route == .private ? route : .open
+      }
+    func add(at path: String?) -> Bool {
+      paths.withLock {
+        $0.add(reading ?? detail, on: object.handle, at: path, bytes: meter.readBytes)
+      }
+    }
+    if !add(at: nil) { _ = add(at: operations.fileSystem.paths.path(of: object)) }
+  }
+
+  /// Forgets the oldest counts. Call it about once a second.
+  func tick(now: Instant) {
+    let direct = table.withLock { $0.directClients }.values.joined()
+    let gone = operations.sessions.withTable { clients in direct.filter { !clients.hasLease($0) } }
+    table.withLock { table in
+      table.tick(now: now)
+      table.directClients = table.directClients.mapValues { $0.subtracting(gone) }.filter {
+        !$1.isEmpty
+      }
+    }
+    paths.withLock { $0.tick(now: now) }
+  }
+
+  /// See `UnsharedPaths.largest`.
+  func paths(below top: String) -> [SharingDocument.Path] {
+    paths.withLock { $0 }.largest(below: top)
+  }
+
+  /// The shares of each export, with the paths that cause them.
+  package var documents: [SharingDocument] {
+    summary.map {
+      var document = $0.document
+      document.paths = paths(below: document.path)
+      return document
+    }
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("sharing_counts", table.withLock { $0.count }),
+      TableSize("unshared_paths", paths.withLock { $0.count }),
+    ]
+  }
+
+  private func lacksServePrivate(_ object: PosixObject) -> Bool {
+    let tree = operations.fileSystem
+    return !object.servesPrivateFiles && !serveRules.isPublic(object)
+      && (try? tree.version(of: object))?.hasName == true
+  }
+
+  private func reason(forReading file: PosixObject, by caller: Caller) -> SharingTable.Route {
+    let tree = operations.fileSystem
+    guard serveRules.isSelected(file) else { return .notCacheable }
+    if lacksServePrivate(file) { return .private }
+    guard let version = try? tree.version(of: file), version.isSettled, version.hasName,
+      !operations.withState({ $0.index.files.isClosedToPeers(file.handle) })
+    else { return .changed }
+    guard caller.relay == nil else { return .fallback }
+    guard version.size >= operations.policy.minFileBytes else { return .smallFile }
+    let hasPeer = operations.selector.hasDataServer(for: file, caller: caller)
+    return hasPeer ? .fallback : .noPeer
+  }
+
+  /// Adds the growth of a peer's counters.
+  func record(_ counts: [PeerReport.ExportCounts]) {
+    let known = counts.filter { operations.fileSystem.registry.export(id: $0.id) != nil }
+    table.withLock { for export in known { $0.add(export) } }
+    for export in known {
+      operations.fileSystem.registry.export(id: export.id)?.filerTraffic?
+        .recordServed(calls: export.calls, readBytes: export.readBytes)
+    }
+  }
+
+  /// The traffic of the exports on NFS mounts.
+  package var filers: [FilerDocument] {
+    let exports = operations.fileSystem.registry.exports.filter { $0.filerTraffic != nil }
+    let mounts = exports.isEmpty ? [:] : FilerTraffic.mountCounts()
+    return exports.compactMap { export in
+      guard let traffic = export.filerTraffic, let counts = traffic.atFiler(in: mounts) else {
+        return nil
+      }
+      var document = FilerDocument(
+        id: export.id, path: export.definition.pseudo, source: traffic.source)
+      document.servedRequests = traffic.served.calls
+      document.servedReadBytes = traffic.served.readBytes
+      document.filerRequests = counts.requests
+      document.filerReadBytes = counts.readBytes
+      document.filerWrittenBytes = counts.writtenBytes
+      return document
+    }
+  }
+
+  /// See `SharingTable.summary`.
+  package var summary: [(document: SharingDocument, problem: Problem?)] {
+    let all = operations.fileSystem.registry.exports
+    let exports = all.map { export in
+      let (definition, path) = (export.definition, export.definition.pseudo)
+      var entry = SharingTable.Export(id: export.id, path: path)
+      if definition.servesMetadata { entry.cured.insert(.noMetadata) }
+      if definition.servesPrivateFiles { entry.cured.insert(.private) }
+      if table.withLock({ $0.directClients[export.id] == nil }) { entry.cured.insert(.directMount) }
+      // Such an export cannot have `serve.metadata`.
+      if path == "/" || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") }) {
+        entry.avoidable.remove(.noMetadata)
+      }
+      if !operations.policy.grantsLayouts { entry.avoidable = [] }
+      return entry
+    }
+    return table.withLock { $0 }.summary(of: exports)
+  }
+
+  package var metrics: [MetricFamily] {
+    var (ratios, problems) = ([MetricFamily.Sample](), [(String, Int)]())
+    for (export, problem) in summary {
+      problems.append(("\(export.id)", problem == nil ? 0 : 1))
+      var shares = [("change", "calls", export.changes)]
+      for reason in export.reasons {
+        shares += [(reason.name, "calls", reason.calls), (reason.name, "bytes", reason.bytes)]
+      }
+      ratios += shares.map { reason, unit, share in
+        let labels = [("export_id", "\(export.id)"), ("reason", reason), ("unit", unit)]
+        return MetricFamily.Sample(labels: labels.map { .init($0, $1) }, value: share)
+      }
+    }
+    return [
+      MetricFamily(
+        name: "p2pnfs_export_unshared_ratio",
+        help: "Share of an export's calls or read bytes that the MDS served in the last 5 minutes.",
+        kind: .gauge, samples: ratios),
+      .family(
+        "export_not_shared", "1 while an export has the problem export_not_shared.", .gauge,
+        "export_id", problems),
+    ]
+  }
+}

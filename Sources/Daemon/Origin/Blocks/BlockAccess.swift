@@ -1,0 +1,296 @@
+import ClusterNode
+import ClusterWire
+import Logging
+import NFSServer
+import NFSState
+import NFSv4
+import NIOCore
+import PosixVFS
+import Support
+import Placement
+import Swarm
+import Synchronization
+import Telemetry
+import VFS
+
+/// Decides which member may have which blocks, from the MDS or from a peer, and records them in
+/// `DistributedFiles`. This class is thread-safe.
+///
+/// The export must admit the member's address. That is enough for a public file or directory. A
+/// private one also needs `serve.private`, and an admission of that member to its permission class.
+/// For a file, a grant to a client of that member or a `warm` job is enough too. In an export that
+/// requires Kerberos, only a grant is.
+package final class BlockAccess: Sendable {
+  private struct Admission: Hashable {
+    let member: MemberID
+    let permissionClass: UInt64
+  }
+
+  private struct State {
+    /// When each admission ends. It outlasts the verdict with which a peer starts a fetch.
+    var admissions = BoundedCache<Admission, Instant>(capacity: 262_144)
+    var isWarming: @Sendable (MemberID, NfsFh4) -> Bool? = { _, _ in false }
+    /// The `private_exports` that each member was last sent.
+    var announced = BoundedCache<MemberID, [UInt32]>(capacity: 65_536)
+  }
+
+  private let operations: MetadataOperations<PosixTree>
+  private let serveRules: ServeRules
+  private let directories: DirectoryExport?
+  private let logger: Logger
+  private let state = Mutex(State())
+  private var tree: PosixTree { operations.fileSystem }
+  var distributed: DistributedFiles { serveRules.distributed }
+
+  package init(
+    operations: MetadataOperations<PosixTree>, serveRules: ServeRules,
+    directories: DirectoryExport?, logger: Logger
+  ) {
+    self.operations = operations
+    self.serveRules = serveRules
+    self.directories = directories
+    self.logger = logger
+  }
+
+  /// Sets the callback that reports whether a member has a running `warm` job for a file. It
+  /// returns nil while the jobs are being loaded.
+  package func onWarmQuery(_ body: @escaping @Sendable (MemberID, NfsFh4) -> Bool?) {
+    state.withLock { $0.isWarming = body }
+  }
+
+  /// Handles ADMIT from the user of a relayed connection. May block.
+  package func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
+    guard let peer = caller.relay,
+      let object = try? tree.object(arguments.object, for: caller),
+      tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
+      let directory = try? tree.object(arguments.directory, for: caller),
+      let rights = try? tree.rights(to: object, in: directory, for: caller)
+    else { return ADMIT1res(.undecided) }
+    let id = rights.class.id
+    var result = ADMIT1res(.granted, permissionClass: id, access: rights.access)
+    if ![0, id].contains(arguments.permissionClass) {
+      directories?.suspect(file: arguments.object)
+    }
+    if rights.class.isPublic { return result }
+    guard rights.isReadable, object.servesPrivateFiles else {
+      result.admission = rights.isReadable ? .private : .denied
+      return result
+    }
+    guard knowsPrivateExport(peer.member, object.exportID) else { return ADMIT1res(.undecided) }
+    distributed.recordAdmission(of: peer.member, to: id, in: object.exportID)
+    let end = operations.currentTime + ADMIT1args.lifetime * 2
+    state.withLock { $0.admissions[Admission(member: peer.member, permissionClass: id)] = end }
+    return result
+  }
+
+  private func isAdmitted(_ member: MemberID, to id: UInt64) -> Bool {
+    let end = state.withLock { $0.admissions[Admission(member: member, permissionClass: id)] }
+    return operations.currentTime < end ?? .zero
+  }
+
+  /// A peer that has not heard of `serve.private` yet would pass the blocks on without PERMIT.
+  private func knowsPrivateExport(_ member: MemberID, _ export: UInt32) -> Bool {
+    state.withLock { $0.announced[member]?.contains(export) == true }
+  }
+
+  /// Authorizes a member to fetch the blocks of a file version, a directory object or a bundle. May
+  /// block.
+  /// - Parameter isPatient: false to fail instead of waiting long for another thread's build.
+  /// - Returns: who else may have them for the same reason.
+  @discardableResult
+  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller, isPatient: Bool = true)
+    throws(OriginFailure)
+    -> Audience
+  {
+    let object = file.objectID
+    if let name = object.name {
+      return try admit(name, as: file.version.file, member, caller, isPatient: isPatient)
+    }
+    do throws(Nfsstat4) {
+      return try admit(object.handle, as: file.version, member, caller)
+    } catch {
+      directories?.suspect(file: object.handle)
+      throw OriginFailure(error)
+    }
+  }
+
+  private func admit(
+    _ handle: NfsFh4, as wanted: FileVersion, _ member: MemberID, _ caller: Caller
+  ) throws(Nfsstat4) -> Audience {
+    let object = try tree.object(handle, for: caller)
+    guard object.type == .NF4REG else { throw .NFS4ERR_ACCESS }
+    let isPublic = try serveRules.publicPath(of: object) != nil
+    // The current permissions apply only to the current version, so other versions are refused.
+    let version = try tree.version(of: object)
+    guard version.hasName, version.isSettled, version.change == wanted.change else {
+      throw .NFS4ERR_STALE
+    }
+    guard serveRules.mayBeServed(object, byPeerAt: caller.address) else { throw .NFS4ERR_ACCESS }
+    if isPublic {
+      if !distributed.isPublic(wanted.file) { try serveRules.recordDistributed(wanted, of: object) }
+      return .everyone
+    }
+    let listed = distributed.permissionClass(of: wanted)
+    let classes = object.requiresKerberos ? [] : try serveRules.classes(of: object)
+    let admitted = classes.map(\.id).filter { isAdmitted(member, to: $0) }
+    // A file with hard links can be in several classes. It stays listed under the first.
+    if let id = admitted.first(where: { $0 == listed ?? $0 }) {
+      if listed == nil {
+        try serveRules.recordDistributed(wanted, of: object, to: .admitted(to: id))
+      }
+      return .admitted(to: id)
+    }
+    if distributed.isHolder(member, of: wanted) { return .member(member) }
+    let isGranted = server(member).map { peer in
+      operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
+    }
+    if isGranted != true, admitted.isEmpty {
+      guard !object.requiresKerberos else { throw .NFS4ERR_ACCESS }
+      let isWarming = state.withLock { $0.isWarming }
+      guard let hasJob = isWarming(member, handle) else { throw .NFS4ERR_DELAY }
+      guard hasJob else { throw .NFS4ERR_ACCESS }
+    }
+    guard knowsPrivateExport(member, wanted.file.export) else { throw .NFS4ERR_DELAY }
+    try serveRules.recordDistributed(wanted, of: object, to: .member(member))
+    return .member(member)
+  }
+
+  private func admit(
+    _ name: ObjectName, as file: FileID, _ member: MemberID, _ caller: Caller, isPatient: Bool
+  ) throws(OriginFailure) -> Audience {
+    guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
+    else { throw .refused }
+    let (directory, current): (PosixObject, PermissionClass?)
+    do throws(Nfsstat4) {
+      directory = try tree.object(name.directory, for: caller)
+      current = try serveRules.classes(of: directory).first
+    } catch {
+      directories.suspect(name.directory, part: name.part)
+      throw OriginFailure(error)
+    }
+    let pack = name.kind == .bundle ? try directories.pack(of: name) : nil
+    guard let needed = pack?.0.permissionClass ?? current,
+      needed.isPublic || directory.servesPrivateFiles && isAdmitted(member, to: needed.id)
+    else { throw .refused }
+    let stated =
+      if let pack { pack.1.permissionClass } else {
+        try directories.permissionClass(of: name, isPatient: isPatient)
+      }
+    // The permissions of a directory above it have changed since the object was built.
+    guard stated == current else {
+      directories.suspect(name.directory, part: 0)
+      throw .gone
+    }
+    // All versions of a directory's part, and all bundles of a pack, share one entry.
+    let version = FileVersion(file: file, change: 0)
+    let audience: Audience = needed.isPublic ? .everyone : .admitted(to: needed.id)
+    let isListed =
+      needed.isPublic
+      ? distributed.isPublic(file) : distributed.permissionClass(of: version) == needed.id
+    guard !isListed else { return audience }
+    do throws(Nfsstat4) {
+      try serveRules.recordDistributed(
+        version, of: directory, to: audience,
+        pack: pack.map { DirectoryExport.locator(of: $0.0, part: name.part, in: $0.1) } ?? [])
+    } catch {
+      throw OriginFailure(error) == .busy ? OriginFailure.busy : OriginFailure.gone
+    }
+    return audience
+  }
+
+  private func server(_ member: MemberID) -> RegisteredDataServer? {
+    operations.withState { state in state.devices.servers.values.first { $0.member == member } }
+  }
+
+  /// Returns the reply to PERMIT. May block if the arguments name a file.
+  func permit(_ arguments: PERMIT1args, uploader: MemberID, at host: HostAddress) -> PERMIT1reply {
+    let address = server(arguments.member)?.origin ?? arguments.address
+    guard tree.registry.exportIDs(forPeerAt: host).contains(arguments.export),
+      tree.registry.exportIDs(forPeerAt: address).contains(arguments.export)
+    else { return PERMIT1reply(.PERMIT1_REFUSED) }
+    // A peer that accepts a request may have to fetch the blocks itself.
+    func permit(_ id: UInt64) -> PERMIT1res {
+      distributed.wasAdmitted(uploader, to: id) ? .PERMIT1_MEMBER : .PERMIT1_UNDECIDED
+    }
+    guard let wire = arguments.file else {
+      let id = arguments.permissionClass
+      guard id != 0 else { return PERMIT1reply(.PERMIT1_MEMBER) }
+      guard isAdmitted(arguments.member, to: id) else { return PERMIT1reply(.PERMIT1_REFUSED) }
+      return PERMIT1reply(permit(id), permissionClass: id)
+    }
+    guard let file = ExchangedFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
+    var reply = PERMIT1reply(.PERMIT1_UNDECIDED)
+    do throws(OriginFailure) {
+      let requester = Caller.server(for: address)
+      switch try admit(file, member: arguments.member, caller: requester, isPatient: false) {
+      case .everyone: return PERMIT1reply(.PERMIT1_PUBLIC)
+      case .admitted(let id): reply = PERMIT1reply(permit(id), permissionClass: id)
+      case .member: reply.permissionClass = distributed.permissionClass(of: file.version) ?? 0
+      }
+    } catch {
+      return PERMIT1reply(error == .refused ? .PERMIT1_REFUSED : .PERMIT1_UNDECIDED)
+    }
+    let local = Caller.server(for: host)
+    if reply.result.isGranted || distributed.wasAdmitted(uploader, to: reply.permissionClass)
+      || (try? admit(file, member: uploader, caller: local, isPatient: false)) != nil
+    {
+      reply.result = .PERMIT1_MEMBER
+    }
+    return reply
+  }
+
+  /// Adds the withdrawn files and the rules for uploads to a reply to KEEP. Never blocks.
+  func complete(
+    _ reply: inout KEEP1res, to arguments: KEEP1args, from member: MemberID, at host: HostAddress
+  ) {
+    let distributed = self.distributed
+    reply.withdrawals = distributed.position
+    reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, member) }
+    for id in reply.exports {
+      let definition = tree.registry.export(id: id)?.definition
+      // A stopped peer can hold private files long after `serve.private` was switched off.
+      if definition?.servesPrivateFiles != false || distributed.mayIncludePrivateFiles(of: id) {
+        reply.privateExports.append(id)
+      }
+      guard let definition, definition.isPeerAllowed != nil else { continue }
+      reply.network = host.unmapped
+      reply.prefixBits = max(reply.prefixBits, UInt32(definition.peerPrefixBits(host.unmapped)))
+    }
+    let announced = reply.privateExports
+    state.withLock { $0.announced[member] = announced.isEmpty ? nil : announced }
+  }
+
+  /// Adds a FETCH to the load by which the MDS decides on direct reads.
+  func recordFetch(_ request: FetchRequest, hasData: Bool, from host: HostAddress) {
+    let file = LoneReaders.File(
+      FileID(hashing: ByteBuffer(bytes: request.file.handle)), change: request.file.version.change,
+      size: request.file.size)
+    // The size of a directory object is not known to the peer that asks for it.
+    let byteCount =
+      hasData && !request.file.isDirectoryObject
+      ? request.indices.reduce(0) { $0 + request.file.uncompressedBytes(of: $1) } : 0
+    let now = operations.currentTime
+    operations.loneReaders.withLock { $0.recordFetch(byteCount, of: file, host: host, now: now) }
+  }
+
+  /// Writes the audit record of a refused FETCH.
+  /// - Parameter mayBlock: whether the file's path may be looked up.
+  func auditRefusal(of file: ExchangedFile, to caller: MemberIdentity, mayBlock: Bool) {
+    let id = file.version.file.export
+    let path: String? = mayBlock ? tree.paths.path(of: file.objectID.handle) : nil
+    let export: String = tree.registry.export(id: id)?.definition.pseudo ?? "export \(id)"
+    logger.audit(.fetchRefused, caller: caller.name, object: path ?? export)
+  }
+
+  package func expire(now: Instant) {
+    state.withLock { state in
+      state.announced.expire(unusedFor: .seconds(300), now: now)
+      state.admissions.expire(unusedFor: ADMIT1args.lifetime * 3, now: now)
+    }
+  }
+
+  var tableSizes: [TableSize] {
+    let (notices, admissions) = state.withLock { ($0.announced.count, $0.admissions.count) }
+    return [TableSize("private_export_notices", notices), TableSize("admissions", admissions)]
+  }
+}

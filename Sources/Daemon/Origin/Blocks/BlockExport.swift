@@ -1,0 +1,355 @@
+import PosixVFS
+import BlockCache
+import ClusterNode
+import ClusterWire
+import Dispatch
+import NFSServer
+import NFSv4
+import NIOCore
+import ONCRPC
+import Support
+import Swarm
+import Synchronization
+import Telemetry
+import VFS
+
+/// The reason why a block cannot be served.
+enum OriginFailure: Error, Hashable {
+  /// The file does not exist or has another version now.
+  case gone
+  /// Peers may not cache the file, or the block does not exist.
+  case refused
+  /// The failure is temporary.
+  case busy
+
+  init(_ status: Nfsstat4) {
+    switch status {
+    case .NFS4ERR_STALE, .NFS4ERR_BADHANDLE, .NFS4ERR_NOENT: self = .gone
+    case .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_INVAL, .NFS4ERR_ISDIR, .NFS4ERR_WRONG_TYPE:
+      self = .refused
+    default: self = .busy
+    }
+  }
+}
+
+/// Reads blocks of exported files for peers, compresses them, and adds their manifest.
+///
+/// A block is read, hashed and compressed on its first request and then cached for a while.
+///
+/// A peer that prefetches a block will also want the next ones. They are prepared together, on
+/// several processors, and share a manifest that costs each peer one signature verification. If a
+/// client is waiting, only the requested blocks are prepared.
+package final class BlockExport: Sendable {
+  typealias Failure = OriginFailure
+
+  package let serveRules: ServeRules
+  private let tree: PosixTree
+  private let signer: BlockSigner
+  private let prepared = PreparedBlocks()
+  /// The value of `blocks` when it was last seen to change, and the time of that.
+  private let lastActivity = Mutex((blocks: 0, at: Instant.zero))
+  private let lateDirectories = Mutex<DirectoryExport?>(nil)
+  private let objectBlocks, describedBlocks, mismatches: Counter
+  let manifests: ManifestStore?
+  /// Indexed by the raw value of the encoding.
+  private let encodedBlocks: [Counter]
+  package let blocks: Counter
+  package let uncompressedBytes: Counter
+  package let storedBytes: Counter
+
+  package init(
+    serveRules: ServeRules, signer: BlockSigner, manifests: ManifestStore? = nil,
+    metrics: MetricRegistry
+  ) {
+    self.serveRules = serveRules
+    tree = serveRules.tree
+    self.manifests = manifests
+    describedBlocks = metrics.counter(
+      "blocks_described", "Blocks whose digests were sent to peers without the data.")
+    mismatches = metrics.counter(
+      "digest_mismatches", "Times that a file's data differed although its version was the same.")
+    self.signer = signer
+    blocks = metrics.counter("blocks_served", "Blocks sent to peers.")
+    objectBlocks = metrics.counter(
+      "object_blocks_served", "Blocks of directory objects and bundles sent to peers.")
+    encodedBlocks = BlockEncoding.allCases.map {
+      metrics.counter(
+        "blocks_encoded", "Blocks prepared for peers, by the encoding that was chosen.",
+        labels: [.init("encoding", "\($0)")])
+    }
+    uncompressedBytes = metrics.counter(
+      "blocks_served_plain_bytes", "Uncompressed bytes of the blocks sent to peers.")
+    storedBytes = metrics.counter(
+      "blocks_served_stored_bytes", "Bytes of the blocks sent to peers, after compression.")
+  }
+
+  /// The source of directory objects. It needs the NFS server, which is created later.
+  package var directories: DirectoryExport? {
+    get { lateDirectories.withLock { $0 } }
+    set { lateDirectories.withLock { $0 = newValue } }
+  }
+
+  /// Releases the prepared blocks when none was sent for 30 seconds. Call it about once a second.
+  package func expire(now: Instant) {
+    BufferPool.releaseIfIdle()
+    let sent = Int(clamping: blocks.value &+ describedBlocks.value)
+    let isIdle = lastActivity.withLock { last in
+      if last.blocks != sent { last = (sent, now) }
+      return now - last.at >= .seconds(30)
+    }
+    if isIdle { prepared.removeAll() }
+  }
+
+  /// The public key that verifies block signatures.
+  var signingKey: [UInt8] { signer.publicKey }
+
+  /// Reads a block of a file version, a directory object or a bundle. May block on disk I/O.
+  ///
+  /// The version is checked before and after the read.
+  /// - Parameters:
+  ///   - following: how many of the next blocks may be read and signed with this one.
+  ///   - needsData: false if the manifest is enough. The result may then have no bytes.
+  func read(
+    _ file: ExchangedFile, _ index: UInt32, following: Int = 0, needsData: Bool = true,
+    for caller: Caller
+  ) throws(Failure) -> Block1 {
+    let object = file.objectID
+    let key = BlockKey(version: file.version, index: index)
+    let block: StoredBlock
+    if let name = object.name {
+      block = try read(name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
+      if needsData { objectBlocks.add(1) }
+    } else {
+      do throws(Failure) {
+        block = try read(
+          object.handle, key, blockBytes: file.blockBytes, following: following,
+          needsData: needsData, for: caller)
+      } catch {
+        if error == .gone { directories?.suspect(file: object.handle) }
+        throw error
+      }
+    }
+    guard let wire = block.wire(index: index) else { throw .busy }
+    (needsData ? blocks : describedBlocks).add(1)
+    if needsData { prepared.recordSent(key) }
+    return wire
+  }
+
+  /// Returns a block without bytes if its manifest is stored.
+  private func described(_ key: BlockKey) -> StoredBlock? {
+    manifests?.manifest(of: key).map(
+      StoredBlock(encoding: .plain, uncompressedBytes: 0, bytes: ByteBuffer()).attaching)
+  }
+
+  // MARK: Directory objects and bundles
+
+  /// Reads a block of a directory object or a bundle. The size in the request is ignored.
+  private func read(
+    _ name: ObjectName, _ key: BlockKey, blockBytes: Int, needsData: Bool, for caller: Caller
+  ) throws(Failure) -> StoredBlock {
+    guard let directories,
+      tree.metadataExports(forPeerAt: caller.address).contains(key.version.file.export)
+    else { throw .refused }
+    var directory: ByteBuffer?
+    switch name.kind {
+    case .directory: directory = try directories.object(name).0
+    case .bundle: _ = try directories.pack(of: name)
+    }
+    if !needsData, let known = described(key) { return known }
+    return try prepared.block(key, through: key.index) { _ throws(Failure) in
+      let members = directory == nil ? try directories.members(of: name) : []
+      let object = if let directory { directory } else { try read(members, for: caller) }
+      let offset = Int(key.index) * blockBytes
+      guard offset < object.readableBytes,
+        let plain = object.getSlice(
+          at: object.readerIndex + offset, length: min(blockBytes, object.readableBytes - offset))
+      else { throw Failure.refused }
+      let ends = members.reduce(into: [-offset]) { $0.append($0[$0.count - 1] + Int($1.size)) }
+      return try compressAndSign(
+        [plain], parts: Manifest1.parts(of: plain, endingAt: ends), from: key,
+        storesManifest: directory == nil)
+    }
+  }
+
+  /// Returns the concatenated contents of a bundle's files.
+  private func read(
+    _ members: [DirectoryScanner.Member], for caller: Caller
+  ) throws(Failure) -> ByteBuffer {
+    var (body, plain) = (ByteBuffer(), ByteBuffer())
+    for member in members {
+      do throws(Failure) {
+        let object = try find(member.handle, for: caller)
+        let file = try open(object)
+        let version = try self.version(of: object, change: member.change, for: caller)
+        guard version.size == member.size, !tree.isBeingWritten(file) else { throw .gone }
+        let whole = Sized(file: file, size: member.size, blockBytes: Int(member.size))
+        try read(0, of: whole, into: &plain)
+        try confirm(version, of: file, object)
+      } catch {
+        guard error != .busy else { throw error }
+        directories?.suspect(file: member.handle)
+        throw .gone
+      }
+      body.writeImmutableBuffer(plain)
+    }
+    return body
+  }
+
+  // MARK: Files
+
+  private func read(
+    _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, following: Int, needsData: Bool,
+    for caller: Caller
+  ) throws(Failure) -> StoredBlock {
+    let object = try find(handle, for: caller)
+    let version = try self.version(of: object, change: key.version.change, for: caller)
+    guard UInt64(key.index) * UInt64(blockBytes) < version.size else { throw .refused }
+    // A filer's writers cannot be seen here, and opening the file would cost it requests.
+    let isRemote = tree.revalidateTime(of: object) != nil
+    if !needsData, let known = described(key),
+      isRemote ? true : !tree.isBeingWritten(try open(object))
+    {
+      return known
+    }
+    let rest = (key.index | UInt32(Manifest1.blockLimit - 1)) - key.index
+    let last = key.index + min(UInt32(clamping: following), rest)
+    return try prepared.block(key, through: last) { keys throws(Failure) in
+      let file = try open(object)
+      let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
+      // Check for writers before reading. A writer that starts later changes the version.
+      guard !tree.isBeingWritten(file) else { throw Failure.busy }
+      let ranges = keys.compactMap { sized.range(of: $0.index) }
+      if ranges.count > 1 || isRemote {
+        // Start all reads together, or each would pay the disk's latency. This also keeps the
+        // kernel from reading further ahead at a filer.
+        let start = UInt64(key.index) * UInt64(blockBytes)
+        tree.willRead(file, at: start, byteCount: ranges.reduce(0) { $0 + $1.length })
+      }
+      var contents: [ByteBuffer] = []
+      for (next, range) in zip(keys, ranges) {
+        var plain = BufferPool.buffer(capacity: range.length)
+        do throws(Failure) {
+          try read(next.index, of: sized, into: &plain)
+        } catch {
+          // The failure of a later block is reported when that block is requested.
+          if contents.isEmpty { throw error }
+          break
+        }
+        contents.append(plain)
+      }
+      try confirm(version, of: file, object)
+      return try compressAndSign(
+        contents, from: key, storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
+    }
+  }
+
+  private func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value {
+    try Result(catching: body).mapError { Failure($0) }.get()
+  }
+
+  private func find(_ handle: NfsFh4, for caller: Caller) throws(Failure) -> PosixObject {
+    let object = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
+    guard object.type == .NF4REG else { throw .refused }
+    return object
+  }
+
+  private func open(_ object: PosixObject) throws(Failure) -> PosixFile {
+    try attempt { () throws(Nfsstat4) in try tree.openUnchecked(object) }
+  }
+
+  /// Returns a file's version if the peer may cache it and its change attribute equals `change`.
+  private func version(of object: PosixObject, change: Changeid4, for caller: Caller)
+    throws(Failure) -> ContentVersion
+  {
+    let version = try attempt { () throws(Nfsstat4) in try tree.version(of: object) }
+    guard serveRules.mayBeServed(object, byPeerAt: caller.address) else {
+      // The rules match names, so the refusal may only mean that the file was just unlinked.
+      throw version.hasName ? .refused : .gone
+    }
+    guard version.change == change, version.isSettled else { throw .gone }
+    return version
+  }
+
+  /// Checks that a file has not changed while it was read.
+  private func confirm(_ version: ContentVersion, of file: PosixFile, _ object: PosixObject)
+    throws(Failure)
+  {
+    try attempt { () throws(Nfsstat4) in
+      try tree.revalidate(object, maxAge: .zero)
+      guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
+    }
+  }
+
+  /// An open file with its size and block size.
+  private struct Sized {
+    var file: PosixFile
+    var size: UInt64
+    var blockBytes: Int
+
+    /// Returns the byte range of a block; nil beyond the end of the file.
+    func range(of index: UInt32) -> (offset: UInt64, length: Int)? {
+      let offset = UInt64(index) * UInt64(blockBytes)
+      return offset < size ? (offset, Int(min(UInt64(blockBytes), size - offset))) : nil
+    }
+  }
+
+  /// Compresses consecutive blocks and attaches one manifest to all of them.
+  private func compressAndSign(
+    _ contents: [ByteBuffer], parts: [Manifest1.Part] = [], from first: BlockKey,
+    storesManifest: Bool
+  ) throws(Failure) -> [StoredBlock] {
+    typealias Hashed = (block: StoredBlock, digest: [UInt8])
+    let results = TableLock([Hashed?](repeating: nil, count: contents.count))
+    // These threads are shared by all exports, so they must not touch a file system.
+    DispatchQueue.concurrentPerform(iterations: contents.count) { offset in
+      var block = StoredBlock.compressing(contents[offset])
+      block.bytes = block.bytes.compact
+      encodedBlocks[Int(block.encoding.rawValue)].add(1)
+      let hashed: Hashed = (block, BlockSigner.digest(of: contents[offset]))
+      results.withLock { $0[offset] = hashed }
+    }
+    let all: [Hashed] = results.withLock { $0 }.compactMap { $0 }
+    guard let manifest = signer.sign(all.map { $0.digest }, parts: parts, from: first) else {
+      throw .busy
+    }
+    if storesManifest, manifests?.insert(manifest, of: first.version) == false { mismatches.add(1) }
+    return all.map { $0.block.attaching(manifest) }
+  }
+
+  /// Reads a block into `plain`, replacing its contents.
+  private func read(_ index: UInt32, of file: Sized, into plain: inout ByteBuffer) throws(Failure) {
+    guard let (offset, length) = file.range(of: index) else { throw .refused }
+    try read(length, at: offset, of: file, into: &plain)
+  }
+
+  private func read(
+    _ length: Int, at offset: UInt64, of file: Sized, into plain: inout ByteBuffer
+  ) throws(Failure) {
+    plain.clear(minimumCapacity: length)
+    var failure: Nfsstat4?
+    plain.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { destination in
+      var filled = 0
+      do throws(Nfsstat4) {
+        while filled < length {
+          let rest = UnsafeMutableRawBufferPointer(rebasing: destination[filled..<length])
+          let read = try tree.read(file.file, at: offset + UInt64(filled), into: rest)
+          guard read > 0 else { break }
+          filled += read
+        }
+      } catch {
+        failure = error
+      }
+      return filled
+    }
+    if let failure { throw Failure(failure) }
+    // A short read means that the file is being modified.
+    guard plain.readableBytes == length else { throw .gone }
+  }
+}
+
+extension BlockExport {
+  var tableSizes: [TableSize] {
+    prepared.tableSizes + [TableSize("spare_buffers", BufferPool.spareCount)]
+      + (directories?.tableSizes ?? []) + (manifests?.tableSizes ?? [])
+  }
+}

@@ -1,0 +1,85 @@
+import RPC
+import BlockCache
+import Dispatch
+import Support
+import Synchronization
+
+/// The blocks that the MDS has recently read, compressed and signed, and those that a thread is
+/// preparing now. Concurrent requests for a block share one preparation.
+package final class PreparedBlocks: Sendable {
+  /// The memory for the blocks that are cached here or being sent, in bytes.
+  package static let memoryBytes = min(192 << 20, MachineMemory.bytes.map { $0 / 8 } ?? .max)
+
+  private struct State {
+    var ready = RecentBlocks(
+      limitBytes: PreparedBlocks.memoryBytes / 3 * 2, limitCount: RecentBlocks.daemonLimitCount)
+    var pending: [BlockKey: DispatchGroup] = [:]
+  }
+
+  private enum Step {
+    case use(StoredBlock)
+    case wait(DispatchGroup)
+    case prepare([BlockKey], DispatchGroup)
+  }
+
+  private let state = Mutex(State())
+
+  /// Returns a block. Waits while another thread prepares it.
+  /// - Parameters:
+  ///   - last: the index of the last block that may be prepared together with this one.
+  ///   - prepare: receives `key` and the following blocks that nobody has prepared yet. It returns
+  ///     the blocks for a prefix of them, at least one.
+  func block(
+    _ key: BlockKey, through last: UInt32,
+    prepare: ([BlockKey]) throws(OriginFailure) -> [StoredBlock]
+  ) throws(OriginFailure) -> StoredBlock {
+    while true {
+      switch step(for: key, through: last) {
+      case .use(let block): return block
+      case .wait(let group): group.wait()
+      case .prepare(let keys, let group):
+        defer {
+          state.withLock { state in for key in keys { state.pending[key] = nil } }
+          group.leave()
+        }
+        let blocks = try prepare(keys)
+        state.withLock { state in
+          for (key, block) in zip(keys, blocks) { state.ready.insert(block, for: key) }
+        }
+        return blocks[0]
+      }
+    }
+  }
+
+  private func step(for key: BlockKey, through last: UInt32) -> Step {
+    state.withLock { state -> Step in
+      if let block = state.ready[key] { return .use(block) }
+      if let group = state.pending[key] { return .wait(group) }
+      let group = DispatchGroup()
+      group.enter()
+      var keys: [BlockKey] = []
+      for index in key.index...last {
+        let next = BlockKey(version: key.version, index: index)
+        guard state.ready[next] == nil, state.pending[next] == nil else { break }
+        state.pending[next] = group
+        keys.append(next)
+      }
+      return .prepare(keys, group)
+    }
+  }
+
+  /// Marks a block for early eviction, because other peers will fetch it from its recipient.
+  func recordSent(_ key: BlockKey) { state.withLock { $0.ready.recordSent(key) } }
+
+  /// Releases the finished blocks.
+  func removeAll() { state.withLock { $0.ready = State().ready } }
+
+  var tableSizes: [TableSize] {
+    state.withLock { state -> [TableSize] in
+      [
+        TableSize("recent_blocks", state.ready.count),
+        TableSize("block_preparations", state.pending.count),
+      ]
+    }
+  }
+}

@@ -1,0 +1,209 @@
+import PosixVFS
+import ONCRPC
+import VFS
+import NFSv4
+import Support
+import Synchronization
+
+/// The peers that may have a file, a directory object or a bundle.
+public enum Audience: Hashable, Sendable {
+  /// All peers that the export admits.
+  case everyone
+  /// One peer, because of a grant or a `warm` job.
+  case member(MemberID)
+  /// The peers that have been admitted to the permission class with this ID.
+  case admitted(to: UInt64)
+}
+
+/// Applies the exports' `serve` rules, which decide the files that peers may cache.
+public final class ServeRules: Sendable {
+  package let tree: PosixTree
+  private let host: HostFiles
+  /// The files that a rule excludes under at least one of their names.
+  public let excludedNames = Mutex(ExcludedNames())
+  /// The number of directory renames in exports with `serve` rules. A rename may exclude the
+  /// directory's files from peers.
+  public let movedDirectories = Atomic<Int>(0)
+  /// The files whose blocks peers may hold.
+  public let distributed: DistributedFiles
+  private let visibility: Visibility
+
+  /// Loads the list of distributed files, and becomes the tree's observer.
+  package init(_ tree: PosixTree) {
+    self.tree = tree
+    host = tree.host
+    visibility = tree.visibility
+    distributed = DistributedFiles(store: tree.store, problems: tree.problems)
+    tree.events.observer = self
+  }
+
+  package var tableSizes: [TableSize] {
+    excludedNames.withLock { $0.tableSizes } + distributed.tableSizes
+  }
+
+  public func mayBeServedByPeers(_ object: PosixObject) -> Bool {
+    if object.isRemote, let inode = object.fileKey?.inode { distributed.recordUse(inodes: [inode]) }
+    return isSelected(object) && (object.servesPrivateFiles || isPublic(object))
+  }
+
+  /// Whether every user of the export may read a file or list a directory, taking ACLs and the
+  /// directories above it into account. False if that cannot be established.
+  public func isPublic(_ object: PosixObject) -> Bool { (try? publicPath(of: object)) != nil }
+
+  /// Returns a path below the export by which every user can read an object; nil if it is private.
+  /// - Throws: I/O errors.
+  public func publicPath(of object: PosixObject) throws(Nfsstat4) -> [UInt8]? {
+    try visibility.publicPath(of: object) { recordedPath(of: object) }
+  }
+
+  /// Returns an object's permission classes, one for each of its known paths.
+  /// - Throws: I/O errors, and NFS4ERR_STALE if it was deleted.
+  public func classes(of object: PosixObject) throws(Nfsstat4) -> [PermissionClass] {
+    try names(of: object).map(\.permissionClass)
+  }
+
+  private func names(of object: PosixObject) throws(Nfsstat4) -> [Visibility.Name] {
+    try visibility.names(of: object) { recordedPath(of: object) }
+  }
+
+  private func recordedPath(of object: PosixObject) -> [UInt8]? {
+    distributed.entry(FileID(hashing: object.handle.bytes).high)?.source?.path
+  }
+
+  /// Records that peers receive blocks of `version`, which reveal the contents of `object`.
+  /// - Parameters:
+  ///   - audience: which peers may have them.
+  ///   - pack: for bundles, what `DistributionCheck.run` needs to find their files in `object`.
+  /// - Throws: NFS4ERR_STALE if the object was deleted, NFS4ERR_ACCESS if the audience may not
+  ///   have it.
+  public func recordDistributed(
+    _ version: FileVersion, of object: PosixObject, to audience: Audience = .everyone,
+    pack: [UInt8] = []
+  ) throws(Nfsstat4) {
+    var record = Distributed(id: version.file.high, export: version.file.export, pack: pack)
+    if audience != .everyone { record.privateChange = version.change }
+    if case .member(let holder) = audience { record.holders = [holder] }
+    if case .admitted(let id) = audience { record.permissionClass = id }
+    record.source = try source(object, for: record)
+    distributed.apply(record)
+  }
+
+  /// Returns the current state of a record's source.
+  func source(_ object: PosixObject, for record: Distributed) throws(Nfsstat4) -> Distributed.Source
+  {
+    guard case .file(let file) = object.backing else { throw .NFS4ERR_ACCESS }
+    let status = try host.status(of: file.descriptor)
+    guard status.nlink > 0 else { throw .NFS4ERR_STALE }
+    var source = Distributed.Source(
+      handle: Array(object.handle.bytes.readableBytesView), path: [], inode: status.ino,
+      changed: status.changed)
+    if object.isRemote {
+      source.checkedDay = HostClock.day
+      source.path = file.export.relativePath(of: file.descriptor, host.procFD) ?? []
+    }
+    guard record.pack.isEmpty else { return source }
+    if let id = record.permissionClass {
+      guard let name = try names(of: object).first(where: { $0.permissionClass.id == id }),
+        let guards = try visibility.guards(above: name.path, in: file.export)
+      else { throw .NFS4ERR_ACCESS }
+      (source.path, source.guards) = (name.path, guards.reduce(0, ^))
+      return source
+    }
+    let path = try publicPath(of: object)
+    guard record.privateChange != nil || path != nil else { throw .NFS4ERR_ACCESS }
+    source.path = path ?? file.export.relativePath(of: file.descriptor, host.procFD) ?? []
+    return source
+  }
+
+  /// Whether `include`, `exclude` and `max_size` let peers serve a file.
+  public func isSelected(_ object: PosixObject) -> Bool {
+    guard object.type == .NF4REG, case .file(let file) = object.backing else { return false }
+    let definition = file.export.definition
+    guard definition.hasServeRules else { return true }
+    guard let status = try? host.status(of: file.descriptor) else { return false }
+    let name = file.export.relativePath(of: file.descriptor, host.procFD)
+    // A file that was removed while open has no valid path to check.
+    if status.nlink == 0 || name.map(RemovedFiles.keeps) == true { return false }
+    let path = name.flatMap { $0.isEmpty ? nil : String(decoding: $0, as: UTF8.self) }
+    guard definition.mayServe(path, status.size) else {
+      recordForbidden(object)
+      return false
+    }
+    // Other names matter only if there are several and the rules depend on the path.
+    return status.nlink < 2 || definition.mayServe(nil, status.size) || isAllowedByAllNames(object)
+  }
+
+  /// Whether peers may serve a file that has several names.
+  private func isAllowedByAllNames(_ object: PosixObject) -> Bool {
+    let file = FileID(hashing: object.handle.bytes)
+    return excludedNames.withLock { $0.allow(file) }
+  }
+
+  /// Records that the rules exclude a file that was checked for peers.
+  private func recordForbidden(_ object: PosixObject) {
+    let file = FileID(hashing: object.handle.bytes)
+    excludedNames.withLock { $0.insert(file) }
+  }
+
+}
+
+extension ServeRules: TreeObserver {
+  package func exportsWillChange() { excludedNames.withLock { $0.forget() } }
+
+  package func permissionsChanged(of status: FileStatus?, at path: @autoclosure () -> [UInt8]?) {
+    guard let status, !status.isDirectory else {
+      let path = path()
+      return distributed.table.withLock { $0.suspectAll(below: path) }
+    }
+    distributed.suspect(inodes: [status.ino])
+  }
+
+  package func unlinked(_ status: FileStatus) { distributed.suspect(inodes: [status.ino]) }
+
+  package func named(
+    _ handle: NfsFh4, _ status: FileStatus, at paths: @autoclosure () -> [[UInt8]?],
+    in export: Export
+  ) {
+    let definition = export.definition
+    guard definition.hasServeRules else { return }
+    if status.isDirectory { movedDirectories.wrappingAdd(1, ordering: .releasing) }
+    guard status.type == .NF4REG else { return }
+    let isAllowed = paths().allSatisfy { path in
+      definition.mayServe(path.map { String(decoding: $0, as: UTF8.self) }, status.size)
+    }
+    if !isAllowed { excludedNames.withLock { $0.insert(FileID(hashing: handle.bytes)) } }
+  }
+
+  /// If the file has outgrown the size limit for peers, the check records it as excluded.
+  package func written(_ object: PosixObject) { _ = isSelected(object) }
+}
+
+extension ServeRules: ExportPolicy {
+  public func isServedPrivately(_ object: PosixObject) -> Bool {
+    object.servesPrivateFiles && !isPublic(object)
+  }
+
+  public func peersAllowed(for object: PosixObject) -> (@Sendable (HostAddress) -> Bool)? {
+    tree.peersAllowed(for: object)
+  }
+
+  public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
+    tree.isWorldReadable(object, change: change)
+  }
+
+  public func flavors(of object: PosixObject, entry: [UInt8]?, for caller: Caller)
+    -> [SecurityFlavor]
+  { tree.flavors(of: object, entry: entry, for: caller) }
+
+  public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
+    tree.metadataExports(forPeerAt: address)
+  }
+
+  public func referralPaths(of object: PosixObject, foundIn directory: PosixObject)
+    -> ReferralPaths?
+  { tree.referralPaths(of: object, foundIn: directory) }
+
+  public func hasExports(for address: HostAddress) -> Bool { tree.hasExports(for: address) }
+  public func hasWriters(_ export: UInt32) -> Bool { tree.hasWriters(export) }
+  public func delegatesWriting(_ object: PosixObject) -> Bool { tree.delegatesWriting(object) }
+}

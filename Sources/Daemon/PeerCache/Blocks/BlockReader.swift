@@ -1,0 +1,199 @@
+import Coherence
+import BlockCache
+import BlockStore
+import ClusterWire
+import NIOCore
+import NIOPosix
+import RPC
+import Support
+import Swarm
+
+/// Loads blocks from the nearest source: RAM, disk, other peers or the MDS.
+///
+///     memory ── hit ─▶ returned inline
+///        │ miss
+///     BlockLoads (one load for all waiters) ─────────▶ disk ── hit, verified ─▶ memory, waiters
+///                                                       │ miss, corrupt
+///                                                       ▼
+///                                   BlockExchange, which verifies and caches it ─▶ waiters
+package final class BlockReader: Sendable {
+  package let blockBytes: Int
+  package let memory: BlockMemory
+  private let store: BlockStore
+  private let exchange: BlockExchange
+  private let threads: NIOThreadPool
+  private let decompressesAhead: Bool
+  private let readAhead: TableLock<ReadAhead>
+
+  /// - Parameter predecompressBytes: the minimum memory cache size at which prefetching also
+  ///   decompresses blocks from disk. A smaller cache could evict them before they are used.
+  package init(exchange: BlockExchange, predecompressBytes: Int = 64 << 20) {
+    self.exchange = exchange
+    blockBytes = exchange.blockBytes
+    memory = exchange.memory
+    store = exchange.store
+    threads = exchange.threads
+    decompressesAhead = memory.limitBytes >= predecompressBytes
+    readAhead = TableLock(ReadAhead(blockBytes: blockBytes))
+  }
+
+  /// Returns a block if it is in the memory cache.
+  package func inMemory(_ index: UInt32, of file: BlockFile) -> ByteBuffer? {
+    let plain = memory.get(BlockKey(version: file.version, index: index))
+    guard let plain, isWhole(plain, index, of: file) else { return nil }
+    return plain
+  }
+
+  /// Records a client's READ and returns what to load for it, without the blocks that are in RAM.
+  func advise(_ bytes: Range<UInt64>, of file: BlockFile, client: UInt64) -> ReadAhead.Advice {
+    var advice = readAhead.withLock {
+      $0.access(
+        bytes, of: file.id.high ^ file.version.change, size: file.size, by: client,
+        windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes),
+        isRemote: file.isRemote)
+    }
+    advice.prefetch.removeAll { memory.contains(BlockKey(version: file.version, index: $0)) }
+    return advice
+  }
+
+  /// Forgets the access patterns of readers that have stopped. Call it about once a second.
+  func expire(now: Instant) { readAhead.withLock { $0.expire(now: now) } }
+
+  /// The bytes that read-ahead has selected, and the part of them that has not been read.
+  package var prefetchedBytes: (total: Int, unused: Int) {
+    readAhead.withLock { ($0.prefetchedBytes, $0.unusedPrefetchBytes) }
+  }
+
+  /// Loads blocks of a file. Those that must be fetched are requested together.
+  /// - Parameters:
+  ///   - isDemand: whether a reader is waiting for the blocks.
+  ///   - completion: called exactly once per index, on any thread, possibly before this method
+  ///     returns.
+  func load(
+    _ indices: [UInt32], of file: BlockFile, isDemand: Bool = true,
+    completion: @escaping BlockLoads.Completion
+  ) {
+    var started: [BlockKey] = []
+    for index in indices {
+      if let plain = inMemory(index, of: file) {
+        completion(index, .success(LoadedBlock(bytes: plain, source: .memory)))
+        continue
+      }
+      let key = BlockKey(version: file.version, index: index)
+      switch exchange.loads.join(key, of: file, isDemand: isDemand, completion) {
+      case .start: started.append(key)
+      case .wait: break
+      case .promoteFetch: exchange.promote(key, of: file)
+      case .fail: completion(index, .failure(.unavailable))
+      }
+    }
+    start(started, of: file)
+  }
+
+  /// Records that a client receives `bytes`, which are offsets in a cached block.
+  /// - Returns: the number of those bytes by the source from which this node got them.
+  package func deliver(_ bytes: Range<Int>, of index: UInt32, in file: BlockFile) -> SourceCounts {
+    let key = BlockKey(version: file.version, index: index)
+    let counts = exchange.undelivered.withLock { $0.deliver(bytes, of: key) }
+    // A block that is read again from RAM must not look unread to the disk cache.
+    if counts.memory > 0, bytes.lowerBound == 0 { store.use(key) }
+    return counts
+  }
+
+  /// Records that `byteCount` bytes of a block were served from RAM. A fully read block becomes an
+  /// eviction candidate if it is also on disk. A block that is sent repeatedly is moved to
+  /// zero-copy pages.
+  func recordRead(_ byteCount: Int, of index: UInt32, in file: BlockFile) {
+    let key = BlockKey(version: file.version, index: index)
+    let (isRead, inDemand) = memory.withTier(of: key) { tier in
+      (
+        tier.recordRead(byteCount, of: key),
+        byteCount >= ZeroCopyPages.leastBytes ? tier.recordSent(byteCount, of: key) : nil
+      )
+    }
+    if isRead, store.contains(key) { return memory.withTier(of: key) { $0.passOn(key) } }
+    guard let plain = inDemand else { return }
+    threads.submit { [memory] _ in
+      guard let pages = ZeroCopyPages.copy(of: plain) else { return }
+      memory.withTier(of: key) { $0.replace(plain, by: pages, for: key) }
+    }
+  }
+
+  /// Starts loading blocks that a reader is likely to need soon.
+  func prefetch(_ indices: [UInt32], of file: BlockFile) {
+    var started: [BlockKey] = []
+    for index in indices {
+      let key = BlockKey(version: file.version, index: index)
+      guard !memory.contains(key), decompressesAhead || !isHeld(key) else { continue }
+      if exchange.loads.addPrefetch(key, of: file) { started.append(key) }
+    }
+    start(started, of: file)
+  }
+
+  /// Whether a block can be loaded without the network.
+  func isHeld(_ key: BlockKey) -> Bool {
+    exchange.recentBlock(key) != nil || store.contains(key)
+  }
+
+  /// Whether a block is cached or being loaded.
+  func isHeldOrComing(_ key: BlockKey) -> Bool { isHeld(key) || exchange.loads.contains(key) }
+
+  private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
+    file.expectedBytes(ofBlock: index).map { $0 == plain.readableBytes } ?? true
+  }
+
+  private func start(_ keys: [BlockKey], of file: BlockFile) {
+    exchange.fetch(keys.filter { !startFromCache($0, of: file) }, of: file)
+  }
+
+  /// Starts loading a block from the local cache, and returns false if it is not there.
+  private func startFromCache(_ key: BlockKey, of file: BlockFile) -> Bool {
+    let recent = exchange.recentBlock(key)
+    guard recent != nil || store.contains(key) else { return false }
+    let since = exchange.reads.isOn ? MonotonicClock.now() : nil
+    threads.submit { work in
+      guard work == .active, let (plain, source) = self.held(recent, key, of: file) else {
+        return self.exchange.fetch([key], of: file)
+      }
+      self.memory.insert(plain, for: key)
+      if let since { self.record(key, of: file, since: since) }
+      self.exchange.loads.finish(key, .success(LoadedBlock(bytes: plain, source: source)))
+    }
+    return true
+  }
+
+  /// Records a local cache hit in the read trace.
+  private func record(_ key: BlockKey, of file: BlockFile, since: Instant) {
+    exchange.reads.add(
+      ReadLog.Arrival(
+        key: key, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
+        source: .here, use: exchange.loads.isDemand(key) ? .waited : .ahead, wantedAt: since),
+      now: MonotonicClock.now())
+  }
+
+  /// Returns a locally cached block. Blocks on disk I/O unless the block arrived recently.
+  private func held(
+    _ recent: StoredBlock?, _ key: BlockKey, of file: BlockFile
+  ) -> (ByteBuffer, BlockSource)? {
+    if let plain = try? recent?.decompressed(), isWhole(plain, key.index, of: file) {
+      return (plain, .memory)
+    }
+    return fromDisk(key, of: file).map { ($0, .disk) }
+  }
+
+  /// Reads a block from the disk cache. Blocks on disk I/O.
+  private func fromDisk(_ key: BlockKey, of file: BlockFile) -> ByteBuffer? {
+    guard let plain = exchange.readFromDisk(key) else { return nil }
+    if isWhole(plain, key.index, of: file) { return plain }
+    store.drop(key)
+    return nil
+  }
+
+  package var tableSizes: [TableSize] {
+    [
+      TableSize("block_loads", exchange.loads.count),
+      TableSize("memory_blocks", memory.usage.blocks),
+      TableSize("undelivered_blocks", exchange.undelivered.withLock { $0.count }),
+    ] + readAhead.withLock { $0.tableSizes }
+  }
+}

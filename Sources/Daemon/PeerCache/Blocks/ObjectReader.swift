@@ -1,0 +1,396 @@
+import Coherence
+import Availability
+import ClusterNode
+import ClusterWire
+import NFSv4
+import NIOCore
+import NIOPosix
+import Support
+import Swarm
+import Synchronization
+
+/// Where the bytes of one version of a file are.
+package struct FileContents: Sendable {
+  /// The MDS's filehandle.
+  package let handle: NfsFh4
+  let size: UInt64
+  /// The file itself, or the bundle that contains it.
+  package let object: BlockFile
+  /// The position of the file's first byte in `object`.
+  var start: UInt64 = 0
+
+  /// Returns the offsets in `object` that a READ covers, and whether they reach the file's end.
+  package func range(offset: UInt64, count: Int) -> (range: Range<UInt64>, isEOF: Bool) {
+    let first = min(offset, size)
+    let end = first + min(UInt64(count), size - first)
+    return (start + first..<start + end, end == size)
+  }
+}
+
+extension FileContents {
+  package init(_ file: BlockFile) { self.init(handle: file.handle, size: file.size, object: file) }
+}
+
+/// A read of part of an object, with the blocks that it has so far.
+package struct ObjectRead: Sendable {
+  package let object: BlockFile
+  package let range: Range<UInt64>
+  /// `object` with the block size of this read, which is smaller if it loads only pages.
+  package let file: BlockFile
+  /// The blocks that cover `range`. A missing block is nil.
+  var blocks: [LoadedBlock?] = []
+
+  var blockBytes: Int { file.blockBytes }
+  package var isComplete: Bool { blocks.allSatisfy { $0 != nil } }
+  /// The most distant source that the read had to wait for.
+  package var awaited: BlockSource { blocks.reduce(.memory) { max($0, $1?.source ?? .memory) } }
+
+  /// The data as slices of the blocks; nil if a block is missing or too short.
+  package var slices: [ByteBuffer]? {
+    var slices: [ByteBuffer] = []
+    slices.reserveCapacity(blocks.count)
+    for (position, block) in blocks.enumerated() {
+      let part = part(at: position).offsets
+      guard let block,
+        let slice = block.bytes.getSlice(
+          at: block.bytes.readerIndex + part.lowerBound, length: part.count)
+      else { return nil }
+      slices.append(slice)
+    }
+    return slices
+  }
+
+  /// The keys of the blocks that are still missing.
+  fileprivate var missingKeys: [BlockKey] { blocks.indices.filter { blocks[$0] == nil }.map(key) }
+
+  fileprivate func key(at position: Int) -> BlockKey {
+    BlockKey(version: file.version, index: part(at: position).index)
+  }
+
+  /// Returns the index of the block at a position in `blocks`, and the offsets read from it.
+  fileprivate func part(at position: Int) -> (index: UInt32, offsets: Range<Int>) {
+    let index = range.lowerBound / UInt64(blockBytes) + UInt64(position)
+    let start = index * UInt64(blockBytes)
+    let part = range.clamped(to: start..<start + UInt64(blockBytes))
+    return (UInt32(index), Int(part.lowerBound - start)..<Int(part.upperBound - start))
+  }
+}
+
+/// The only way to cached data, for layouts and mounts alike. No method waits.
+///
+///     read ─▶ complete? ── no ─▶ load ─▶ RAM ─▶ disk ─▶ other peers ─▶ MDS
+///                │ yes            │
+///                └──▶ deliver ◀───┘
+package final class ObjectReader: Sendable {
+  package let blocks: BlockReader
+  private let exchange: BlockExchange
+  private let demand = TableLock(BundleDemand())
+  private let workingSet = TableLock(WorkingSet())
+  private var counters: PeerCounters { exchange.counters }
+
+  package init(blocks: BlockReader, exchange: BlockExchange) {
+    (self.blocks, self.exchange) = (blocks, exchange)
+  }
+
+  package var control: ControlLoop { exchange.control }
+  package var tableSizes: [TableSize] {
+    [
+      TableSize("bundle_accounts", demand.withLock { $0.count }),
+      TableSize("working_set_blocks", workingSet.withLock { $0.count }),
+    ]
+  }
+
+  /// Forgets the readers that have stopped. Call it about once a second.
+  package func expire(now: Instant) {
+    blocks.expire(now: now)
+    workingSet.withLock { $0.expire(now: now) }
+  }
+
+  /// Returns where to read a file of a directory object.
+  /// - Parameter loaded: the object that the caller has just waited for, if any.
+  package func contents(of listed: ListedFile, loaded: BlockFile?) -> FileContents {
+    var file = BlockFile(
+      handle: listed.handle, change: listed.change, size: listed.size, blockBytes: blocks.blockBytes
+    )
+    file.isRemote = listed.permissions.isRemote
+    var contents = FileContents(file)
+    // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
+    if let (alone, shared) = listed.bundles, let member = listed.member, !isCached(contents.object)
+    {
+      let choices = [bundle(shared), bundle(alone), file]
+      let object = choices.first { $0 == loaded } ?? choose(among: choices, listed, member)
+      contents = FileContents(
+        handle: listed.handle, size: listed.size, object: object,
+        start: object == choices[0] ? UInt64(member.offset) : 0)
+    }
+    recordClass(listed.permissions, of: contents.object)
+    return contents
+  }
+
+  /// Decides whether to read a small file from its bundle, alone, or under its own name, which are
+  /// the `choices`. Any copy on this node is best, and any copy on another peer is better than one
+  /// from the MDS.
+  private func choose(
+    among choices: [BlockFile], _ file: ListedFile, _ member: DirectoryObject.Member
+  ) -> BlockFile {
+    if let cached = choices.first(where: { !isMissing($0) }) { return cached }
+    let keys = choices.map(firstBlock)
+    let isHeld = exchange.state.withLock { state in
+      keys.map { !state.exchange.availability.holders(of: $0).isEmpty }
+    }
+    if isHeld[0] != isHeld[1] { return choices[isHeld[0] ? 0 : 1] }
+    if !isHeld[0], isHeld[2] { return choices[2] }
+    // Each file of a bundle costs a filer three requests, even if no client reads it.
+    if file.permissions.isRemote { return choices[1] }
+    let wantsBundle = demand.withLock {
+      $0.wantsBundle(of: member, byteCount: Int(file.size), in: file.permissions.value.pack)
+    }
+    return choices[wantsBundle ? 0 : 1]
+  }
+
+  /// Records that a client has opened a file, which tells whether bundles pay off.
+  package func recordOpen(of file: ListedFile) {
+    guard file.member != nil else { return }
+    demand.withLock { $0.recordOpen(byteCount: Int(file.size), in: file.permissions.value.pack) }
+  }
+
+  /// Tells the upload gate an object's permission class, so that it need not ask the MDS for it.
+  package func recordClass(_ permissions: ListedFile.Class, of object: BlockFile) {
+    let id = permissions.value.isPublic ? 0 : permissions.value.id
+    exchange.gate.record(id, of: object.objectID, version: object.version)
+  }
+
+  private func isCached(_ object: BlockFile) -> Bool {
+    let key = firstBlock(of: object)
+    return blocks.memory.contains(key) || blocks.isHeld(key)
+  }
+
+  /// Whether the start of an object is neither cached nor being loaded.
+  package func isMissing(_ object: BlockFile) -> Bool {
+    let key = firstBlock(of: object)
+    return !blocks.memory.contains(key) && !blocks.isHeldOrComing(key)
+  }
+
+  private func firstBlock(of object: BlockFile) -> BlockKey {
+    BlockKey(version: object.version, index: 0)
+  }
+
+  // MARK: Following other peers
+
+  /// Prefetches the small files beside a missing one that other peers hold. The caller has been
+  /// admitted to that file's permission class, so only files of that class qualify.
+  package func prefetch(neighboursOf file: ListedFile, in directory: Directory) {
+    let now = MonotonicClock.now()
+    guard workingSet.withLock({ $0.beginSearch(in: directory.name.key, now: now) }) else { return }
+    follow { [self] in
+      for entry in directory.entries
+      where entry !== file && entry.flags.contains(.cacheable)
+        && entry.permissions.value.id == file.permissions.value.id
+        && (1...PROXY_REOPEN.fileLimitBytes).contains(entry.size)
+      {
+        let own = BlockFile(
+          handle: entry.handle, change: entry.change, size: entry.size,
+          blockBytes: blocks.blockBytes)
+        let choices = entry.bundles.map { [bundle($0.shared), bundle($0.alone), own] } ?? [own]
+        guard let held = choices.first(where: isHeldElsewhere), choices.allSatisfy(isMissing) else {
+          continue
+        }
+        recordClass(entry.permissions, of: held)
+        prefetch(0..<held.blockCount, of: held)
+      }
+    }
+  }
+
+  /// Prefetches the directory objects that other peers hold.
+  package func prefetch(_ directories: [ObjectName]) {
+    follow { [self] in
+      for object in directories.map(directory) where isHeldElsewhere(object) {
+        prefetch([0], of: object, byteCount: 0)
+      }
+    }
+  }
+
+  /// Prefetches the blocks that one other holder of a missing block has, nearest first. A peer that
+  /// has the whole file reveals nothing about its use.
+  private func prefetch(around index: UInt32, of file: BlockFile) {
+    follow { [self] in
+      let run = BlockRun(
+        first: index - min(index, 128), last: index + min(file.blockCount - 1 - index, 128))
+      let holders = exchange.withAvailability { $0.holders(of: file.version, run) }
+      guard let held = holders.first(where: { $0.blocks.contains(index) })?.blocks,
+        held.count < run.count
+      else { return }
+      let indices = held.runs.flatMap { $0.first...$0.last }
+      prefetch(
+        indices.sorted { abs($0.distance(to: index)) < abs($1.distance(to: index)) }.prefix(16),
+        of: file)
+    }
+  }
+
+  /// Runs a search for blocks in the background, unless too many prefetched ones are unused.
+  private func follow(_ search: @escaping @Sendable () -> Void) {
+    if workingSet.withLock({ $0.hasCapacity }) { exchange.threads.submit { _ in search() } }
+  }
+
+  private func isHeldElsewhere(_ object: BlockFile) -> Bool {
+    let key = firstBlock(of: object)
+    return exchange.withAvailability { !$0.holders(of: key).isEmpty }
+  }
+
+  private func prefetch(_ indices: some Sequence<UInt32>, of file: BlockFile, byteCount: Int? = nil)
+  {
+    let admitted = indices.filter { index in
+      let key = BlockKey(version: file.version, index: index)
+      let size = byteCount ?? file.uncompressedBytes(ofBlock: index)
+      return !blocks.isHeldOrComing(key) && workingSet.withLock { $0.admit(key, byteCount: size) }
+    }
+    blocks.prefetch(admitted.sorted(), of: file)
+  }
+
+  // MARK: Reading
+
+  /// Starts a read with the blocks that are in RAM.
+  /// - Parameter client: identifies the reader for read-ahead; nil for none.
+  /// - Returns: nil if a block's index would not fit in 32 bits.
+  package func read(_ object: BlockFile, _ range: Range<UInt64>, by client: UInt64? = nil)
+    -> ObjectRead?
+  {
+    func start(in file: BlockFile) -> ObjectRead? {
+      var read = ObjectRead(object: object, range: range, file: file)
+      guard !range.isEmpty else { return read }
+      let size = UInt64(file.blockBytes)
+      guard let last = UInt32(exactly: (range.upperBound - 1) / size), last < .max else {
+        return nil
+      }
+      read.blocks = (UInt32(range.lowerBound / size)...last).map { index in
+        blocks.inMemory(index, of: file).map { LoadedBlock(bytes: $0, source: .memory) }
+      }
+      return read
+    }
+    guard let read = start(in: object) else { return nil }
+    workingSet.withLock {
+      for position in read.blocks.indices { $0.recordUse(of: read.key(at: position)) }
+    }
+    guard let client, case .file = object.objectID else { return read }
+    let advice = recordAccess(range, of: object, by: client)
+    guard !read.isComplete else { return read }
+    let missing = read.missingKeys.filter { !blocks.isHeldOrComing($0) }
+    if let first = missing.first, advice.pageBytes == nil || advice.hasFewSparseReads {
+      prefetch(around: first.index, of: object)
+    }
+    guard let pageBytes = advice.pageBytes else { return read }
+    let needsPages = missing.contains { key in
+      !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
+    }
+    return needsPages ? start(in: object.divided(into: pageBytes)) : read
+  }
+
+  /// Records an access and prefetches the blocks that the reader is likely to need next.
+  @discardableResult
+  package func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64)
+    -> ReadAhead.Advice
+  {
+    let advice = blocks.advise(bytes, of: file, client: client)
+    if !advice.prefetch.isEmpty {
+      // Defer the prefetch, so that the current reply or request is sent first.
+      MultiThreadedEventLoopGroup.currentEventLoop?.execute { [blocks] in
+        blocks.prefetch(advice.prefetch, of: file)
+      }
+    }
+    return advice
+  }
+
+  /// Whether a read can be completed without the network.
+  package func isLocal(_ read: ObjectRead) -> Bool { read.missingKeys.allSatisfy(blocks.isHeld) }
+
+  /// Whether a block of a read is expected from another peer.
+  package func awaitsPeers(_ read: ObjectRead) -> Bool {
+    let keys = read.missingKeys
+    return exchange.state.withLock { state in keys.contains { state.exchange.awaitsPeer(for: $0) } }
+  }
+
+  /// Loads the blocks that a read lacks.
+  /// - Parameter completion: called once, on any thread, possibly before this method returns.
+  package func load(
+    _ read: ObjectRead, completion: @escaping @Sendable (Result<ObjectRead, BlockFailure>) -> Void
+  ) {
+    let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
+    guard !missing.isEmpty else { return completion(.success(read)) }
+    let (first, pending) = (read.part(at: 0).index, TableLock<ObjectRead?>(read))
+    blocks.load(
+      missing.map { first + UInt32($0) }, of: read.file
+    ) { index, result in
+      let outcome = pending.withLock { pending -> Result<ObjectRead, BlockFailure>? in
+        if case .success(let block) = result {
+          pending?.blocks[Int(index - first)] = block
+          guard pending?.isComplete == true else { return nil }
+        }
+        return pending.take().map { read in result.map { _ in read } }
+      }
+      if let outcome { completion(outcome) }
+    }
+  }
+
+  /// Records that a client receives the data of a complete read.
+  /// - Returns: the number of those bytes by the source from which this node got them.
+  package func deliver(_ read: ObjectRead, of handle: NfsFh4) -> SourceCounts {
+    var bytes = SourceCounts()
+    for position in read.blocks.indices {
+      let (index, offsets) = read.part(at: position)
+      bytes += blocks.deliver(offsets, of: index, in: read.file)
+      blocks.recordRead(offsets.count, of: index, in: read.file)
+    }
+    counters.replied(bytes)
+    counters.read(bytes.total, of: handle)
+    return bytes
+  }
+
+  /// Loads an object of unknown size.
+  /// - Parameter completion: called once, on any thread, with nil if it is not available.
+  package func loadWhole(_ object: BlockFile, completion: @escaping @Sendable (ByteBuffer?) -> Void)
+  {
+    guard let start = read(object, 0..<1) else { return completion(nil) }
+    load(start) { [self] result in
+      guard let first = try? result.get().blocks.first??.bytes,
+        let size = FramedObject.size(startingWith: first),
+        size <= DirectoryObject.limitBytes + FramedObject.headerBytes
+      else { return completion(nil) }
+      var file = start.file
+      file.size = UInt64(size)
+      var whole = ObjectRead(object: object, range: 0..<file.size, file: file)
+      let blockCount = file.blockCount
+      whole.blocks = (0..<blockCount).map {
+        $0 == 0 ? LoadedBlock(bytes: first, source: .memory) : nil
+      }
+      load(whole) { [self] result in
+        // No READ returns these bytes, so they would only displace those of files.
+        exchange.undelivered.withLock { undelivered in
+          for index in 0..<blockCount {
+            undelivered.forget(BlockKey(version: start.file.version, index: index))
+          }
+        }
+        completion((try? result.get())?.slices.flatMap { FramedObject.body(of: $0.joined()) })
+      }
+    }
+  }
+
+  /// Describes the first block of a directory object, which states the size of the whole.
+  package func directory(_ name: ObjectName) -> BlockFile { named(name, size: blocks.blockBytes) }
+
+  package func bundle(_ bundle: ListedFile.Bundle) -> BlockFile {
+    named(bundle.name, size: Int(bundle.byteCount))
+  }
+
+  private func named(_ name: ObjectName, size: Int) -> BlockFile {
+    BlockFile(.named(name), change: name.low, size: UInt64(size), blockBytes: blocks.blockBytes)
+  }
+}
+
+extension [ByteBuffer] {
+  /// Returns the bytes in one buffer that shares no memory with the elements.
+  package func joined() -> ByteBuffer {
+    var whole = ByteBufferAllocator().buffer(capacity: reduce(0) { $0 + $1.readableBytes })
+    for part in self { whole.writeImmutableBuffer(part) }
+    return whole
+  }
+}

@@ -1,0 +1,234 @@
+import BlockCache
+import ClusterNode
+import ClusterRPC
+import ClusterWire
+import Availability
+import NFSv4
+import NIOCore
+import RPC
+import Support
+import Swarm
+
+/// Handles requests from other members.
+extension BlockExchange: MemberCallHandler {
+  package func received(_ call: MemberCall) {
+    switch call.procedure {
+    case .LOCATE: locateRequested(call)
+    case .FETCH: fetchRequested(call)
+    case .CANCEL: cancelRequested(call)
+    case .STATUS: statusAsked(call)
+    case .SYNC: syncAsked(call)
+    case .HANDOFF: handoffRequested(call)
+    case .BORROW:
+      // Loans bypass the upload scheduler, which enforces the limit on egress.
+      requester.loans.lend(call, isWilling: fileSettings.uploads.bytesPerSecond == nil) {
+        [counters] in counters.sentBytes.wrappingAdd($0, ordering: .relaxed)
+      }
+    case .PERMIT, .WITHDRAWN, .RELAY, .ADMIT, .REVALIDATE: call.refuse()
+    case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
+    case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
+    }
+  }
+
+  /// Abandons the pending requests of a member's connection that has closed.
+  package func closed(_ connection: RPCConnection) {
+    guard let member = connection.identity.member?.id else { return }
+    state.withLock { state in
+      let tokens = state.calls.filter { $0.value.connection.id == connection.id }.map(\.key)
+      for token in tokens { state.calls[token] = nil }
+      state.exchange.drop(Set(tokens), of: member)
+    }
+  }
+
+  private func locateRequested(_ call: MemberCall) {
+    guard let arguments = try? LOCATE1args(xdr: call.body),
+      let file = ExchangedFile(arguments.file)
+    else { return call.refuse() }
+    let request = LocateRequest(
+      file: file, index: arguments.index, rank: Rank(arguments.rank), excluded: arguments.excluded,
+      turn: arguments.turn)
+    gate.check(call, for: file) { [self] isAllowed in
+      // A tracker may fetch and cache blocks for other peers, so it must be allowed to cache them.
+      guard isAllowed, mayKeep(file.version.file) else { return call.reply(LOCATE1res.nobody) }
+      let directives = state.withLock { state in
+        state.exchange.locateRequested(
+          state.tokens(for: [call]), by: call.member, request,
+          isHeld: state.holdings.contains(request.key), now: MonotonicClock.now())
+      }
+      apply(directives)
+    }
+  }
+
+  func replyToLocate(_ token: ExchangeToken, _ reply: LocateReply) {
+    let result: LOCATE1res =
+      switch reply {
+      case .parent(let member, let rank): .parent(member: member, rank: rank.rawValue)
+      case .nobody: .nobody
+      }
+    takeCall(token)?.reply(result)
+  }
+
+  /// Whether the MDS allows this peer to cache files from the export that contains `file`.
+  func mayKeep(_ file: FileID) -> Bool {
+    cacheableExports.withLock { $0?.contains(file.export) } ?? false
+  }
+
+  private func fetchRequested(_ call: MemberCall) {
+    guard let (request, calls) = call.fetchRequest() else { return }
+    // Most requests to a home are for blocks that it lacks, and need no question to the MDS.
+    guard
+      request.rank > .lowest
+        || state.withLock({ request.keys.contains(where: $0.holdings.contains) })
+    else {
+      for call in calls { call.reply(FETCH1res.missing) }
+      return
+    }
+    gate.check(call, for: request.file) { [self] isAllowed in
+      guard isAllowed, mayKeep(request.file.version.file) else {
+        for call in calls { call.reply(isAllowed ? FETCH1res.missing : .refused) }
+        return
+      }
+      let directives = state.withLock { state in
+        let held = request.keys.filter { state.holdings.contains($0) }
+        return state.exchange.fetchRequested(
+          state.tokens(for: calls), by: call.member, request, now: MonotonicClock.now(),
+          isHeld: held.contains)
+      }
+      apply(directives)
+    }
+  }
+
+  private func cancelRequested(_ call: MemberCall) {
+    guard let arguments = try? CANCEL1args(xdr: call.body),
+      let file = ExchangedFile(arguments.file)
+    else { return call.refuse() }
+    let key = BlockKey(version: file.version, index: arguments.index)
+    apply(state.withLock { $0.exchange.cancelRequested(by: call.member, key) })
+    call.reply([])
+  }
+
+  private func statusAsked(_ call: MemberCall) {
+    guard (try? Void4(xdr: call.body)) != nil else { return call.refuse() }
+    call.reply(STATUS1res(isQueued: state.withLock { $0.exchange.isQueued(for: call.member) }))
+  }
+
+  private func syncAsked(_ call: MemberCall) {
+    guard let arguments = try? SYNC1(xdr: call.body),
+      let request = try? SyncRequest(
+        decoding: Array(arguments.message.readableBytesView))
+    else { return call.refuse() }
+    let response = state.withLock { $0.holdings.response(to: request) }
+    call.reply(SYNC1(message: ByteBuffer(bytes: response.encoded)))
+  }
+
+  // MARK: Blocks
+
+  /// A block that is ready to be sent.
+  private typealias Outgoing = (call: MemberCall, token: ExchangeToken, block: Block1)
+
+  /// Sends cached blocks. A block in RAM is sent from the connection's event loop, because
+  /// that is cheaper than waking another thread. The send is never synchronous,
+  /// because its completion starts the next one.
+  func send(_ run: [(token: ExchangeToken, key: BlockKey)]) {
+    var stored: [(call: MemberCall, token: ExchangeToken, key: BlockKey)] = []
+    for (token, key) in run {
+      guard let call = takeCall(token) else {
+        threads.submit { _ in self.sent(token, bytes: 0) }
+        continue
+      }
+      guard let block = recentBlock(key) else {
+        stored.append((call, token, key))
+        continue
+      }
+      if !call.isDescribeOnly, store.use(key, isLocal: false) {
+        recent.withLock { $0.recordSent(key) }
+      }
+      call.connection.eventLoop.execute {
+        if let ready = self.prepare(call, token, with: block, as: key) { self.write([ready]) }
+      }
+    }
+    guard !stored.isEmpty else { return }
+    threads.submit { [self, stored] _ in
+      let adjacent = store.readAdjacent(stored.filter { !$0.call.isDescribeOnly }.map { $0.key })
+      let ready = stored.compactMap { call, token, key -> Outgoing? in
+        let block =
+          adjacent[key] ?? recentBlock(key)
+          ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
+        return prepare(call, token, with: block, as: key)
+      }
+      for blocks in Dictionary(grouping: ready, by: { $0.call.connection.id }).values {
+        blocks[0].call.connection.eventLoop.execute { self.write(blocks[...]) }
+      }
+    }
+  }
+
+  /// Returns what the call needs of a block. Without a block, it refuses the call.
+  private func prepare(
+    _ call: MemberCall, _ token: ExchangeToken, with block: StoredBlock?, as key: BlockKey
+  ) -> Outgoing? {
+    guard let whole = block?.wire(index: key.index) else {
+      if store.isSilent {
+        call.reply(FETCH1res.busy)
+      } else {
+        // The block was evicted after it was advertised.
+        state.withLock { _ = $0.holdings.remove(key) }
+        call.reply(FETCH1res.missing)
+      }
+      sent(token, bytes: 0)
+      return nil
+    }
+    let wire = call.needed(of: whole)
+    let byteCount = wire.bytes.readableBytes
+    state.withLock { $0.exchange.sending(token, bytes: byteCount, now: MonotonicClock.now()) }
+    return (call, token, wire)
+  }
+
+  /// Writes blocks to one connection. Each is encrypted only when the socket has taken the one
+  /// before it, so that TLS reuses a buffer that is still in the CPU cache.
+  private func write(_ blocks: ArraySlice<Outgoing>) {
+    guard let (call, token, block) = blocks.first else { return }
+    let loop = call.connection.eventLoop
+    let promise = loop.makePromise(of: Void.self)
+    let byteCount = block.bytes.readableBytes
+    promise.futureResult.whenComplete {
+      if blocks.count > 1 { loop.execute { self.write(blocks.dropFirst()) } }
+      self.sent(token, bytes: (try? $0.get()) == nil ? 0 : byteCount)
+    }
+    counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)
+    call.reply(FETCH1res.block(block), promise: promise)
+  }
+
+  /// Returns a recently received block in its stored form.
+  func recentBlock(_ key: BlockKey) -> StoredBlock? { recent.withLock { $0[key] } }
+
+  /// Returns a decompressed block from RAM or disk. Call it only on a thread that may block.
+  func decompressedHeld(_ key: BlockKey) -> ByteBuffer? {
+    (try? recentBlock(key)?.decompressed()) ?? readFromDisk(key)
+  }
+
+  /// Returns a decompressed block from the disk cache for a local reader. Blocks on disk I/O.
+  func readFromDisk(_ key: BlockKey) -> ByteBuffer? {
+    guard let plain = store.readPlain(key) else { return nil }
+    undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: .disk) }
+    return plain
+  }
+
+  private func sent(_ token: ExchangeToken, bytes: Int) {
+    apply(change { $0.sent(token, bytes: bytes, now: $1) })
+  }
+
+  /// Removes and returns a call that awaits its reply, unless its connection has closed.
+  func takeCall(_ token: ExchangeToken) -> MemberCall? {
+    state.withLock { $0.calls.removeValue(forKey: token) }
+  }
+}
+
+extension BlockExchange.State {
+  /// Records calls under consecutive tokens, and returns the first.
+  mutating func tokens(for new: [MemberCall]) -> ExchangeToken {
+    for (token, call) in zip(nextToken..., new) { calls[token] = call }
+    defer { nextToken += UInt64(new.count) }
+    return nextToken
+  }
+}

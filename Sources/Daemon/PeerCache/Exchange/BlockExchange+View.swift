@@ -1,0 +1,177 @@
+import ClusterNode
+import Availability
+import Dispatch
+import Membership
+import ONCRPC
+import Support
+import Swarm
+import Telemetry
+
+/// Connects the exchange to gossip: applies membership updates and supplies announcements.
+extension BlockExchange: ClusterView {
+  package var now: Instant { MonotonicClock.now() }
+
+  package func insert(_ member: Neighbor) {
+    state.withLock { $0.exchange.neighborhood.insert(member) }
+  }
+
+  package func remove(_ id: MemberID) {
+    apply(change { $0.remove(id, now: $1) })
+  }
+
+  package func setOrigin(_ id: MemberID, locality: Locality) {
+    state.withLock { $0.exchange.neighborhood.setOrigin(id, locality: locality) }
+  }
+
+  package func setLoad(_ load: MemberLoad, of id: MemberID) {
+    state.withLock { $0.exchange.neighborhood.setLoad(load, of: id) }
+  }
+
+  package func withAvailability<Value: Sendable>(_ body: (inout AvailabilityView) -> Value) -> Value
+  {
+    state.withLock { body(&$0.exchange.availability) }
+  }
+
+  package func takeDelta(limitBytes: Int) -> [UInt8]? {
+    forgetEvicted()
+    return state.withLock { $0.holdings.takeDelta(limitBytes: limitBytes) }
+  }
+
+  package func announcement() -> [UInt8]? {
+    hasLoaded.load(ordering: .acquiring) ? state.withLock { $0.holdings.reminder } : nil
+  }
+
+  /// Whether to request a member's block availability directly. In a large cluster this is done
+  /// only within the rack; the availability of other members arrives by gossip.
+  package func wantsAvailability(of member: MemberID) -> Bool {
+    state.withLock { state in
+      let neighborhood = state.exchange.neighborhood
+      return neighborhood.members.count <= Self.eagerLimit
+        || neighborhood.distance(to: member) <= .sameRack
+    }
+  }
+
+  /// Stops advertising evicted blocks that are now in neither the recent blocks nor the disk cache.
+  func forget(_ gone: [BlockKey]) {
+    for key in gone where recent.withLock({ $0[key] == nil }) && !store.contains(key) {
+      state.withLock { _ = $0.holdings.remove(key) }
+    }
+  }
+
+  /// Stops advertising blocks that the disk cache has evicted. It is called periodically. Large
+  /// batches are processed on another thread, because this one handles gossip datagrams.
+  private func forgetEvicted() {
+    guard hasLoaded.load(ordering: .acquiring),
+      !isComparing.exchange(true, ordering: .acquiring)
+    else { return }
+    let some = store.takeForgotten()
+    if let some, some.count <= Self.inlineForgetLimit {
+      forget(some)
+      return isComparing.store(false, ordering: .releasing)
+    }
+    DispatchQueue.global(qos: .utility).async { [self] in
+      if let some { forget(some) } else { compareWithStore() }
+      isComparing.store(false, ordering: .releasing)
+    }
+  }
+
+  private static var inlineForgetLimit: Int { 1024 }
+
+  /// Stops advertising every block that is not in the disk cache. It works one file version at a
+  /// time to avoid holding the lock for long.
+  private func compareWithStore() {
+    let left = Set(store.heldKeys())
+    for version in state.withLock({ $0.holdings.versions }) {
+      forget(state.withLock { $0.holdings.keys(of: version) }.filter { !left.contains($0) })
+    }
+  }
+
+  package func load() -> MemberLoad {
+    let now = now
+    let (waiting, steady, slowDownloader) = state.withLock {
+      ($0.exchange.waitingCount, $0.exchange.steadySending, $0.exchange.slowDownloader)
+    }
+    let rates = rates.withLock { rates in
+      rates.sample(
+        sentBytes: counters.sentBytes.load(ordering: .relaxed),
+        receivedBytes: counters.downloadedBytes.load(ordering: .relaxed)
+          + counters.fetchedBytes.load(ordering: .relaxed),
+        steady: steady, now: now)
+    }
+    let local = MemberLoad(
+      capacityBytesPerSecond: UInt64(rates.capacity),
+      receivedBytesPerSecond: UInt64(rates.received))
+    state.withLock { $0.exchange.neighborhood.setLoad(local, of: $0.exchange.neighborhood.local) }
+    let link = rates.capacity > 0 ? rates.capacity : 12_500_000
+    let forClients = backlog.withLock { backlog in
+      backlog.seconds(
+        of: counters.backlogBytes.load(ordering: .relaxed),
+        repliedBytes: counters.readBytes.load(ordering: .relaxed), linkBytesPerSecond: link,
+        now: now)
+    }
+    let queue = forClients + state.withLock { $0.exchange.queueSeconds(at: link) }
+    return MemberLoad(
+      egressBytesPerSecond: UInt64(rates.egress), capacityBytesPerSecond: UInt64(rates.capacity),
+      receivedBytesPerSecond: UInt64(rates.received),
+      inFlightBytes: UInt64(waiting * blockBytes),
+      queueMilliseconds: UInt32(clamping: Int(queue * 1000)), slowDownloader: slowDownloader)
+  }
+}
+
+extension Holdings {
+  /// Returns the keys of all cached blocks of a file version.
+  fileprivate func keys(of version: FileVersion) -> [BlockKey] {
+    blocks(of: version).runs.flatMap { run in
+      (run.first...run.last).map { BlockKey(version: version, index: $0) }
+    }
+  }
+}
+
+extension BlockExchange {
+  /// A summary of the exchange's state for `GET /v1/status`.
+  package var account: JSONValue {
+    state.withLock { state in
+      let exchange = state.exchange
+      return [
+        "blocks_wanted": .int(exchange.wantedCount),
+        "blocks_awaited_by_peers": .int(exchange.waitingCount),
+        "blocks_to_send": .int(exchange.queuedCount),
+        "sources_in_use": .int(exchange.awaitedMembers.count),
+        "sources_abandoned": .int(exchange.counts.abandonedSources),
+        "rank_refusals": .int(exchange.counts.rankRefusals),
+        "window_bytes": .int(exchange.windowBytes),
+        "members_serving": .int(exchange.neighborhood.members.values.count { $0.isServing }),
+        "blocks_held": .int(state.holdings.blockCount),
+        "contents_members": .int(exchange.availability.members.count),
+        "contents_versions": .int(exchange.availability.versionCount),
+        "draining": .bool(exchange.isDraining),
+      ]
+    }
+  }
+
+  /// This peer's locality, as assigned by the MDS.
+  package var nodeLocality: Locality { state.withLock { $0.exchange.neighborhood.locality } }
+
+  package var counts: Exchange.Counts { state.withLock { $0.exchange.counts } }
+}
+
+extension BlockExchange {
+  package var tableSizes: [TableSize] {
+    let local: [TableSize] = state.withLock { state -> [TableSize] in
+      [
+        TableSize("member_calls", state.calls.count),
+        TableSize("handoffs", state.handoffs.count),
+      ]
+    }
+    let parts: [[TableSize]] = [
+      state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
+      gate.tableSizes, requester.tableSizes,
+      [
+        TableSize("recent_blocks", recent.withLock { $0.count }),
+        TableSize("spare_buffers", BufferPool.spareCount),
+        TableSize("manifests", state.withLock { $0.verifier }?.manifestCount ?? 0),
+      ],
+    ]
+    return local + parts.joined()
+  }
+}

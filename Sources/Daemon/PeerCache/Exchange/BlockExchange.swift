@@ -1,0 +1,268 @@
+import Coherence
+import BlockCache
+import BlockStore
+import ClusterNode
+import ClusterRPC
+import Availability
+import Logging
+import NIOCore
+import NIOPosix
+import ONCRPC
+import Placement
+import Support
+import Swarm
+import Synchronization
+
+/// Downloads blocks from other peers and the MDS, and uploads them to other peers. This is the I/O
+/// shell around `Exchange`, which makes all decisions.
+///
+///     fetch ─▶ Exchange ─▶ directives ─▶ LOCATE, FETCH … on links to members
+///                 ▲                          │ replies: authenticated, verified, cached
+///                 └──────────────────────────┘
+///     calls from members ─▶ Exchange ─▶ directives ─▶ replies, blocks from RAM or disk
+///
+/// A received block is accepted only if its SHA-256 digest is in a manifest that the MDS signed.
+package final class BlockExchange: Sendable {
+  struct State: Sendable {
+    var exchange: Exchange
+    /// The policy that overrides the configuration file, if any.
+    var policy: Policy?
+    /// When the next tick is due, if one is scheduled.
+    var tickAt: Instant?
+    /// The calls from members that are awaiting a reply.
+    var calls: [ExchangeToken: MemberCall] = [:]
+    var nextToken: ExchangeToken = 1
+    /// Verifies block signatures. It is nil before the first registration.
+    var verifier: BlockVerifier?
+    var holdings: Holdings
+    var handoffs = Handoffs()
+  }
+
+  static let locateTimeout = TimeAmount.seconds(4)
+  /// The ID of the link to the MDS, which differs from every member ID.
+  package static let originLink = BlockLinks.originLink
+  /// The maximum cluster size at which every peer requests the availability of each new member.
+  static let eagerLimit = 64
+
+  let state: TableLock<State>
+  let loads = BlockLoads()
+  package let links: BlockLinks
+  package let gate: UploadGate
+  package let store: BlockStore
+  package let memory: BlockMemory
+  let recent: TableLock<RecentBlocks>
+  let undelivered = TableLock(UndeliveredBytes())
+  /// The exports whose files this peer may cache, or nil until the MDS has sent them.
+  let cacheableExports = Mutex<Set<UInt32>?>(nil)
+  let rates = Mutex(RateMeter())
+  let backlog = Mutex(ClientBacklog())
+  package let requester: BlockRequester
+  package let reads = ReadLog()
+  /// The settings from the configuration file, without any policy override.
+  let fileSettings: Exchange.Settings
+  let threads: NIOThreadPool
+  let counters: PeerCounters
+  let blockBytes: Int
+  let logger: Logger
+  let onVersionGone: @Sendable (BlockFile) -> Void
+  package let control: ControlLoop
+  /// A copy of `Exchange.windowBytes` that READs can use without the lock.
+  let windowBytes = Atomic<Int>(0)
+  /// Whether the initial contents of the disk cache have been loaded. No block is removed from the
+  /// holdings before then.
+  package let hasLoaded = Atomic<Bool>(false)
+  /// Whether the advertised holdings are being compared with the disk cache.
+  let isComparing = Atomic<Bool>(false)
+
+  /// - Parameters:
+  ///   - local: this member.
+  ///   - links: the links to other members. `originLink` must have the address of the MDS.
+  ///   - onVersionGone: called when the MDS reports that a file has changed or been removed.
+  package init(
+    local: Neighbor, links: BlockLinks, blockBytes: Int, egressBytesPerSecond: Int?, policy: Policy,
+    store: BlockStore, memory: BlockMemory, threads: NIOThreadPool, control: ControlLoop,
+    counters: PeerCounters, logger: Logger, onVersionGone: @escaping @Sendable (BlockFile) -> Void
+  ) {
+    var settings = Exchange.Settings()
+    settings.uploads.bytesPerSecond = egressBytesPerSecond.map(Double.init)
+    policy.apply(to: &settings)
+    fileSettings = settings
+    state = TableLock(
+      State(
+        exchange: Exchange(
+          local: local, availability: AvailabilityView(local: local.id), settings: settings),
+        holdings: Holdings(generation: .random(in: 1...(.max)))))
+    self.links = links
+    gate = UploadGate(links: links, logger: logger)
+    requester = BlockRequester(links: links, store: store, threads: threads)
+    self.blockBytes = blockBytes
+    self.store = store
+    self.memory = memory
+    self.threads = threads
+    self.control = control
+    self.counters = counters
+    self.logger = logger
+    self.onVersionGone = onVersionGone
+    recent = TableLock(
+      RecentBlocks(
+        limitBytes: memory.budget.recentBytes, limitCount: RecentBlocks.daemonLimitCount))
+    windowBytes.store(state.withLock { $0.exchange.windowBytes }, ordering: .relaxed)
+  }
+
+  /// Adds the blocks in the disk cache to the advertised holdings. Call it on a thread that may
+  /// block. The peer keeps serving meanwhile, and other peers learn of its blocks shortly
+  /// afterwards.
+  package func loadHoldings() {
+    let keys = store.heldKeys()
+    // Load in batches, because the event loops contend for the same lock.
+    for start in stride(from: 0, to: keys.count, by: 2048) {
+      let part = keys[start..<min(start + 2048, keys.count)]
+      state.withLock { $0.holdings.load(part) }
+    }
+    hasLoaded.store(true, ordering: .releasing)
+  }
+
+  /// Sets the MDS's public key for block signatures, which arrives with the registration.
+  package func setSigningKey(_ publicKey: [UInt8]) {
+    state.withLock { $0.verifier = BlockVerifier(publicKey: publicKey) }
+  }
+
+  // MARK: Fetching
+
+  /// Fetches blocks of a file and finishes their entries in `loads`, which the caller must own.
+  func fetch(_ keys: [BlockKey], of file: BlockFile) {
+    guard !keys.isEmpty else { return }
+    let wanted = ExchangedFile(file)
+    var held: [BlockKey] = []
+    let directives = state.withLock { state -> [ExchangeDirective] in
+      let now = MonotonicClock.now()
+      var demanded: [UInt32] = []
+      var others: [UInt32] = []
+      for key in keys {
+        // The block may have been fetched for another peer since the caller checked the cache.
+        if state.holdings.contains(key) {
+          held.append(key)
+          continue
+        }
+        // A reader that joins after this step calls `promote`.
+        loads.beginFetch(key, now: now)
+        if loads.isDemand(key) { demanded.append(key.index) } else { others.append(key.index) }
+      }
+      func want(_ indices: [UInt32], isDemand: Bool) -> [ExchangeDirective] {
+        if indices.isEmpty { return [] }
+        return state.exchange.want(indices, of: wanted, isDemand: isDemand, now: now)
+      }
+      return want(demanded, isDemand: true) + want(others, isDemand: false)
+    }
+    apply(directives)
+    for key in held {
+      threads.submit { _ in
+        if let plain = self.decompressedHeld(key) {
+          self.memory.insert(plain, for: key)
+          return self.loads.finish(key, .success(LoadedBlock(bytes: plain, source: .disk)))
+        }
+        self.state.withLock { _ = $0.holdings.remove(key) }
+        self.fetch([key], of: file)
+      }
+    }
+  }
+
+  /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
+  func promote(_ key: BlockKey, of file: BlockFile) {
+    let wanted = ExchangedFile(file)
+    let directives = state.withLock { state -> [ExchangeDirective] in
+      // The block may have just arrived.
+      guard loads.isFetching(key) else { return [] }
+      return state.exchange.want(
+        CollectionOfOne(key.index), of: wanted, isDemand: true, now: MonotonicClock.now())
+    }
+    apply(directives)
+  }
+
+  // MARK: Time
+
+  /// Schedules the next tick. Ticks continue for as long as the exchange has pending work.
+  func keepTicking() {
+    let now = MonotonicClock.now()
+    let due = state.withLock { state -> Instant? in
+      guard let due = state.exchange.nextDeadline(now: now),
+        state.tickAt.map({ due < $0 }) ?? true
+      else { return nil }
+      state.tickAt = due
+      return due
+    }
+    guard let due else { return }
+    control.recordActivity()
+    control.loop.scheduleTask(in: TimeAmount((due - now) * control.stretch)) { self.tick(due) }
+  }
+
+  private func tick(_ due: Instant) {
+    let now = MonotonicClock.now()
+    let directives = state.withLock { state -> [ExchangeDirective] in
+      // An earlier tick may have replaced this one.
+      guard state.tickAt == due else { return [] }
+      (state.tickAt, state.exchange.slack) = (nil, control.slack)
+      for member in state.exchange.awaitedMembers {
+        guard let heard = links.lastHeard(from: member) else { continue }
+        let age = Duration(NIODeadline.now() - heard.at)
+        state.exchange.heard(from: member, at: now - age, byteCount: heard.byteCount)
+      }
+      let window = min(state.exchange.windowBytes, memory.budget.windowBytes)
+      windowBytes.store(window, ordering: .relaxed)
+      return state.exchange.tick(now: now)
+    }
+    apply(directives)
+  }
+
+  /// Keeps connections to likely parents open, ready for a burst of reads. Call it periodically.
+  package func maintainLinks() {
+    let likely = state.withLock { state -> [MemberID] in
+      // Blocks cannot be verified before the first registration, so no links are needed yet.
+      guard state.verifier != nil else { return [] }
+      return [Self.originLink] + state.exchange.neighborhood.likelyParents()
+    }
+    links.keepOpen(to: likely)
+  }
+
+  /// Discards the state of files that are no longer being read. Call it about once a second.
+  package func expire(now: Instant) {
+    gate.expire(now: now)
+    requester.expire(now: now)
+    undelivered.withLock { $0.expire(now: now) }
+    memory.shed()
+    BufferPool.releaseIfIdle()
+    let verifier = state.withLock { state in
+      state.exchange.expire(now: now)
+      return state.verifier
+    }
+    verifier?.expire(now: now)
+  }
+
+  /// Calls `body` on the exchange with the lock held and returns its directives.
+  func change(
+    _ body: (inout Exchange, Instant) -> [ExchangeDirective]
+  ) -> [ExchangeDirective] {
+    let now = MonotonicClock.now()
+    return state.withLock { state in body(&state.exchange, now) }
+  }
+
+  /// Sets whether the peer is draining. A draining peer is not assigned as a source.
+  package func setDraining(_ isDraining: Bool) {
+    state.withLock { $0.exchange.isDraining = isDraining }
+  }
+
+  /// Closes all links and fails all pending fetches.
+  package func stop() {
+    links.close()
+    for key in loads.keys { fail(key, .unavailable) }
+  }
+}
+
+extension ExchangedFile {
+  init(_ file: BlockFile) {
+    self.init(
+      version: file.version, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
+      blockBytes: file.blockBytes)
+    isDirectoryObject = file.objectID.name?.kind == .directory
+  }
+}

@@ -1,0 +1,210 @@
+import BlockCache
+import BlockStore
+import ClusterNode
+import ClusterRPC
+import ClusterWire
+import NIOCore
+import NIOPosix
+import Support
+import Swarm
+import Synchronization
+
+/// Sends FETCH calls, and avoids transferring bytes that the cache has under another name.
+///
+///     FETCH the manifests ─▶ the cache has each digest ─────────────────────▶ block
+///                            it lacks some ─▶ BORROW, if offered ─▶ FETCH the rest ─┘
+///
+/// The caller verifies the result like any other block. Only digests that the MDS has signed for
+/// the file are looked up, so a member cannot find out what else this peer has.
+package final class BlockRequester: Sendable {
+  /// The result of a FETCH for one block.
+  struct Fetched: Sendable {
+    /// The reply, or nil if none arrived.
+    var reply: FETCH1res?
+    /// The stored and uncompressed sizes of the data that crossed the network.
+    var received = (bytes: 0, uncompressedBytes: 0)
+    /// The stored size of the data that a third member has lent.
+    var borrowed: (lender: MemberID, bytes: Int)?
+    /// Whether the block was put together here, instead of arriving as it is.
+    private(set) var isAssembled = false
+
+    init(_ reply: FETCH1res?) {
+      self.reply = reply
+      guard case .block(let block) = reply else { return }
+      received = (block.bytes.readableBytes, Int(block.uncompressedBytes))
+    }
+
+    mutating func replace(by block: Block1) { (reply, isAssembled) = (.block(block), true) }
+  }
+
+  typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
+
+  /// After this many consecutive blocks or pages of a file whose data was not already cached, the
+  /// peer stops requesting manifests first, until it receives a duplicate. A lower value saves
+  /// round trips; a higher one avoids downloading more duplicates.
+  private static let newBlockLimit = 32
+  /// Beyond that limit, one small file in this many is still described, because only the MDS knows
+  /// whether another peer has its bytes.
+  private static let sampleInterval = 16
+  /// Up to this size, data costs less than a round trip.
+  private static let smallBytes = 1024
+  /// The download rate for which a source gets one more connection, in bytes per second. It is
+  /// about a quarter of what one thread can decrypt and verify.
+  private static let stripeRate = 100e6
+
+  package let loans: BlockLoans
+  private let links: BlockLinks
+  private let store: BlockStore
+  private let threads: NIOThreadPool
+  /// The maximum number of connections for the blocks from one source.
+  private let stripeLimit: Int
+  /// For each file, the blocks that have arrived since the last one that was cached already.
+  private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
+  /// The same for all files of an export that are too small to reach `newBlockLimit` by themselves.
+  private let newSmallBlocks = TableLock(BoundedCache<UInt32, Int>(capacity: 1024))
+
+  init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
+    (self.links, self.store, self.threads) = (links, store, threads)
+    loans = BlockLoans(links: links, store: store, threads: threads)
+    stripeLimit = links.stripeCount
+  }
+
+  /// Returns the connection that carries a block's chunk at the current download rate.
+  func stripe(of index: UInt32, in exchange: Exchange) -> Int {
+    let count = min(Double(stripeLimit), 1 + exchange.receivedBytesPerSecond / Self.stripeRate)
+    return Int(index / Chunk.blockCount) % Int(count)
+  }
+
+  /// Requests blocks from a member.
+  /// - Parameter completion: called once per block, asynchronously. If a block arrived, it may run
+  ///   on the event loop of the connection.
+  func send(
+    _ request: FetchRequest, to member: MemberID, stripe: Int, verifier: BlockVerifier?,
+    completion: @escaping Completion
+  ) {
+    var arguments = request.wire
+    let isDescribeOnly = isWorthDescribing(request.file)
+    arguments.isDescribeOnly = isDescribeOnly
+    ask(member, arguments, stripe: stripe) { [self] index, reply in
+      let manifest: Manifest1
+      var loan: Loan1?
+      switch reply {
+      case .block(let block) where isDescribeOnly && block.bytes.readableBytes == 0:
+        manifest = block.manifest
+      case .loan(let block, let offered) where member == BlockLinks.originLink:
+        manifest = block.manifest
+        loan = offered
+      default: return completion(index, Fetched(reply))
+      }
+      // The MDS has chosen to send this block, so it must not redirect the request now.
+      let rest = FETCH1args(
+        file: request.file.wire, index: index, isDemand: request.isDemand,
+        rank: member == BlockLinks.originLink ? 0 : request.rank.rawValue)
+      let digests = manifest.pieces(of: index)
+      if let loan, !digests.allSatisfy(store.contains(digest:)) {
+        return loans.borrow(loan, of: digests) { [self] lent in
+          let held = digests.indices.map { lent[$0] ?? store.read(digest: digests[$0]) }
+          let byteCount = lent.values.reduce(0) { $0 + $1.bytes.readableBytes }
+          complete(manifest, from: held, asking: member, for: rest) { index, result in
+            var fetched = result
+            if byteCount > 0 { fetched.borrowed = (loan.lender, byteCount) }
+            completion(index, fetched)
+          }
+        }
+      }
+      guard digests.contains(where: store.contains(digest:)) else {
+        return ask(member, rest, stripe: stripe) { completion($0, Fetched($1)) }
+      }
+      threads.submit { [self] _ in
+        let isSigned = verifier?.isSigned(manifest, for: request.file.version) == true
+        complete(
+          manifest, from: digests.map { isSigned ? store.read(digest: $0) : nil }, asking: member,
+          for: rest, completion)
+      }
+    }
+  }
+
+  /// Records a verified block before it is stored.
+  func arrived(_ block: Block1, of file: ExchangedFile, isBorrowed: Bool) {
+    guard file.size > Self.smallBytes, !file.isDirectoryObject else { return }
+    let isNew =
+      !isBorrowed
+      && !block.manifest.pieces(of: block.index).contains(where: store.contains(digest:))
+    guard file.blockCount > Self.newBlockLimit else {
+      let export = file.version.file.export
+      return newSmallBlocks.withLock { $0[export] = isNew ? ($0[export] ?? 0) + 1 : 0 }
+    }
+    newBlocks.withLock { $0[file.version] = isNew ? ($0[file.version] ?? 0) + 1 : 0 }
+  }
+
+  func expire(now: Instant) {
+    newBlocks.withLock { $0.expire(now: now) }
+    newSmallBlocks.withLock { $0.expire(now: now) }
+    loans.expire(now: now)
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize(
+        "fetched_files", newBlocks.withLock { $0.count } + newSmallBlocks.withLock { $0.count }),
+      TableSize("failed_lenders", loans.failedCount),
+    ]
+  }
+
+  private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
+    guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
+    guard file.blockCount <= Self.newBlockLimit else {
+      return newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
+    }
+    let count = newSmallBlocks.withLock { $0[file.version.file.export] ?? 0 }
+    return count < Self.newBlockLimit || count.isMultiple(of: Self.sampleInterval)
+  }
+
+  /// Assembles a block from the cached parts in `held`, fetching the nil ones from `member`.
+  private func complete(
+    _ manifest: Manifest1, from held: [StoredBlock?], asking member: MemberID, for rest: FETCH1args,
+    _ completion: @escaping Completion
+  ) {
+    if manifest.parts.isEmpty, let block = held[0]?.attaching(manifest).wire(index: rest.index) {
+      var fetched = Fetched(nil)
+      fetched.replace(by: block)
+      return completion(rest.index, fetched)
+    }
+    let pieces = held.map { try? $0?.decompressed() }
+    var rest = rest
+    rest.omitted = pieces.indices.filter { pieces[$0] != nil }.map { UInt32($0) }
+    guard !rest.omitted.isEmpty else { return ask(member, rest) { completion($0, Fetched($1)) } }
+    let join: @Sendable (UInt32, FETCH1res?) -> Void = { index, reply in
+      var (fetched, others, plain) = (Fetched(reply), ByteBuffer(), ByteBuffer())
+      if case .block(let block) = reply {
+        others = block.plain ?? others
+      } else if pieces.contains(nil) {
+        return completion(index, fetched)
+      }
+      for (part, piece) in zip(manifest.parts, pieces) {
+        plain.writeImmutableBuffer(
+          piece ?? others.readSlice(length: Int(part.byteCount)) ?? ByteBuffer())
+      }
+      fetched.replace(by: Block1(index: index, compressing: plain, manifest: manifest))
+      completion(index, fetched)
+    }
+    if pieces.contains(nil) { ask(member, rest, completion: join) } else { join(rest.index, nil) }
+  }
+
+  private func ask(
+    _ member: MemberID, _ arguments: FETCH1args, stripe: Int = 0,
+    completion: @escaping @Sendable (_ index: UInt32, FETCH1res?) -> Void
+  ) {
+    links.call(
+      member, .FETCH, arguments, replyCount: Int(arguments.count), stripe: stripe,
+      timeout: BlockLinks.timeoutLimit
+    ) { [self] offset, received in
+      // A short reply is a slice of the TLS buffer, which would be copied if it were retained.
+      let reply = BlockExchange.opened(received.map { $0.compact }, FETCH1res.self)
+      let index = arguments.index + UInt32(offset)
+      // A failure can be reported synchronously, and handling it starts the next request.
+      guard case .success = received else { return threads.submit { _ in completion(index, nil) } }
+      completion(index, reply)
+    }
+  }
+}

@@ -1,0 +1,624 @@
+import PeerCache
+import Supervision
+import Coherence
+import ClusterRPC
+import ClusterWire
+import Logging
+import NFSSessions
+import NFSv4
+import NIOCore
+import NIOPosix
+import ONCRPC
+import RPC
+import Support
+import Synchronization
+import Telemetry
+import VFS
+import XDR
+
+/// The peer's NFS server, for clients with layouts (RFC 8881 §13.6) and for mounts on its node.
+///
+///     connection ─▶ session ─▶ operations ─┬─ done ─▶ reply
+///                                  ▲       ├─ park ─▶ grant, data, directory or lease ─┐
+///                                  │       └─ relay ─▶ MDS ─▶ reply                    │
+///                                  └───────────────────────────────────────────────────┘
+///
+/// A call runs on the event loop of its connection, and no thread waits for it. A parked operation
+/// starts again with all its checks, and its reply is queued in the same turn as those checks.
+///
+/// A READ with a layout either returns correct data, or fails with a status that makes the Linux
+/// client drop its layout and read from the MDS immediately, or has its connection closed. It never
+/// fails with NFS4ERR_IO, NFS4ERR_DELAY, NFS4ERR_BAD_STATEID, NFS4ERR_EXPIRED or NFS4ERR_OPENMODE,
+/// which make the client return an error, sleep, or send every READ twice.
+package final class DataServer: RPCService {
+  struct Limits: Sendable {
+    /// How long a call may wait for grants and data before it falls back to the MDS. A client never
+    /// times out on a data server that keeps the connection open.
+    var preparation = Duration.seconds(6)
+    /// The further time for blocks that responsive peers are passing along. If the end of a long
+    /// chain fell back instead, the MDS would send a copy to each of those readers.
+    var chainWait = Duration.seconds(10)
+    /// The maximum number of bytes that one READ returns.
+    var readBytes = 1 << 20
+    /// How long a client may accept no reply data before the kernel resets its connection. This
+    /// works even if this process is stalled.
+    var silence = TimeAmount.seconds(5)
+  }
+
+  package let sessions: SessionService
+  package let mounts: MountServer
+  let grants: GrantStore
+  let broker: GrantBroker
+  package let reader: ObjectReader
+  let counters: PeerCounters
+  package let fallbacks: Fallbacks<ReadFallback>
+  let limits = Limits()
+  private let problems: ProblemTracker
+  private let members: BlockCalls
+  private let connectionCount = Atomic<Int>(0)
+  /// One cache per event loop.
+  let recentSources = ThreadSpecificVariable<SourceCache>()
+  private let clients = ThreadSpecificVariable<ClientConnections>()
+
+  package init(
+    mounts: MountServer, grants: GrantStore, broker: GrantBroker, members: BlockCalls,
+    counters: PeerCounters, problems: ProblemTracker, logger: Logger
+  ) {
+    (self.mounts, sessions, reader) = (mounts, mounts.sessions, mounts.reader)
+    (self.grants, self.broker, self.members) = (grants, broker, members)
+    (self.counters, self.problems) = (counters, problems)
+    fallbacks = Fallbacks(
+      "refused a READ, so the client reads from the MDS; the troubleshooting guide has the reasons",
+      logger: logger)
+  }
+
+  package var repliesInline: Bool { true }
+  var control: ControlLoop { reader.control }
+
+  /// Changes whenever a `ReadSource` may have become invalid before it expires.
+  var generation: UInt64 { grants.generation &+ mounts.lease.generation }
+
+  /// Updates `PeerCounters.backlogBytes` for the clients of the current event loop.
+  package func measureBacklog() {
+    let growth = clients.currentValue?.backlogGrowth() ?? 0
+    counters.backlogBytes.wrappingAdd(growth, ordering: .relaxed)
+  }
+
+  // MARK: Connections
+
+  package func opened(_ connection: RPCConnection) {
+    connectionCount.wrappingAdd(1, ordering: .relaxed)
+    members.opened(connection)
+    guard !mounts.isCutOff(connection) else { return mounts.turnAway(connection) }
+    // The backlog counts only the replies to clients.
+    if connection.identity.member == nil {
+      clients.value(making: ClientConnections.init).insert(connection)
+    }
+    connection.enableZeroCopy()
+    connection.resetWhenStalled(for: limits.silence)
+  }
+
+  package func closed(_ connection: RPCConnection) {
+    connectionCount.wrappingSubtract(1, ordering: .relaxed)
+    if let relay = clients.currentValue?.remove(connection) {
+      // Free the slots, because the client retries these calls on its next connection.
+      for call in relay.waiting.values.compactMap({ $0.take() }) {
+        sessions.release(call.run)
+        // Nothing is sent, but only a reply returns the call's share of the memory budget.
+        connection.reply(to: call.request, .systemErr)
+      }
+      mounts.close(relay)
+    }
+    members.closed(connection)
+    sessions.connectionClosed(connection.id)
+  }
+
+  package func received(_ call: RPCCall, on connection: RPCConnection) {
+    if call.prog == BlockProtocol.program {
+      return members.received(call, on: connection)
+    }
+    guard call.prog == NFS4.program else { return connection.reply(to: call, .progUnavail) }
+    guard call.vers == NFS4.version else {
+      return connection.reply(to: call, .progMismatch(low: NFS4.version, high: NFS4.version))
+    }
+    switch call.proc {
+    case NFS4.PROC_NULL: connection.reply(to: call, .success)
+    case NFS4.PROC_COMPOUND: compound(call, on: connection)
+    default: connection.reply(to: call, .procUnavail)
+    }
+  }
+
+  func caller(_ principal: RPCPrincipal, on connection: RPCConnection) -> Caller {
+    Caller(
+      principal: principal,
+      address: connection.remoteHost, isPrivileged: members.isPrivileged(connection),
+      member: connection.identity.member?.id, transport: connection.identity.transport)
+  }
+
+  private func relay(for connection: RPCConnection) -> Relay {
+    clients.value(making: ClientConnections.init).relay(for: connection, making: mounts.makeRelay)
+  }
+
+  // MARK: Sessions
+
+  private func compound(_ request: RPCCall, on connection: RPCConnection) {
+    guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
+    let caller: Caller
+    do throws(AuthStat) {
+      caller = self.caller(try request.principal(), on: connection)
+    } catch {
+      return connection.reply(to: request, .authError(error))
+    }
+    guard caller.member == nil, SessionService.isOutsideSession(request.arguments),
+      let compound = RelayedCompound(request.arguments)
+    else { return start(request, by: caller, on: connection) }
+    mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
+      guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
+      guard isForMount else { return start(request, by: caller, on: connection) }
+      let relay = relay(for: connection)
+      var compound = compound
+      try? compound.translate { stateid, _ in stateid }
+      // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has an open file.
+      if compound.operations.first?.opnum == .OP_DESTROY_SESSION { mounts.lease.reopener.flush() }
+      relay.sessionlessCount += 1
+      mounts.send(compound, as: request.relayedCredential, by: caller, on: relay, .session) {
+        [self] reply in
+        relay.sessionlessCount -= 1
+        mounts.store.whenSaved { connection.reply(to: request, with: reply) }
+      }
+    }
+  }
+
+  private func start(_ request: RPCCall, by caller: Caller, on connection: RPCConnection) {
+    switch sessions.open(request.arguments, caller: caller, connection: connection.id) {
+    case .reply(let results): connection.reply(to: request, .success, results: results)
+    case .garbage: connection.reply(to: request, .garbageArgs)
+    case .run(let run):
+      guard let ticket = run.ticket else { return connection.reply(to: request, .systemErr) }
+      let relay = ticket.isAdopted ? relay(for: connection) : nil
+      let requester = Requester(
+        caller: caller, clientid: ticket.clientid,
+        mount: relay.flatMap { mounts.session(ticket.sessionid, on: $0) })
+      let now = MonotonicClock.now()
+      var call = Call(
+        run: run, context: Call.Context(requester: requester, began: now, now: now),
+        request: request,
+        connection: connection, relay: relay)
+      if let mount = requester.mount, !isForLayout(run) {
+        mounts.counters.calls.add(1, ordering: .relaxed)
+        call.context.isInDoubt =
+          !mount.mayAnswer(at: now)
+          || ticket.isRetry && RelayedCompound(request.arguments)?.isReadOnly != true
+        if call.context.isInDoubt, pinnedOpen(firstHandle(of: run), call) == nil {
+          return divert(&call, .relay(.session))
+        }
+      } else if requester.mount == nil, isForMount(run) {
+        return replaceSession(of: call)
+      }
+      advance(&call)
+    }
+  }
+
+  /// Whether a filehandle was issued for a data server, although perhaps not for this one.
+  func isFromLayout(_ handle: NfsFh4) -> Bool {
+    !ObjectName.isFilehandle(handle.bytes) || grants.isRoutedHere(handle)
+  }
+
+  private func isForLayout(_ run: CompoundRun) -> Bool {
+    firstHandle(of: run).map(isFromLayout) ?? false
+  }
+
+  private func firstHandle(of run: CompoundRun) -> NfsFh4? {
+    var decoder = run.decoder
+    guard run.remainingOperations > 0, (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue
+    else { return nil }
+    return try? NfsFh4(from: &decoder)
+  }
+
+  private func pinnedOpen(_ handle: NfsFh4?, _ call: Call) -> (MountOpen, Pin)? {
+    guard let handle else { return nil }
+    return mounts.store.withTable { $0.pinned(handle, for: call.context.requester) }
+  }
+
+  private func isForMount(_ run: CompoundRun) -> Bool {
+    guard run.remainingOperations > 0, !isForLayout(run) else { return false }
+    let first = run.decoder.nextUInt32.flatMap(NfsOpnum4.init)
+    // A mount can outlast `serve.metadata`, but no new one starts without it.
+    return first == .OP_PUTFH
+      || [.OP_PUTROOTFH, .OP_PUTPUBFH].contains(first) && mounts.lease.exports?.isEmpty != true
+  }
+
+  /// Handles a mount's call in a session of this data server. Linux uses one session for a mount
+  /// and a data server at the same address, whichever came first. The peer ends that session, and
+  /// the client's recovery creates one at the MDS, which serves both purposes.
+  private func replaceSession(of call: Call) {
+    let waiting = WaitingCall(call)
+    mounts.gate.check(call.connection) { isOnNode in
+      waiting.resume { [self] call in
+        let (caller, clientid) = (call.context.caller, call.context.requester.clientid)
+        guard let isOnNode else { return divert(&call, .fail(.NFS4ERR_DELAY)) }
+        guard isOnNode, caller.member == nil else {
+          mounts.counters.refused.add(1, ordering: .relaxed)
+          problems.logger.audit(.hostRefused, by: caller, object: "the mounts of this node")
+          return divert(&call, .fail(.NFS4ERR_ACCESS))
+        }
+        if let client = sessions.withTable({ $0.client(clientid) }) { mounts.expect(client.owner) }
+        sessions.cutOff(clientid)
+        start(call.request, by: caller, on: call.connection)
+      }
+    }
+  }
+
+  // MARK: Operations
+
+  /// Runs a call's remaining operations, until it has a reply or has to wait.
+  private func advance(_ call: inout Call) {
+    while call.run.remainingOperations > 0 {
+      control.recordActivity()
+      let mark = call.run.mark
+      var detour: Detour?
+      call.run.step { opnum, run, encoder throws(OperationFailure) in
+        try perform(opnum, &run, &call.context, &encoder, detour: &detour)
+      }
+      if let detour {
+        call.run.rewind(to: mark)
+        return divert(&call, detour)
+      }
+      call.context.loaded = nil
+      call.context.hasUsedGrant = false
+    }
+    reply(&call)
+  }
+
+  /// - Parameter detour: set if the operation's results must be discarded.
+  private func perform(
+    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Call.Context,
+    _ encoder: inout XDREncoder, detour: inout Detour?
+  ) throws(OperationFailure) {
+    let isMount = context.requester.mount != nil
+    guard opnum == .OP_PUTFH || opnum == .OP_READ || isMount && !context.hasLayout else {
+      // This status makes the Linux client send the operation to the MDS instead.
+      if opnum == .OP_WRITE || opnum == .OP_COMMIT {
+        try run.refuse(opnum, .NFS4ERR_PNFS_NO_LAYOUT)
+      }
+      guard !isMount, try sessions.performSessionOperation(opnum, &run, &encoder) else {
+        return try run.refuse(opnum)
+      }
+      return
+    }
+    do throws(Detour) {
+      switch opnum {
+      case .OP_PUTFH:
+        let handle = try run.arguments(PUTFH.self).object
+        context.set(handle, hasLayout: !isMount || isFromLayout(handle))
+        if context.hasLayout { try check(handle) }
+        guard context.hasLayout || !context.caller.usesKerberos else {
+          throw .fail(.NFS4ERR_WRONGSEC)
+        }
+      case .OP_READ:
+        try read(run.arguments(READ.self), &context, &run.meter).encode(to: &encoder)
+      case .OP_READ_PLUS:
+        let wanted = try run.arguments(READ_PLUS.self)
+        let arguments = READ4args(
+          stateid: wanted.stateid, offset: wanted.offset, count: wanted.count)
+        let results = try read(arguments, &context, &run.meter)
+        // Holes are sent as zeros, in one data segment.
+        let segments = results.data.contains { $0.readableBytes > 0 } ? [results.data] : []
+        encoder.bool(results.eof)
+        encoder.array(segments) { data, encoder in
+          DataContent4.NFS4_CONTENT_DATA.encode(to: &encoder)
+          encoder.uint64(wanted.offset)
+          encoder.opaqueSlices(data)
+        }
+      default: try mounts.operations.perform(opnum, &run, &context, &encoder)
+      }
+    } catch {
+      detour = error
+    }
+  }
+
+  /// Checks that a filehandle belongs to the current registration. A data server filehandle is the
+  /// registration's 8-byte routing cookie, possibly a `SignedGrant`, and the MDS filehandle.
+  func check(_ handle: NfsFh4) throws(Detour) {
+    guard handle.bytes.readableBytes > 8 else { throw .fail(.NFS4ERR_BADHANDLE) }
+    guard grants.isRoutedHere(handle) else { throw .fallBack(.outdatedLayout, .NFS4ERR_STALE) }
+  }
+
+  private func read(
+    _ arguments: READ4args, _ context: inout Call.Context, _ meter: inout CompoundMeter
+  ) throws(Detour) -> READ4resok {
+    let count = min(Int(arguments.count), limits.readBytes)
+    if !context.hasLayout, var data = try mounts.operations.pinnedData(&context) {
+      data.moveReaderIndex(forwardBy: Int(min(arguments.offset, UInt64(data.readableBytes))))
+      let slice = data.readSlice(length: min(count, data.readableBytes)) ?? ByteBuffer()
+      return READ4resok(eof: data.readableBytes == 0, data: [slice])
+    }
+    let source = try source(arguments.stateid, &context)
+    let (range, isEOF) = source.contents.range(offset: arguments.offset, count: count)
+    let read = try reader.read(source.contents.object, range, by: source.reader, context)
+    guard let slices = read.slices else { throw .fallBack(.blockUnavailable) }
+    let bytes = reader.deliver(read, of: source.contents.handle)
+    // A READ that waited for the same bytes as another one does not have the latency of RAM.
+    context.reads[max(bytes.farthest, read.awaited)] += 1
+    meter.exportID = source.contents.handle.exportID
+    meter.readBytes += bytes.total
+    return READ4resok(eof: isEOF, data: slices)
+  }
+
+  /// Decides whether the caller may read the current file with a stateid, and which version.
+  func source(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour) -> ReadSource {
+    let handle = try context.currentHandle()
+    guard !context.hasLayout else { return ReadSource(try grant(handle, stateid, &context)) }
+    switch try mounts.operations.authority(stateid, &context) {
+    case .directory(let source): return source
+    case .grant(let stateid):
+      guard let cookie = grants.cookie else { throw .relay(.noLease) }
+      var routed = ByteBuffer(integer: cookie)
+      routed.writeImmutableBuffer(handle.bytes)
+      return try mounts.operations.source(grant(NfsFh4(routed), stateid, &context), context)
+    }
+  }
+
+  private func grant(
+    _ handle: NfsFh4, _ stateid: Stateid4, _ context: inout Call.Context
+  ) throws(Detour) -> Grant {
+    let (caller, now) = (context.caller, context.now)
+    let key = GrantKey(
+      client: context.requester.clientid, stateid: stateid.other, handle: handle,
+      principal: caller.principal, isPrivileged: caller.isPrivileged)
+    let hadGrant = exchange(&context.hasUsedGrant, with: true)
+    let grant =
+      grants.grant(for: key, now: now)
+      ?? broker.signedGrant(
+        for: key, from: caller.address, over: caller.transport ?? .plain, now: now)
+    // A grant that has merely expired while the READ waited for data is requested again.
+    let hasExpired = exchange(&context.grantExpiry, with: grant?.expires).map { $0 <= now } == true
+    if let grant { return grant }
+    guard grants.lease.isValid(now: now) else { throw .fallBack(.noLease) }
+    throw hadGrant && !hasExpired
+      ? .fallBack(.grantEnded) : .park(.grant(key, seqid: stateid.seqid))
+  }
+
+  // MARK: Waiting
+
+  private func divert(_ call: inout Call, _ detour: Detour) {
+    switch detour {
+    case .fail(let status):
+      call.fail(status)
+      reply(&call)
+    case .park(let awaited): park(call, until: awaited)
+    case .relay(let reason): relay(&call, reason)
+    case .fallBack(let reason, let status) where call.context.hasLayout:
+      if reason != .outdatedLayout { counters.refused(status) }
+      fallbacks.record(reason)
+      divert(&call, .fail(status))
+    case .fallBack(let reason, _):
+      if let handle = call.context.handle { mounts.operations.relayReads(of: handle) }
+      relay(&call, RelayReason(reason))
+    }
+  }
+
+  private func park(_ call: Call, until awaited: Awaited) {
+    let waiting = WaitingCall(call)
+    let resume: @Sendable (Result<ObjectRead?, Detour>) -> Void = { result in
+      waiting.resume { [self] call in
+        // One block usually completes several READs, so batch their replies.
+        call.connection.cork()
+        switch result {
+        case .success(let loaded):
+          call.context.loaded = loaded
+          if case .reopening(let key) = awaited { call.context.asked.append(key) }
+          proceed(&call)
+        case .failure(let detour): divert(&call, detour)
+        }
+      }
+    }
+    var (mayTimeOut, needsNetwork) = (true, true)
+    switch awaited {
+    case .grant(let key, let seqid): requestGrant(key, seqid: seqid, for: call, resume)
+    case .data(let read):
+      needsNetwork = call.relay != nil && !reader.isLocal(read)
+      reader.load(read) { [mounts] result in
+        if read.file.objectID.name?.kind == .bundle, case .success = result {
+          mounts.counters.bundles.add(1, ordering: .relaxed)
+        }
+        resume(
+          result.map { $0 }.mapError {
+            .fallBack($0 == .versionGone ? .fileChanged : .blockUnavailable)
+          })
+      }
+    case .directory(let name): mounts.load(name) { resume(.success(nil)) }
+    case .verdict(let question):
+      mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
+    case .revalidation(let name, let since):
+      mounts.revalidate(name, since: since, for: call) {
+        resume($0 ? .success(nil) : .failure(.relay(.changed)))
+      }
+    case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
+    case .reopening(let key):
+      // Like a relayed call, it waits for as long as the MDS is away.
+      mayTimeOut = false
+      if let ticket = call.run.ticket { mounts.reopen(key, for: ticket) { resume(.success(nil)) } }
+    }
+    if mayTimeOut {
+      let deadline = call.context.began + limits.preparation
+      let more: @Sendable () -> Duration = { [self] in
+        guard case .data(let read) = awaited, reader.awaitsPeers(read) else {
+          return control.slack
+        }
+        return control.slack + limits.chainWait
+      }
+      waiting.resume(after: deadline - call.context.now, extendedBy: more) { [self] call in
+        counters.timedOut.wrappingAdd(1, ordering: .relaxed)
+        divert(&call, .fallBack(.timeout))
+      }
+    }
+    if needsNetwork { waiting.limitStalls { [self] in delay(&$0) } }
+  }
+
+  /// Continues a call that has waited. If its session has ended meanwhile, SEQUENCE says so.
+  private func proceed(_ call: inout Call) {
+    guard call.context.requester.mount?.hasEnded == true else { return advance(&call) }
+    start(call.request, by: call.context.caller, on: call.connection)
+  }
+
+  private func delay(_ call: inout Call) {
+    mounts.counters.delayed.add(1, ordering: .relaxed)
+    divert(&call, .fail(.NFS4ERR_DELAY))
+  }
+
+  private func requestGrant(
+    _ key: GrantKey, seqid: UInt32, for call: Call,
+    _ resume: @escaping @Sendable (Result<ObjectRead?, Detour>) -> Void
+  ) {
+    let (caller, hasLayout, connection) = (
+      call.context.caller, call.context.hasLayout, call.connection
+    )
+    let known = sessions.withTable { $0.client(key.client)?.owner }
+    guard let owner = hasLayout ? known : try? known?.relayed(by: mounts.member) else {
+      return resume(.failure(.fallBack(.noGrant)))
+    }
+    // Copy the filehandle, so that the long-lived key does not retain the receive buffer.
+    var local = key
+    local.handle = key.handle.detached()
+    // The MDS applies `clients` and `secure` to this address. Port 0 stands for a connection that
+    // is privileged because it comes from a member.
+    let isExempt = caller.isPrivileged && !connection.identity.hasReservedPort
+    let port = isExempt ? 0 : UInt16(clamping: connection.remoteAddress?.port ?? .max)
+    let from =
+      Uaddr(host: connection.remoteHost, port: port)?.netaddr
+      ?? Netaddr4(netid: Netaddr4.tcp, addr: Array("0.0.0.0.255.255".utf8))
+    let credential = caller.principal.kerberos.map { .gss($0.xdr) } ?? call.request.cred
+    broker.acquire(
+      local,
+      asking: PROXY_OPEN4args(
+        fh: local.handle, stateid: Stateid4(seqid: seqid, other: key.stateid), access: 1,
+        client: owner, cred: credential.xdr, from: from)
+    ) { [self] outcome in
+      guard case .failure(let status) = outcome else { return resume(.success(nil)) }
+      if status == .NFS4ERR_ACCESS, hasLayout {
+        // If only some exports are secure, only the MDS knows the reason, and reports it.
+        if !caller.isPrivileged, sessions.withTable({ $0.secureExports }) == .SECURE1_ALL {
+          problems.reportUnprivileged(caller, using: "READ")
+        } else {
+          problems.logger.audit(.openRefused, by: caller, handle: key.handle)
+        }
+      }
+      let hasLease = grants.lease.isValid(now: MonotonicClock.now())
+      resume(.failure(.fallBack(hasLease ? .noGrant : .noLease, status)))
+    }
+  }
+
+  // MARK: Replying
+
+  private func relay(_ call: inout Call, _ reason: RelayReason) {
+    assert(!call.context.hasClosed, "the MDS would run the CLOSE again")
+    guard let relay = call.relay, var compound = RelayedCompound(call.request.arguments) else {
+      return divert(&call, .fail(.NFS4ERR_NOTSUPP))
+    }
+    do throws(Detour) {
+      // The MDS may no longer have a file that is open here.
+      if let (open, pin) = pinnedOpen(call.context.handle, call), !open.awaitsReclaim,
+        !compound.mayReclaim
+      {
+        guard call.context.asked.contains(open.key) else { throw .park(.reopening(open.key)) }
+        if open.verdict == .gone { compound.askAboutFileSystem(at: pin.file.source.directory) }
+      }
+      try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
+        try mounts.store.withTable { table throws(Detour) in
+          try table.translate(stateid, for: opnum, context)
+        }
+      }
+    } catch {
+      return divert(&call, error)
+    }
+    if !IOFlusher.isEnabled, compound.operations.contains(where: { $0.opnum == .OP_WRITE }),
+      call.connection.isFromThisHost
+    {
+      problems.report(Problem(.mountWritesMayHang, subject: "this host"), for: .seconds(600))
+    }
+    if let export = call.context.handle?.exportID, !compound.isChange {
+      mounts.counters.relayed.withLock {
+        $0[export, default: [:]][reason.rawValue, default: 0] += 1
+      }
+    }
+    let waiting = WaitingCall(call)
+    let message = mounts.send(
+      compound, as: call.request.relayedCredential, by: call.context.caller, on: relay, reason
+    ) { [self, isReadOnly = compound.isReadOnly] reply in
+      guard let call = waiting.take(hasProgressed: true) else { return }
+      sessions.release(call.run)
+      guard !isReadOnly else { return call.connection.reply(to: call.request, with: reply) }
+      mounts.store.whenSaved { call.connection.reply(to: call.request, with: reply) }
+    }
+    // After NFS4ERR_DELAY the client sends a new call, which the MDS would run a second time.
+    waiting.limitStalls { [isReadOnly = compound.isReadOnly, ticket = call.run.ticket] in
+      (isReadOnly || ticket?.isRetry == false) && relay.cancel(message, evenIfSent: isReadOnly)
+    } giveUp: { [self] in
+      delay(&$0)
+    }
+  }
+
+  private func reply(_ call: inout Call) {
+    if !call.context.hasLayout, let handle = call.context.handle {
+      call.run.meter.exportID = handle.exportID
+      if call.run.status != .NFS4ERR_DELAY { call.relay?.hasAnswered = true }
+    }
+    let results = sessions.close(&call.run)
+    if call.context.hasOpened || call.context.hasClosed {
+      mounts.lease.reopener.schedule()
+      mounts.store.whenSaved { [connection = call.connection, request = call.request] in
+        connection.reply(to: request, .success, results: results)
+      }
+    } else {
+      call.connection.reply(to: call.request, .success, results: results)
+    }
+    guard call.context.reads.total > 0 else { return }
+    counters.took(MonotonicClock.now() - call.context.began, reads: call.context.reads)
+  }
+
+  package var tableSizes: [TableSize] {
+    let local: [TableSize] = [
+      TableSize("connections", connectionCount.load(ordering: .relaxed)),
+      TableSize("grants", grants.count),
+    ]
+    let parts: [[TableSize]] = [
+      sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.blocks.tableSizes,
+      mounts.tableSizes, sessions.traffic.tableSizes,
+    ]
+    return local + parts.joined()
+  }
+}
+
+extension RPCCall {
+  /// A peer cannot pass on Kerberos credentials. Linux uses them for the session of a mount with
+  /// `sec=sys` too, and those calls need no identity.
+  fileprivate var relayedCredential: OpaqueAuth { protection == nil ? cred : .none }
+}
+
+extension ReadSource {
+  init(_ grant: Grant) {
+    self.init(contents: FileContents(grant.file), reader: grant.clientid, expires: grant.expires)
+  }
+}
+
+extension ObjectReader {
+  /// Returns a complete read for an operation, or parks the operation until there is one.
+  func read(
+    _ object: BlockFile, _ range: Range<UInt64>, by client: UInt64?, _ context: Call.Context
+  ) throws(Detour) -> ObjectRead {
+    if let loaded = context.loaded, loaded.object == object, loaded.range == range { return loaded }
+    guard let read = read(object, range, by: client) else { throw .fallBack(.blockUnavailable) }
+    guard read.isComplete else { throw .park(.data(read)) }
+    return read
+  }
+}
+
+extension CompoundRun {
+  /// Decodes the arguments of the running operation.
+  /// - Throws: NFS4ERR_BADXDR.
+  mutating func arguments<Op: NfsOperation>(_ operation: Op.Type) throws(Detour) -> Op.Arguments {
+    guard let arguments = try? self.arguments(of: operation) else { throw .fail(.NFS4ERR_BADXDR) }
+    return arguments
+  }
+}

@@ -1,0 +1,158 @@
+import Coherence
+import ClusterWire
+import NFSv4
+import Support
+
+/// Finds names, attributes and a user's rights in a peer's directory objects, under the leases that
+/// they need. Each method throws what the call must do instead, if it has no result yet.
+struct DirectoryView: Sendable {
+  /// The directories of snapshots, which exist on filers, ZFS and CephFS without being listed.
+  private static let snapshotNames = [".snapshot", ".snapshots", ".zfs", ".snap"].map {
+    Array($0.utf8)
+  }
+
+  var cache = DirectoryCache(entryLimit: 128 * MountTable.configuredLimit)
+  var follower = DirectoryFollower()
+  /// Whether a call has needed a lease that must be requested or renewed now.
+  var isSyncDue = false
+  /// Calls do not wait for a lease before this time.
+  var nextWait = Instant.zero
+  /// When the node was last granted a lock or told that a file is stale.
+  var consistencyPoint: Instant?
+
+  // MARK: Objects
+
+  /// Returns a part of a directory, which the peer fetches only for a user who may list it.
+  mutating func directory(_ handle: NfsFh4, part: UInt32 = 0, _ context: Call.Context)
+    throws(Detour) -> Directory
+  {
+    switch cache.directory(handle, part: part, now: context.now) {
+    case .found(let directory):
+      try requireLease(on: directory.region, context)
+      let verdict = cache[revalidationOf: directory.name]?.verdict(
+        for: context.use, arrival: context.began, after: consistencyPoint, now: context.now)
+      switch verdict {
+      case nil, .answer: return directory
+      case .ask(let since): throw .park(.revalidation(directory.name, since: since))
+      case .relay: throw .relay(.revalidation)
+      }
+    case .unavailable: throw .relay(.noDirectory)
+    case .missing(let name):
+      // Without a lease, the peer's copy of the log may be too old to name the object.
+      if !follower.hasLease(in: handle.exportID, at: context.now) {
+        try requireLease(
+          on: .init(export: handle.exportID, label: PROXY_SYNC.Region.empty), context)
+      }
+      guard let known = cache.permissionClass(of: handle) else {
+        throw .park(.verdict(ADMIT1args(object: handle, directory: handle, permissionClass: 0)))
+      }
+      if !known.isPublic {
+        try verdict(on: known.id, of: handle, in: handle, context).requireData()
+      }
+      throw .park(.directory(name))
+    }
+  }
+
+  private mutating func requireLease(on region: PROXY_SYNC.Region, _ context: Call.Context)
+    throws(Detour)
+  {
+    if follower.use(region, now: context.now) { isSyncDue = true }
+    guard follower.hasLease(on: region, at: context.now + DirectoryLease.reuseTime) else {
+      throw context.now < nextWait ? .relay(.noLease) : .park(.lease)
+    }
+  }
+
+  /// Returns an entry if it is not being changed, and clients have not seen another version of it.
+  mutating func usable(_ file: ListedFile, now: Instant) throws(Detour) -> ListedFile {
+    let currentAt = cache[revalidationOf: file.source]?.currentAt
+    guard file.flags.contains(.stable),
+      cache.seen.accepts(
+        file.change, of: file.id, remembers: file.flags.contains(.relisted), currentAt: currentAt,
+        now: now)
+    else {
+      cache[revalidationOf: file.source]?.isSuspect = true
+      throw .relay(.changed)
+    }
+    return file
+  }
+
+  /// Returns the head of the current directory, if the caller has these rights to it.
+  mutating func head(allowing needed: Access4, _ context: Call.Context) throws(Detour) -> Directory
+  {
+    guard context.file?.type ?? .NF4DIR == .NF4DIR else { throw .relay(.operation) }
+    let head = try directory(context.currentHandle(), context)
+    if head.isComplete { _ = try usable(head.file, now: context.now) }
+    guard try rights(to: head.file, context).access.isSuperset(of: needed) else {
+      throw .relay(.permissions)
+    }
+    return head
+  }
+
+  mutating func lookup(_ name: Component4, _ context: Call.Context) throws(Detour) -> ListedFile {
+    let head = try head(allowing: .LOOKUP, context)
+    var found = head.byName[name]
+    if !head.pages.isEmpty {
+      let fingerprint = DirectoryObject.fingerprint(of: name)
+      let shard = DirectoryObject.shard(of: fingerprint, pageCount: head.pages.count)
+      let index = try directory(head.handle, part: shard, context).index
+      for page in DirectoryObject.pages(of: fingerprint, in: index) where found == nil {
+        found = try directory(head.handle, part: page, context).byName[name]
+      }
+    }
+    guard let found else {
+      guard head.isComplete else { throw .relay(.changed) }
+      guard !Self.snapshotNames.contains(name) else { throw .relay(.operation) }
+      throw (try? NFS4.checkName(name)) == nil ? .relay(.operation) : .fail(.NFS4ERR_NOENT)
+    }
+    cache.setParent(of: found)
+    return try usable(found, now: context.now)
+  }
+
+  /// Returns the entry for the current filehandle, from the object that last listed it.
+  mutating func file(_ context: Call.Context) throws(Detour) -> ListedFile {
+    let handle = try context.currentHandle()
+    guard let (parent, part) = cache.parent(of: handle) else { throw .relay(.noDirectory) }
+    // The head says whether the page still exists, and it is in the same region.
+    var object = try directory(parent, context)
+    if part != 0, part <= object.pages.count { object = try directory(parent, part: part, context) }
+    guard let file = parent == handle ? object.file : object.byHandle[handle] else {
+      cache.setParent(of: handle, to: nil)
+      throw .relay(.changed)
+    }
+    return try usable(file, now: context.now)
+  }
+
+  // MARK: Permissions
+
+  /// Returns the caller's rights to a file.
+  /// - Parameter includesWriting: whether the result must have all ACCESS bits.
+  mutating func rights(to file: ListedFile, includesWriting: Bool = false, _ context: Call.Context)
+    throws(Detour) -> ADMIT1res
+  {
+    let known = file.permissions.value
+    if known.access != 0, !(includesWriting && known.isWritable) {
+      return ADMIT1res(.granted, permissionClass: known.id, access: Access4(rawValue: known.access))
+    }
+    let directory = file.type == .NF4DIR ? file.handle : file.source.directory
+    return try verdict(on: known.id, of: file.handle, in: directory, context)
+  }
+
+  private mutating func verdict(
+    on id: UInt64, of object: NfsFh4, in directory: NfsFh4, _ context: Call.Context
+  ) throws(Detour) -> ADMIT1res {
+    guard let verdict = cache.verdict(on: id, for: context.caller, now: context.now) else {
+      throw .park(.verdict(ADMIT1args(object: object, directory: directory, permissionClass: id)))
+    }
+    guard verdict.admission != .undecided else { throw .relay(.changed) }
+    return verdict
+  }
+}
+
+extension ADMIT1res {
+  /// - Throws: the reason to relay a call, unless the peer may fetch the object for this user.
+  func requireData() throws(Detour) {
+    guard admission == .granted else {
+      throw .relay(admission == .private ? .private : .permissions)
+    }
+  }
+}

@@ -1,0 +1,487 @@
+import PeerCache
+import Coherence
+import ClusterWire
+import NFSSessions
+import NFSv4
+import NIOCore
+import ONCRPC
+import Support
+import VFS
+import XDR
+
+/// The operations that a peer answers for its mounts, with the MDS's filehandles, attributes and
+/// cookies. It applies the MDS's verdicts on permission classes, and leaves nearly all errors to
+/// the MDS.
+final class MountOperations: Sendable {
+  /// What allows a READ to be served from the cache.
+  enum Authority {
+    /// The file is in a directory object, and the caller may read it.
+    case directory(ReadSource)
+    /// The peer needs a grant for this stateid of the MDS.
+    case grant(Stateid4)
+  }
+
+  /// How long the READs of a file are relayed after a lock has found that it has a writer.
+  private static let writerMemory = Duration.seconds(30)
+
+  private let lease: DirectoryLease
+  private let store: MountStore
+  private let reader: ObjectReader
+  /// The files whose READs are relayed until some time, because the cache could not serve them.
+  private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
+  /// The files that have been locked recently. Their OPENs are relayed, so that the client gets a
+  /// delegation. Without one, each lock is a call to the MDS and empties the page cache.
+  private let locked = TableLock(BoundedCache<FileID, Bool>(capacity: 4096))
+  /// The files whose READs the MDS wants to serve itself, according to its last statement on them.
+  private let direct = TableLock(BoundedCache<NfsFh4, Bool>(capacity: 256))
+  private let repeated = TableLock(RepeatedOpens())
+
+  init(lease: DirectoryLease, reader: ObjectReader) {
+    (self.lease, store, self.reader) = (lease, lease.store, reader)
+  }
+
+  var unavailableCount: Int {
+    unavailable.withLock { $0.count } + locked.withLock { $0.count } + direct.withLock { $0.count }
+      + repeated.withLock { $0.count }
+  }
+
+  func expire(now: Instant) {
+    unavailable.withLock { $0.expire(now: now) }
+    locked.withLock { $0.expire(now: now) }
+    direct.withLock { $0.expire(now: now) }
+    repeated.withLock { $0.expire(now: now) }
+  }
+
+  /// Records that the MDS has granted a lock on a file.
+  func recordLock(on handle: NfsFh4, hasWriter: Bool) {
+    locked.withLock { $0[FileID(hashing: handle.bytes)] = true }
+    if hasWriter { relayReads(of: handle, for: Self.writerMemory) }
+  }
+
+  /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
+  func perform(
+    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Call.Context,
+    _ encoder: inout XDREncoder
+  ) throws(Detour) {
+    switch opnum {
+    case .OP_GETFH: try context.currentHandle().encode(to: &encoder)
+    case .OP_LOOKUP:
+      let name = try run.arguments(LOOKUP.self).objname
+      let file = try withObjects(context) { view throws(Detour) in try view.lookup(name, context) }
+      show(file, context)
+      context.set(file.handle, file: file)
+    case .OP_GETATTR:
+      let mask = try run.arguments(GETATTR.self).attrRequest
+      if mask == Bitmap4(attributes: [FATTR4.ACL]) {
+        return try file(&context).permissions.value.acl.encode(to: &encoder)
+      }
+      guard mask.isSubset(of: ListedFile.attributeMask) else {
+        guard mask.isSubset(of: RelayedCompound.properties),
+          let properties = context.requester.mount?.properties(for: context)
+        else { throw .relay(.operation) }
+        return properties.encode(mask: mask, to: &encoder)
+      }
+      do throws(Detour) {
+        try file(&context).encodeAttributes(mask, to: &encoder)
+      } catch {
+        // The peer reclaims and closes its own opens without relaying the call. The client asks
+        // for attributes then only to refresh its cache, and copes with getting none.
+        guard context.stateid != nil || precedesLocalClose(run, context) else { throw error }
+        Fattr4().encode(to: &encoder)
+      }
+    case .OP_ACCESS:
+      let (wanted, file) = (try run.arguments(ACCESS.self).access, try file(&context))
+      let supported = wanted.applicable(to: file.type)
+      let granted = try access(to: file, includesWriting: true, &context)
+      ACCESS4resok(supported: supported, access: supported.intersection(granted))
+        .encode(to: &encoder)
+    case .OP_READLINK:
+      let file = try file(&context)
+      guard file.type == .NF4LNK else { throw .relay(.operation) }
+      encoder.opaque(file.target)
+    case .OP_READDIR: try readdir(run.arguments(READDIR.self), run, context, &encoder)
+    case .OP_GETXATTR:
+      let name = try run.arguments(GETXATTR.self).name
+      guard (1...200).contains(name.count), !name.contains(0), try hasNoExtendedAttributes(&context)
+      else { throw .relay(.operation) }
+      throw .fail(.NFS4ERR_NOXATTR)
+    case .OP_LISTXATTRS:
+      let arguments = try run.arguments(LISTXATTRS.self)
+      guard arguments.maxcount >= 16, try hasNoExtendedAttributes(&context)
+      else { throw .relay(.operation) }
+      LISTXATTRS4resok(cookie: arguments.cookie, names: [], eof: true).encode(to: &encoder)
+    case .OP_OPEN: try open(run.arguments(OPEN.self), run, &context).encode(to: &encoder)
+    case .OP_CLOSE:
+      try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, &context)
+      Stateid4.invalid.encode(to: &encoder)
+    case .OP_SEEK:
+      let arguments = try run.arguments(SEEK.self)
+      guard let data = try pinnedData(&context) else { throw .relay(.operation) }
+      let (size, isHole) = (UInt64(data.readableBytes), arguments.what == .NFS4_CONTENT_HOLE)
+      guard arguments.offset < size else { throw .fail(.NFS4ERR_NXIO) }
+      encoder.bool(isHole)
+      encoder.uint64(isHole ? size : arguments.offset)
+    case .OP_LOCK, .OP_LOCKU, .OP_LOCKT:
+      var decoder = run.decoder
+      if opnum == .OP_LOCK, (try? LOCK4args(from: &decoder))?.reclaim == true {
+        let (handle, requester) = (try context.currentHandle(), context.requester)
+        let verdict = store.withTable { $0.pinned(handle, for: requester)?.open.verdict }
+        // See `RelayedCompound.mayReclaim`. The MDS does not delay the statement that a file is
+        // gone.
+        guard verdict == .gone else { throw .relay(.operation) }
+      }
+      // No program can have a file that is gone open for writing, so no lock on it conflicts.
+      guard run.isLastOperation, try pinned(&context)?.open.verdict == .gone else {
+        throw .relay(.operation)
+      }
+      guard opnum != .OP_LOCKT else { return }
+      var stateid = Stateid4(seqid: 0, other: .randomOfPeer())
+      if opnum == .OP_LOCKU {
+        stateid = try run.arguments(LOCKU.self).lockStateid
+      } else {
+        let lock = try run.arguments(LOCK.self)
+        guard [.READ_LT, .READW_LT].contains(lock.locktype) else { throw .fail(.NFS4ERR_OPENMODE) }
+        if case .lockOwner(let known) = lock.locker { stateid = known.lockStateid }
+      }
+      stateid.seqid &+= 1
+      stateid.encode(to: &encoder)
+    default: throw .relay(.operation)
+    }
+  }
+
+  // MARK: Names and attributes
+
+  private func withObjects<Value>(
+    _ context: Call.Context, _ body: (inout DirectoryView) throws(Detour) -> Value
+  ) throws(Detour) -> Value {
+    guard !context.isInDoubt else { throw .relay(.session) }
+    return try lease.withObjects(of: context.currentHandle().exportID, for: context.caller, body)
+  }
+
+  /// Returns the directory entry of the current filehandle.
+  private func listedFile(_ context: inout Call.Context) throws(Detour) -> ListedFile {
+    if let file = context.file { return file }
+    let file = try withObjects(context) { [context] view throws(Detour) in try view.file(context)
+    }
+    context.file = file
+    return file
+  }
+
+  /// Like `listedFile`, for a use that needs no recent check of a remote directory.
+  private func listedFile(for use: Revalidation.Use, _ context: Call.Context) throws(Detour)
+    -> ListedFile
+  {
+    var context = context
+    context.use = use
+    return try listedFile(&context)
+  }
+
+  /// Returns the attributes for the client: those of a pin if the file is read from that.
+  private func file(_ context: inout Call.Context) throws(Detour) -> ListedFile {
+    if !context.hasOpened, let (open, pin) = try pinned(&context),
+      open.verdict == .gone || open.verdict == .overwritten && open.opener == context.caller
+    {
+      return (open.verdict == .gone ? pin.file.unlinked() : nil) ?? pin.file
+    }
+    let file = try listedFile(&context)
+    show(file, context)
+    return file
+  }
+
+  private func show(_ file: ListedFile, _ context: Call.Context) {
+    store.withTable { $0.show(file.change, of: file.handle, to: context.requester.clientid) }
+  }
+
+  /// Returns the pin of the current file, if the MDS has stated since the call arrived that it
+  /// admits the client but cannot provide the pinned version.
+  private func pinned(_ context: inout Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
+  {
+    let (handle, requester) = (try context.currentHandle(), context.requester)
+    guard let (open, pin) = store.withTable({ $0.pinned(handle, for: requester) }),
+      !open.awaitsReclaim
+    else { return nil }
+    if context.asked.contains(open.key) {
+      return [.overwritten, .gone, .refused].contains(open.verdict) ? (open, pin) : nil
+    }
+    if open.verdict == nil, (try? listedFile(for: .none, context))?.change == pin.file.change {
+      return nil
+    }
+    throw .park(.reopening(open.key))
+  }
+
+  /// Returns the caller's ACCESS bits for the current file.
+  private func access(
+    to file: ListedFile, includesWriting: Bool = false, _ context: inout Call.Context
+  ) throws(Detour) -> Access4 {
+    if let access = context.access { return access }
+    if file !== context.file {
+      guard let (open, pin) = try pinned(&context), open.verdict == .gone else {
+        throw .relay(.changed)
+      }
+      let common = Access4(rawValue: file.permissions.value.access)
+      return open.opener == context.caller ? pin.access : common
+    }
+    return try withObjects(context) { [context] view throws(Detour) in
+      try view.rights(to: file, includesWriting: includesWriting, context).access
+    }
+  }
+
+  /// Checks that the caller may read a regular file, and that the peer may fetch it.
+  /// - Returns: the caller's ACCESS bits.
+  private func requireData(
+    of file: ListedFile, includesWriting: Bool = false, _ context: Call.Context
+  )
+    throws(Detour) -> Access4
+  {
+    let rights = try withObjects(context) { view throws(Detour) in
+      try view.rights(to: file, includesWriting: includesWriting, context)
+    }
+    guard !rights.access.isDisjoint(with: [.READ, .EXECUTE]) else { throw .relay(.permissions) }
+    try rights.requireData()
+    guard file.flags.contains(.cacheable) else { throw .relay(.notCacheable) }
+    return rights.access
+  }
+
+  private func hasNoExtendedAttributes(_ context: inout Call.Context) throws(Detour) -> Bool {
+    let file = try file(&context)
+    guard file.flags.contains(.noExtendedAttributes) else { return false }
+    guard try access(to: file, &context).contains(.READ) else { throw .relay(.permissions) }
+    return true
+  }
+
+  /// Returns at most the rest of one page, because the next one may not be loaded.
+  private func readdir(
+    _ arguments: READDIR4args, _ run: CompoundRun, _ context: Call.Context,
+    _ encoder: inout XDREncoder
+  ) throws(Detour) {
+    let (mask, cookie) = (arguments.attrRequest, arguments.cookie)
+    guard mask.isSubset(of: ListedFile.attributeMask), arguments.cookieverf == 0 else {
+      throw .relay(.operation)
+    }
+    let (head, directory) = try withObjects(context) { view throws(Detour) in
+      let head = try view.head(allowing: [.READ, .LOOKUP], context)
+      guard head.isComplete else { throw .relay(.changed) }
+      return (head, try view.directory(head.handle, part: head.part(after: cookie), context))
+    }
+    let (entries, part) = (directory.entries, Int(directory.name.part))
+    guard
+      let start = cookie == (part == 0 ? 0 : head.pages[part - 1])
+        ? 0 : entries.firstIndex(where: { $0.cookie == cookie }).map({ $0 + 1 })
+    else { throw .relay(.changed) }
+    var writer = ReaddirWriter(
+      cookieverf: 0, dircount: arguments.dircount, maxcount: arguments.maxcount,
+      replyLimitBytes: run.remainingReplyBytes(after: encoder), to: &encoder)
+    let page = entries[start...].prefix { entry in
+      writer.append(cookie: entry.cookie, name: entry.name, to: &encoder) {
+        entry.encodeAttributes(mask, to: &$0)
+      }
+    }
+    try withObjects(context) { view throws(Detour) in
+      for entry in page where !mask.isSubset(of: ListedFile.lastingAttributes) {
+        view.cache.setParent(of: entry)
+        show(try view.usable(entry, now: context.now), context)
+      }
+    }
+    do throws(Nfsstat4) {
+      try writer.finish(eof: part == head.pages.count, to: &encoder)
+    } catch {
+      throw .fail(error)
+    }
+  }
+
+  // MARK: Opens
+
+  /// Opens a small file for reading, and pins it until the MDS has opened it too.
+  private func open(
+    _ arguments: OPEN4args, _ run: CompoundRun, _ context: inout Call.Context
+  ) throws(Detour) -> OPEN4resok {
+    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
+    guard arguments.shareAccess & ~OPEN4.extendedShareAccessBits == OPEN4.SHARE_ACCESS_READ | want,
+      want <= OPEN4.SHARE_ACCESS_WANT_CANCEL, arguments.shareDeny == OPEN4.SHARE_DENY_NONE,
+      case .nocreate = arguments.openhow,
+      Self.cannotNeedRelay(after: run, hasFile: arguments.claim != .previous(.OPEN_DELEGATE_NONE))
+    else { throw .relay(.operation) }
+    var key = MountOpen.Key(
+      clientid: context.requester.clientid, owner: arguments.owner.owner,
+      handle: try context.currentHandle())
+    var results = OPEN4resok(
+      stateid: .invalid, cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),
+      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: Bitmap4(),
+      delegation: want == 0 ? .none : .noneExt(.notWanted))
+    let file: ListedFile
+    switch arguments.claim {
+    case .null(let name):
+      file = try withObjects(context) { [context] view throws(Detour) in
+        try view.lookup(name, context)
+      }
+    case .fh: file = try listedFile(&context)
+    case .previous(.OPEN_DELEGATE_NONE):
+      guard let stateid = store.withTable({ $0.reclaim(key) }) else { throw .relay(.openAtMDS) }
+      (results.stateid, context.stateid) = (stateid, stateid)
+      context.hasOpened = true
+      return results
+    default: throw .relay(.operation)
+    }
+    guard file.type == .NF4REG else { throw .relay(.operation) }
+    guard file.size <= PROXY_REOPEN.fileLimitBytes else { throw .relay(.largeFile) }
+    guard locked.withLock({ $0[file.id] == nil }) else { throw .relay(.openAtMDS) }
+    // The MDS does not delegate a filer's files.
+    if !file.permissions.isRemote,
+      repeated.withLock({ [now = context.now] in $0.wantsDelegation(file.id, now: now) })
+    {
+      throw .relay(.openAtMDS)
+    }
+    let access = try requireData(of: file, includesWriting: true, context)
+    let contents = reader.contents(of: file, loaded: context.loaded?.object)
+    let range = contents.range(offset: 0, count: Int(file.size)).range
+    if context.loaded == nil, reader.isMissing(contents.object),
+      let directory = try? withObjects(
+        context,
+        { [context] view throws(Detour) in
+          try view.directory(file.source.directory, part: file.source.part, context)
+        })
+    {
+      reader.prefetch(neighboursOf: file, in: directory)
+    }
+    guard let data = try reader.read(contents.object, range, by: nil, context).slices?.joined()
+    else {
+      throw .relay(.blockUnavailable)
+    }
+    assert(data.readableBytes == file.size)
+    key.handle = file.handle
+    context.now = MonotonicClock.now()
+    // Check again and record the open under the lock that applies the log, so that the peer cannot
+    // acknowledge a later entry without it.
+    results.stateid = try withObjects(context) { [context] view throws(Detour) in
+      let source = try view.directory(file.source.directory, part: file.source.part, context)
+      guard source.name == file.source else { throw .relay(.changed) }
+      show(try view.usable(file, now: context.now), context)
+      let pin = Pin(
+        file: file, data: data, access: access, since: context.now, region: source.region)
+      guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
+        throw .relay(.openAtMDS)
+      }
+      return stateid
+    }
+    context.hasOpened = true
+    reader.recordOpen(of: file)
+    context.set(file.handle, file: file)
+    (context.stateid, context.access) = (results.stateid, access)
+    return results
+  }
+
+  /// Whether the peer is sure to answer the operations that follow an OPEN, which cannot be undone.
+  /// - Parameter hasFile: whether the OPEN finds the file in a directory object.
+  private static func cannotNeedRelay(after run: CompoundRun, hasFile: Bool) -> Bool {
+    var decoder = run.decoder
+    return (0..<run.followingCount).allSatisfy { position in
+      switch (try? decoder.uint32()).flatMap(NfsOpnum4.init) {
+      case .OP_GETFH: true
+      case .OP_ACCESS: hasFile && (try? decoder.uint32()) != nil
+      case .OP_GETATTR:
+        (try? Bitmap4(from: &decoder))?.isSubset(of: ListedFile.attributeMask) == true
+      case .OP_CLOSE:
+        position == run.followingCount - 1
+          && (try? CLOSE4args(from: &decoder))?.openStateid == .current
+      default: false
+      }
+    }
+  }
+
+  /// Closes a file. The reply waits for the MDS, unless any change of the file has to wait for the
+  /// peer, which then closes it at the MDS first.
+  private func close(_ sent: Stateid4, isLast: Bool, _ context: inout Call.Context) throws(Detour) {
+    guard isLast else { throw .relay(.operation) }
+    guard !context.hasClosed else { return }
+    let stateid = sent == .current ? context.stateid ?? sent : sent
+    let listed = try? listedFile(for: .none, context)
+    let pending = try store.withTable { [context] table throws(Detour) in
+      try table.close(stateid, listedIn: listed?.source, context)
+    }
+    context.hasClosed = true
+    if let (key, source) = pending, lease.withCache({ source.map($0.isCurrent) }) != true {
+      throw .park(.reopening(key))
+    }
+  }
+
+  private func precedesLocalClose(_ run: CompoundRun, _ context: Call.Context) -> Bool {
+    var decoder = run.decoder
+    guard run.followingCount == 1, (try? decoder.uint32()) == NfsOpnum4.OP_CLOSE.rawValue,
+      let other = try? CLOSE4args(from: &decoder).openStateid.other
+    else { return false }
+    return store.withTable { $0.open(other, of: context.requester.clientid) }?.isRelayed == false
+  }
+
+  // MARK: Reading
+
+  /// Relays the READs of a file for a while, so that they do not all wait for the same failure.
+  func relayReads(of handle: NfsFh4, for time: Duration = DirectoryCache.retryInterval) {
+    let end = MonotonicClock.now() + time
+    unavailable.withLock { $0[handle.detached()] = max(end, $0[handle] ?? end) }
+  }
+
+  /// Records `RelayStatement1.isDirect`.
+  func setDirect(_ isDirect: Bool, for handle: NfsFh4) {
+    direct.withLock { $0[isDirect ? handle.detached() : handle] = isDirect ? true : nil }
+  }
+
+  /// Returns the pinned contents of the current file, if the caller must read that version and
+  /// has permission to.
+  func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
+    guard let (open, pin) = try pinned(&context) else { return nil }
+    let isPublic = open.verdict == .gone && pin.file.permissions.value.isPublic
+    if isPublic || open.opener == context.caller { return pin.data }
+    // This user puts the current bytes into the page cache that the opener uses too.
+    store.withTable { $0.show(nil, of: open.key.handle, to: open.key.clientid) }
+    return nil
+  }
+
+  /// Decides what allows the caller to read the current file with a stateid.
+  func authority(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour) -> Authority {
+    let (handle, clientid, now) = (
+      try context.currentHandle(), context.requester.clientid, context.now
+    )
+    let open = store.withTable { $0.open(stateid.other, of: clientid) }
+    guard open?.key.handle ?? handle == handle else { throw .fail(.NFS4ERR_BAD_STATEID) }
+    guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
+      throw .relay(.blockUnavailable)
+    }
+    guard direct.withLock({ $0[handle] == nil }) else { throw .relay(.loneReader) }
+    // A lock or a delegation is valid while the MDS has no status flags for the client.
+    guard open != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
+    else { throw .relay(.operation) }
+    do throws(Detour) {
+      let file = try listedFile(for: .data, context)
+      guard file.type == .NF4REG else { throw .relay(.operation) }
+      // Each READ is checked, because another user of the node reads with the opener's stateid.
+      _ = try requireData(of: file, context)
+      return .directory(
+        ReadSource(
+          contents: reader.contents(of: file, loaded: context.loaded?.object),
+          reader: file.size > PROXY_REOPEN.fileLimitBytes ? clientid : nil,
+          expires: now + DirectoryLease.reuseTime))
+    } catch .relay(let reason)
+      where stateid != .anonymous
+      && ![.session, .draining, .notCacheable, .private].contains(reason)
+    {
+      // The MDS decides. It lets the opener continue whatever the permissions are now.
+      return .grant(
+        try store.withTable { [context] table throws(Detour) in
+          try table.translate(stateid, context)
+        })
+    }
+  }
+
+  /// Returns the source for a READ under a grant.
+  func source(_ grant: Grant, _ context: Call.Context) throws(Detour) -> ReadSource {
+    // A directory object may already have shown the client a newer version than the MDS has seen.
+    let (file, now) = (grant.file, context.now)
+    let isAccepted = lease.withCache {
+      $0.seen.accepts(file.version.change, of: file.id, remembers: true, now: now)
+    }
+    guard isAccepted else { throw .relay(.changed) }
+    return ReadSource(
+      contents: FileContents(file), reader: grant.clientid,
+      expires: min(grant.expires, now + DirectoryLease.reuseTime))
+  }
+}

@@ -1,0 +1,196 @@
+import Supervision
+import Glibc
+import NFSv4
+import NIOCore
+import RPC
+import Settings
+import Support
+import Synchronization
+import Telemetry
+
+extension Problem.Kind {
+  static let mountPortUnavailable = Problem.Kind(
+    "mount_port_unavailable",
+    summary: "cannot listen on port 2049, so this node's clients send metadata calls to the MDS",
+    remedy: "stop the other NFS server on this node, or make it listen on specific addresses")
+  static let mountPortUnprotected = Problem.Kind(
+    "mount_port_unprotected",
+    summary: "while this peer is stopped, any local user could answer its mounts on port 2049",
+    remedy: "install nftables and run 'systemctl start p2pnfs-port', or load mount-port.nft")
+}
+
+/// Makes the peer reachable on port 2049 while an export has `serve.metadata`, also across
+/// restarts. Linux follows a referral only to that port.
+///
+/// Clients on the peer's own host mount the cluster's mount address, a loopback address that no
+/// other cluster uses. Other clients of the node mount the `listen` address, which only one peer
+/// can have.
+///
+/// Without such an export the port closes with the process, which makes readers with layouts fall
+/// back to the MDS immediately.
+package final class MountPort: Sendable {
+  package static let number = MountSocket.port
+  /// The default port of a peer if another server has port 2049. It is fixed, because
+  /// clients wait for a restarted data server at its previous port.
+  package static let fallbackNumber = 2050
+  private static let subject = "port \(number)"
+
+  /// A listener, with its socket descriptor if it listens on port 2049.
+  package typealias Listening = (listener: RPCListener, socket: Int32?)
+
+  private let mounts: MountServer
+  private let keeper: SocketKeeper
+  private let problems: ProblemTracker
+  private let listenHost: String
+  private let mayServe: Bool
+  private let isDrained: @Sendable () -> Bool
+  private let listen: @Sendable (_ host: String) async throws -> Listening
+  /// Whether the peer has port 2049 of the `listen` address, and of the mount address.
+  private let ports = Mutex((node: false, loopback: false))
+
+  /// - Parameters:
+  ///   - mayServe: whether clients may be referred to this peer.
+  ///   - listen: starts a listener on port 2049.
+  package init(
+    mounts: MountServer, keeper: SocketKeeper, problems: ProblemTracker, listenHost: String,
+    mayServe: Bool, isDrained: @escaping @Sendable () -> Bool,
+    listen: @escaping @Sendable (_ host: String) async throws -> Listening
+  ) {
+    (self.mounts, self.keeper, self.problems) = (mounts, keeper, problems)
+    (self.listenHost, self.mayServe) = (listenHost, mayServe)
+    (self.isDrained, self.listen) = (isDrained, listen)
+  }
+
+  /// Runs until the task is cancelled.
+  /// - Parameters:
+  ///   - main: the socket of the peer's `listen` address, if it has this port.
+  ///   - onSettled: called whenever the MDS has been told whether this peer accepts mounts.
+  package func run(main: Int32?, onSettled: () -> Void) async {
+    let lease = mounts.lease
+    var (node, hasTriedNode) = (Listening?.none, main != nil)
+    var loopback: (listening: Listening, lock: Int32, address: HostAddress)?
+    var retryAt = Instant.zero
+    func open(node wantsNode: Bool, loopback address: HostAddress?) async throws {
+      defer {
+        // A waiting mount takes the first address that is announced, and keeps it.
+        let hasTriedLoopback = loopback != nil || retryAt != .zero
+        ports.withLock { $0 = (hasTriedLoopback && (main ?? node?.socket) != nil, loopback != nil) }
+        announce()
+      }
+      // There is no second attempt, which would take the port from a peer that is being replaced.
+      if wantsNode, !hasTriedNode { (node, hasTriedNode) = (await bindNode(), true) }
+      guard let address, address.isMountAddress, address != loopback?.address,
+        MonotonicClock.now() >= retryAt
+      else { return }
+      retryAt = MonotonicClock.now() + .seconds(10)
+      let (previous, (listening, lock)) = (loopback, try await bindLoopback(address))
+      (loopback, retryAt) = ((listening, lock, address), .zero)
+      problems.resolve(.mountPortUnavailable, subject: Self.subject)
+      guard let previous else { return }
+      await previous.listening.listener.close()
+      close(previous.lock)
+    }
+    // Bind at once: clients of the previous peer process may be waiting to reconnect.
+    let inherited = keeper.inheritedAddresses
+    try? await open(
+      node: inherited.contains { !$0.isMountAddress },
+      loopback: inherited.first(where: \.isMountAddress))
+    // Otherwise bind only after the MDS has replied, because an MDS on this host may need the port.
+    for await _ in lease.exchanges {
+      let servesMetadata = mayServe && lease.exports?.isEmpty == false
+      // Mounts can outlast `serve.metadata`.
+      let wantsLoopback = servesMetadata || main != nil || mounts.hasMounts
+      do {
+        try await open(node: servesMetadata, loopback: wantsLoopback ? lease.mountAddress : nil)
+      } catch  where servesMetadata {
+        let reason = (error as? PeerListenError)?.reason ?? "\(error)"
+        problems.report(Problem(.mountPortUnavailable, subject: Self.subject, detail: reason))
+      } catch {}
+      let sockets = [main ?? node?.socket, loopback?.listening.socket].compactMap { $0 }
+      mounts.setListeners(sockets)
+      keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? sockets : [])
+      if lease.hasSentMode { onSettled() }
+    }
+    mounts.setListeners([])
+    await node?.listener.close()
+    await loopback?.listening.listener.close()
+    if let loopback { close(loopback.lock) }
+  }
+
+  /// Follows a drain and the node's mounts. Call it about once a second.
+  package func tick() {
+    announce()
+    if mounts.hasMounts, !Self.isProtected {
+      problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
+    } else {
+      problems.resolve(.mountPortUnprotected, subject: Self.subject)
+    }
+  }
+
+  /// Tells the MDS at which addresses this peer accepts mounts.
+  private func announce() {
+    let acceptsLocal = mayServe && !isDrained()
+    let host = Array(localHostName.utf8.prefix(PROXY_SYNC.hostNameLimitBytes))
+    ports.withLock { ports in
+      mounts.lease.setAccepting(
+        mayServe && ports.node, host: acceptsLocal && ports.loopback ? host : [])
+    }
+  }
+
+  private func bindNode() async -> Listening? {
+    do {
+      return try await listen(listenHost)
+    } catch {
+      problems.logger.notice(
+        "cannot listen on port 2049 of 'listen', so only clients on this host can mount this peer",
+        metadata: ["reason": "\((error as? PeerListenError)?.reason ?? "\(error)")"])
+      return nil
+    }
+  }
+
+  /// The TCP port allows SO_REUSEPORT, so the UDP port serves as a lock against a second peer of
+  /// the same cluster.
+  private func bindLoopback(_ address: HostAddress) async throws -> (Listening, lock: Int32) {
+    let host = address.map(String.init).joined(separator: ".")
+    let lock: Int32
+    do {
+      lock = try MountSocket.make(SOCK_DGRAM, at: SocketAddress(ipAddress: host, port: Self.number))
+    } catch {
+      throw PeerListenError(Endpoint(host: host, port: Self.number), error)
+    }
+    do {
+      return (try await listen(host), lock)
+    } catch {
+      close(lock)
+      throw error
+    }
+  }
+
+  /// Whether the packet filter has the rules of Configs/mounts/mount-port.nft. Listing them needs
+  /// privileges, so one of them forbids a datagram that nothing else sends.
+  private static var isProtected: Bool {
+    let probe = socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    defer { close(probe) }
+    return MountSocket.unusedAddress.withSockAddr {
+      sendto(probe, nil, 0, Int32(MSG_DONTWAIT), $0, socklen_t($1)) < 0 && errno == EPERM
+    }
+  }
+}
+
+/// An error that prevents a peer from binding its NFS listen address.
+public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertible {
+  /// The failure and its remedy.
+  public let description: String
+  /// The text of the system's error.
+  let reason: String
+  package let isPortInUse: Bool
+
+  package init(_ endpoint: Endpoint, _ error: any Error) {
+    isPortInUse = (error as? IOError)?.errnoCode == EADDRINUSE
+    reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
+    description = """
+      cannot listen on \(endpoint): \(reason). Stop any other NFS server on this port or change \
+      'listen' (port 0 selects a free port). A port below 1024 requires CAP_NET_BIND_SERVICE
+      """
+  }
+}

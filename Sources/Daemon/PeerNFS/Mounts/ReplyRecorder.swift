@@ -1,0 +1,263 @@
+import ClusterWire
+import NFSSessions
+import Coherence
+import NFSv4
+import NIOCore
+import Support
+import VFS
+import XDR
+
+/// Reads the MDS's reply to a relayed COMPOUND before the client gets it. It records sessions,
+/// opens and attributes, and rewrites the few results that differ between the MDS and the peer.
+///
+/// Admissions and the ends of sessions come from the MDS's statement alone. A replayed reply gives
+/// no rights, and only brings the client's own opens up to date.
+struct ReplyRecorder {
+  private let mounts: MountServer
+  private let compound: RelayedCompound
+  private let caller: Caller
+  private let statement: RelayStatement1
+  /// When the COMPOUND was sent; zero if the reply may be older than that.
+  private let sentAt: Instant
+  private var reply: Splice
+  private var decoder: XDRDecoder
+  private var session: MountSession?
+  /// The current filehandle; nil after a LOOKUP or an OPEN by name, until GETFH reveals it.
+  private var handle: NfsFh4?
+  /// The directory in which the current file was looked up.
+  private var parent: NfsFh4?
+  /// An OPEN whose file is not known yet, and the position of its results in the reply.
+  private var unnamedOpen: (arguments: OPEN4args, results: XDRDecoder)?
+  /// Whether the previous operation has created the current object.
+  private var isCreated = false
+  /// The current stateid, as the client knows it.
+  private var stateid: Stateid4?
+
+  init(
+    _ response: Relay.Response, to compound: RelayedCompound, by caller: Caller,
+    _ mounts: MountServer
+  ) {
+    reply = Splice(response.results)
+    decoder = XDRDecoder(response.results)
+    statement = response.statement
+    sentAt = statement.hasRun ? response.sentAt : .zero
+    self.compound = compound
+    self.caller = caller
+    self.mounts = mounts
+  }
+
+  /// Returns the reply for the client.
+  mutating func run() -> [ByteBuffer] {
+    if let id = statement.ended { mounts.endSession(id) }
+    do throws(XDRError) {
+      _ = (try decoder.uint32(), try decoder.opaque(limit: NFS4.tagLimitBytes))
+      for (position, operation) in compound.operations.prefix(Int(try decoder.uint32()))
+        .enumerated()
+      {
+        guard try decoder.uint32() == operation.opnum.rawValue else { break }
+        let status = try Nfsstat4(from: &decoder)
+        guard status == .NFS4_OK else {
+          failed(at: position, status)
+          break
+        }
+        try succeeded(operation)
+      }
+    } catch {
+      // The client finds the same fault.
+    }
+    if let handle, compound.operations.contains(where: \.opensOrReads) {
+      mounts.operations.setDirect(statement.isDirect, for: handle)
+    }
+    return reply.pieces
+  }
+
+  private mutating func succeeded(_ operation: RelayedCompound.Operation) throws(XDRError) {
+    if [.OP_REMOVE, .OP_RENAME].contains(operation.opnum) { postpone(handle) }
+    // An incomplete object outlasts new names, so it is worth asking for in an old directory.
+    if operation.addsName { postpone(handle, onlyFurther: true) }
+    switch operation.opnum {
+    case .OP_SEQUENCE:
+      session = operation.arguments(SEQUENCE.self).flatMap { mounts.session($0.sessionid) }
+      let highest = session.map { $0.peerSlot - 1 } ?? .max
+      let results = reply.edit(SEQUENCE4resok.self, at: &decoder) {
+        $0.highestSlotid = min(highest, $0.highestSlotid)
+        $0.targetHighestSlotid = min(highest, $0.targetHighestSlotid)
+      }
+      guard statement.hasRun, let flags = results?.statusFlags else { return }
+      session?.confirm(
+        sentAt: sentAt, lease: mounts.lease.leaseTime, flags: flags,
+        isAdmitted: statement.admitted != 0)
+    case .OP_PUTFH: move(to: operation.arguments(PUTFH.self)?.object)
+    case .OP_LOOKUP: move(to: nil, in: handle)
+    case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_LOOKUPP, .OP_RESTOREFH: move(to: nil)
+    case .OP_GETFH: named(try GETFH4resok(from: &decoder).object.detached())
+    case .OP_GETATTR:
+      if let wanted = compound.wantedProperties { return try narrowProperties(to: wanted) }
+      let attributes = try GETATTR4resok(from: &decoder).objAttributes
+      guard let handle else { return }
+      record([(handle, try FileAttributes(decoding: attributes))])
+    case .OP_READDIR:
+      let files = try READDIR4resok(from: &decoder).entries.compactMap { entry in
+        (try? FileAttributes(decoding: entry.attrs)).flatMap { all in
+          all.filehandle.map { ($0, all) }
+        }
+      }
+      record(files)
+    case .OP_OPEN:
+      let start = decoder
+      let results = try OPEN4resok(from: &decoder)
+      guard let arguments = operation.arguments(OPEN.self) else { return }
+      let file = handle
+      switch arguments.claim {
+      case .null, .delegateCur, .delegatePrev: move(to: nil, in: handle)
+      case .fh, .previous, .delegCurFh, .delegPrevFh: move(to: handle)
+      }
+      guard results.rflags & OPEN4.RESULT_NO_OPEN_STATEID == 0 else { return }
+      unnamedOpen = (arguments, start)
+      if handle != nil, let file { named(file.detached()) }
+    case .OP_OPEN_DOWNGRADE:
+      unnamedOpen = nil
+      let other = resolve(operation.arguments(OPEN_DOWNGRADE.self)?.openStateid) ?? .zero
+      stateid = reply.edit(Stateid4.self, at: &decoder) { [mounts, session] changed in
+        mounts.store.withTable { table in
+          guard let open = session.flatMap({ table.open(other, of: $0.clientid) }) else { return }
+          changed = table.advance(open, to: changed)
+        }
+      }
+    case .OP_LOCK:
+      _ = try LOCK4resok(from: &decoder)
+      locked()
+    case .OP_EXCHANGE_ID, .OP_CREATE_SESSION: created(by: operation)
+    default:
+      try OperationCatalogue.skipResults(of: operation.opnum, from: &decoder)
+      if [.OP_CREATE, .OP_SECINFO, .OP_SECINFO_NO_NAME].contains(operation.opnum) { move(to: nil) }
+      isCreated = operation.opnum == .OP_CREATE
+      ended(by: operation)
+    }
+  }
+
+  private func failed(at position: Int, _ status: Nfsstat4) {
+    // Leave the session's calls to the MDS until it has accepted one again.
+    if position == 0, let id = compound.operations[0].arguments(SEQUENCE.self)?.sessionid {
+      mounts.session(id)?.doubt()
+    }
+    // The client will look the name up again, and must not get the same file.
+    if status == .NFS4ERR_STALE { mounts.lease.recordConsistencyPoint() }
+    // A client does not repeat a CLOSE after these errors.
+    if [.NFS4ERR_STALE, .NFS4ERR_BAD_STATEID, .NFS4ERR_EXPIRED, .NFS4ERR_ACCESS].contains(status) {
+      for close in compound.operations[position...] where close.opnum == .OP_CLOSE {
+        ended(by: close)
+      }
+    }
+  }
+
+  // MARK: Files
+
+  private mutating func move(to file: NfsFh4?, in directory: NfsFh4? = nil) {
+    (handle, parent, unnamedOpen, stateid) = (file, directory, nil, nil)
+  }
+
+  private func record(_ files: [(NfsFh4, FileAttributes)]) {
+    if let session { mounts.lease.record(files, for: session.clientid, sentAt: sentAt) }
+  }
+
+  /// Records the properties of a file system, and removes those that the client has not asked for.
+  private mutating func narrowProperties(to wanted: Bitmap4) throws(XDRError) {
+    var start = decoder
+    let values = try FileAttributes(decoding: Fattr4(from: &decoder))
+    reply.edit(Fattr4.self, at: &start) { $0 = Fattr4(values, mask: wanted) }
+    if let handle { session?.record(values, of: handle, for: caller, sentAt: sentAt) }
+  }
+
+  /// Makes all further reads on this node at least as new as a lock on the current file.
+  private func locked() {
+    defer { mounts.lease.reach(statement.lock) }
+    guard let handle, let session else { return }
+    mounts.store.withTable { $0.show(nil, of: handle, to: session.clientid) }
+    var attributes = FileAttributes()
+    attributes.change = statement.lock?.change
+    record([(handle, attributes)])
+    mounts.operations.recordLock(on: handle, hasWriter: statement.lock?.hasWriter != false)
+  }
+
+  /// Keeps the peer from asking for the object of a directory that its client is changing.
+  private func postpone(_ directory: NfsFh4?, onlyFurther: Bool = false) {
+    guard let directory else { return }
+    let now = MonotonicClock.now()
+    mounts.lease.withCache { $0.postpone(directory, onlyFurther: onlyFurther, now: now) }
+  }
+
+  private mutating func named(_ file: NfsFh4) {
+    handle = file
+    if isCreated { postpone(file) }
+    if let parent, parent.exportID == file.exportID {
+      mounts.lease.withCache { cache in
+        if cache.parent(of: file) == nil { cache.setParent(of: file, to: parent) }
+      }
+    }
+    guard var open = unnamedOpen.take(), let clientid = session?.clientid else { return }
+    let key = MountOpen.Key(clientid: clientid, owner: open.arguments.owner.owner, handle: file)
+    let reads = open.arguments.shareAccess & OPEN4.SHARE_ACCESS_BOTH == OPEN4.SHARE_ACCESS_READ
+    stateid = reply.edit(Stateid4.self, at: &open.results) { [mounts, caller] issued in
+      issued = mounts.store.withTable { $0.opened(key, as: issued, reads: reads, by: caller) }
+    }
+  }
+
+  private func resolve(_ sent: Stateid4?) -> StateidOther? {
+    (sent == .current ? stateid : sent)?.other
+  }
+
+  // MARK: Clients and sessions
+
+  private mutating func created(by operation: RelayedCompound.Operation) {
+    unnamedOpen = nil
+    if let arguments = operation.arguments(EXCHANGE_ID.self) {
+      // With the MDS's identity, Linux would take the peer for another address of the MDS.
+      let identity = mounts.sessions.identity
+      let results = reply.edit(EXCHANGE_ID4resok.self, at: &decoder) {
+        $0.flags = $0.flags.subtracting(.MASK_PNFS).union(identity.roles)
+        $0.serverOwner = identity.owner
+        $0.serverOwner.majorId += " mounts".utf8
+        $0.serverScope = identity.scope
+      }
+      guard statement.hasRun, let results else { return }
+      mounts.exchanged(results.clientid, for: arguments.clientowner, by: caller)
+    } else if let arguments = operation.arguments(CREATE_SESSION.self) {
+      let results = reply.edit(CREATE_SESSION4resok.self, at: &decoder) {
+        $0.foreChanAttrs.maxrequests = max(2, $0.foreChanAttrs.maxrequests) - 1
+      }
+      guard statement.hasRun, let results else { return }
+      let session = MountClient.Session(
+        id: results.sessionid, minorversion: compound.minorversion, channel: results.foreChanAttrs)
+      mounts.adopt(session, of: arguments.clientid, by: caller)
+    }
+  }
+
+  private func ended(by operation: RelayedCompound.Operation) {
+    if statement.hasRun {
+      if let id = operation.arguments(DESTROY_SESSION.self)?.sessionid { mounts.endSession(id) }
+      if let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid { mounts.endClient(id) }
+    }
+    guard let clientid = session?.clientid else { return }
+    if operation.arguments(RECLAIM_COMPLETE.self)?.oneFs == false {
+      mounts.store.withTable { $0.endReclaim(of: clientid) }
+    }
+    guard let other = resolve(operation.arguments(CLOSE.self)?.openStateid) else { return }
+    mounts.store.withTable {
+      if let open = $0.open(other, of: clientid) { $0.apply(.open(open.key, nil)) }
+    }
+  }
+}
+
+extension RelayedCompound.Operation {
+  fileprivate var opensOrReads: Bool {
+    opnum == .OP_OPEN || opnum == .OP_READ || opnum == .OP_READ_PLUS
+  }
+
+  /// Whether it can add a name to the current directory without removing one.
+  fileprivate var addsName: Bool {
+    guard let open = arguments(OPEN.self) else { return [.OP_CREATE, .OP_LINK].contains(opnum) }
+    if case .nocreate = open.openhow { return false }
+    return true
+  }
+}

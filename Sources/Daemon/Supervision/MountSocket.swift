@@ -1,0 +1,96 @@
+import Glibc
+import NFSv4
+import NIOCore
+import RPC
+import Support
+
+/// Creates the sockets on port 2049.
+///
+/// Linux lets a wildcard address and a specific one share a port only with SO_REUSEPORT, and only
+/// among the sockets of one user. It then gives a connection to the specific one. That is how the
+/// mount addresses of several clusters coexist with one peer that listens on all addresses.
+package enum MountSocket {
+  package static let port = 2049
+  /// Port 2049 of an address in the mount network on which no peer listens.
+  package static let unusedAddress = SocketAddress(
+    sockaddr_in(
+      sin_family: sa_family_t(AF_INET), sin_port: UInt16(port).bigEndian,
+      sin_addr: in_addr(s_addr: UInt32(0x7f50_0000).bigEndian), sin_zero: (0, 0, 0, 0, 0, 0, 0, 0)))
+
+  /// Returns a listening socket, which the caller must close.
+  /// - Throws: `IOError` if the address cannot be bound.
+  static func listening(at address: SocketAddress) throws -> Int32 {
+    guard address.hostAddress?.isUnspecified == true else {
+      return try make(SOCK_STREAM, at: address, isShared: address.isMountAddress)
+    }
+    // Two wildcard sockets would each get half of the connections. This socket conflicts with any
+    // other wildcard, and keeps a second peer out until the real one listens.
+    var probe: Int32 = -1
+    do {
+      probe = try make(SOCK_STREAM, at: unusedAddress)
+    } catch let error as IOError where error.errnoCode == EADDRNOTAVAIL {
+      return try make(SOCK_STREAM, at: address)
+    }
+    defer { close(probe) }
+    set(SO_REUSEPORT, on: probe)
+    return try make(SOCK_STREAM, at: address, isShared: true)
+  }
+
+  /// Returns a bound socket, which listens if it is a stream socket.
+  package static func make(
+    _ type: __socket_type, at address: SocketAddress, isShared: Bool = false
+  ) throws -> Int32 {
+    try address.withSockAddr { address, size in
+      let family = Int32(address.pointee.sa_family)
+      let socket = Glibc.socket(family, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0)
+      guard socket >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
+      if type == SOCK_STREAM { set(SO_REUSEADDR, on: socket) }
+      if isShared { set(SO_REUSEPORT, on: socket) }
+      var off: Int32 = 0
+      if family == AF_INET6 { setsockopt(socket, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &off, 4) }
+      guard bind(socket, address, socklen_t(size)) == 0,
+        type != SOCK_STREAM || listen(socket, SOMAXCONN) == 0
+      else {
+        let error = IOError(errnoCode: errno, reason: "bind")
+        close(socket)
+        throw error
+      }
+      return socket
+    }
+  }
+
+  /// Sets whether a listening socket ignores new connections. It then demands the highest possible
+  /// TTL (RFC 5082), which needs no privilege and does not give up the port.
+  package static func setPaused(_ isPaused: Bool, _ socket: Int32) {
+    var minimum: Int32 = isPaused ? 255 : 0
+    setsockopt(socket, Int32(IPPROTO_IP), IP_MINTTL, &minimum, 4)
+    setsockopt(socket, Int32(IPPROTO_IPV6), IPV6_MINHOPCOUNT, &minimum, 4)
+  }
+
+  /// Returns the address to which a socket is bound.
+  static func address(of socket: Int32) -> SocketAddress? {
+    var (storage, length) = (sockaddr_in6(), socklen_t(MemoryLayout<sockaddr_in6>.size))
+    let result = withUnsafeMutablePointer(to: &storage) {
+      $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getsockname(socket, $0, &length) }
+    }
+    guard result == 0 else { return nil }
+    if storage.sin6_family == AF_INET6 { return SocketAddress(storage) }
+    return SocketAddress(withUnsafeBytes(of: storage) { $0.load(as: sockaddr_in.self) })
+  }
+
+  private static func set(_ option: Int32, on socket: Int32) {
+    var on: Int32 = 1
+    setsockopt(socket, SOL_SOCKET, option, &on, 4)
+  }
+}
+
+extension HostAddress {
+  /// Whether this is the mount address of any cluster.
+  package var isMountAddress: Bool {
+    unmapped.count == 4 && unmapped.starts(with: PROXY_SYNC.mountNetwork)
+  }
+}
+
+extension SocketAddress {
+  package var isMountAddress: Bool { hostAddress?.isMountAddress == true }
+}

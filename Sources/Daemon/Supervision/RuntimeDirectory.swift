@@ -1,0 +1,40 @@
+import Foundation
+import Support
+
+/// The directory in RAM in which a peer leaves what its next process needs to continue the node's
+/// mounts. Like those mounts, it lasts until the host reboots.
+///
+///     mounts-ID             the journal of `MountStore`, while there are mounts
+///     identity, serve-off   copies of the files in `cache.path`
+///     peer.yml, *_file      see `LastConfiguration`
+///     address-NAME          see `LastAddresses`
+///
+/// Any other file may be on one of those mounts or on a failed disk, where reading it never ends.
+package enum RuntimeDirectory {
+  /// Nil if the service manager provides no such directory.
+  package static let path = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) }
+
+  /// Whether a previous process has left mounts, which wait until this one serves.
+  package static let hasWaitingMounts =
+    path.flatMap { try? FileManager.default.contentsOfDirectory(atPath: $0) }?
+    .contains { $0.hasPrefix("mounts-") } ?? false
+
+  package static func read(_ name: String) -> [UInt8]? {
+    path.flatMap { try? WholeFile.read($0 + "/" + name) }
+  }
+
+  /// Replaces a file, or removes it if `bytes` is nil. `MountStore` reports a full directory.
+  package static func write(_ bytes: [UInt8]?, to name: String) {
+    guard let file = path.map({ $0 + "/" + name }), bytes != read(name) else { return }
+    if let bytes { try? WholeFile.replace(file, with: bytes) } else { unlink(file) }
+  }
+}
+
+/// Runs a call that may block for ever.
+/// - Returns: nil if it has not returned within `limit`. It then continues in the background.
+@discardableResult
+package func within<Value: Sendable>(_ limit: Duration, _ call: @escaping @Sendable () -> Value)
+  -> Value?
+{
+  TimedBlockingCalls(timeLimit: limit) { _ in }.run(call)
+}

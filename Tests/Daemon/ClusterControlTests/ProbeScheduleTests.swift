@@ -1,0 +1,64 @@
+@testable import ClusterControl
+import Testing
+import Support
+
+@Suite struct ProbeScheduleTests {
+  @Test("the number of concurrent probes is bounded")
+  func bounded() {
+    var schedule = ProbeSchedule(concurrency: 8)
+    for server: UInt64 in 1...1000 { schedule.add(server: server, addressCount: 2) }
+    let first = schedule.start()
+    #expect(first.count == 8)
+    #expect(schedule.start().isEmpty)
+    schedule.finished(first[0], isSettled: true, now: .zero)
+    #expect(schedule.start().count == 1)
+  }
+
+  @Test("a new data server is probed before the periodic probes that are queued")
+  func newFirst() {
+    var schedule = ProbeSchedule(concurrency: 1)
+    schedule.add(server: 1, addressCount: 1)
+    for target in schedule.start() { schedule.finished(target, isSettled: true, now: .zero) }
+    schedule.retain(servers: [1], now: .zero + ProbeSchedule.interval)
+    schedule.add(server: 2, addressCount: 1)
+    #expect(schedule.start().map(\.server) == [2])
+  }
+
+  @Test("an address is probed again after the interval, or immediately if it is in doubt")
+  func periodic() {
+    var schedule = ProbeSchedule()
+    schedule.add(server: 1, addressCount: 2)
+    for target in schedule.start() {
+      schedule.finished(target, isSettled: target.addressIndex == 0, now: .zero)
+    }
+    schedule.retain(servers: [1], now: .seconds(1))
+    #expect(schedule.start().map(\.addressIndex) == [1])
+    schedule.retain(servers: [1], now: .zero + ProbeSchedule.interval)
+    #expect(schedule.start().map(\.addressIndex) == [0])
+  }
+
+  @Test("an idle data server is probed rarely, and at once when it is used again")
+  func idle() {
+    var schedule = ProbeSchedule()
+    for server: UInt64 in 1...2 { schedule.add(server: server, addressCount: 1) }
+    for target in schedule.start() { schedule.finished(target, isSettled: true, now: .zero) }
+    let early = Instant.zero + ProbeSchedule.idleInterval - .seconds(1)
+    schedule.retain(servers: [1, 2], idle: [1, 2], now: early)
+    #expect(schedule.start().isEmpty)
+    schedule.retain(servers: [1, 2], idle: [2], now: early)
+    #expect(schedule.start().map(\.server) == [1])
+    schedule.retain(servers: [1, 2], idle: [2], now: .zero + ProbeSchedule.idleInterval)
+    #expect(schedule.start().map(\.server) == [2])
+  }
+
+  @Test("a removed data server leaves no state, even while it is being probed")
+  func released() {
+    var schedule = ProbeSchedule(concurrency: 1)
+    schedule.add(server: 1, addressCount: 2)
+    let running = schedule.start()
+    schedule.retain(servers: [], now: .zero)
+    for target in running { schedule.finished(target, isSettled: true, now: .zero) }
+    #expect(schedule.count == 0)
+    #expect(schedule.start().isEmpty)
+  }
+}

@@ -1,0 +1,22 @@
+@testable import PeerCache
+import NFSv4
+import NIOCore
+import Testing
+
+@Suite struct FileUsesTests {
+  private func file(_ number: Int) -> NfsFh4 { NfsFh4(ByteBuffer(integer: number)) }
+
+  @Test("the files that are read most are found among many that are read once")
+  func heavy() {
+    let uses = FileUses()
+    for round in 0..<5_000 {
+      uses.add(file(round), 1)
+      if round % 10 == 0 { uses.add(file(-1), 100) }
+    }
+    let top = uses.take(2)
+    #expect(top.first?.file == file(-1))
+    #expect(top.first.map { $0.byteCount >= 50_000 } == true)
+    #expect(top.count == 2)
+    #expect(uses.take(2).isEmpty)
+  }
+}

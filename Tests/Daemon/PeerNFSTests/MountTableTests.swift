@@ -1,0 +1,324 @@
+@testable import PeerNFS
+import Coherence
+import ClusterWire
+import Foundation
+import NFSv4
+import NIOCore
+import Support
+import Telemetry
+import TestSupport
+import Testing
+import VFS
+
+@Suite struct MountTableTests {
+  private static let handle = NfsFh4(ByteBuffer(string: "file"))
+  private static let key = MountOpen.Key(clientid: 1, owner: [7], handle: handle)
+  private let store = MountStore()
+
+  init() { add(client: 1) }
+
+  private static func mds(_ seqid: UInt32, _ number: UInt64 = 1) -> Stateid4 {
+    Stateid4(seqid: seqid, other: StateidOther(high: number, low: 9))
+  }
+
+  private func add(client clientid: Clientid4, verifier: Verifier4 = 1) {
+    let channel = ChannelAttrs4(
+      requestBytes: 4096, replyBytes: 4096, cachedBytes: 4096, operations: 8, slots: 8)
+    let client = MountClient(
+      clientid: clientid, owner: ClientOwner4(verifier: verifier, ownerid: [1]),
+      caller: Caller(principal: .none, address: [127, 0, 0, 1], transport: .tls))
+    let session = MountClient.Session(
+      id: Sessionid4(high: clientid, low: 1), minorversion: 2, channel: channel)
+    _ = store.withTable { $0.add(session, of: client) }
+  }
+
+  private static let caller = Caller(
+    principal: .sys(uid: 1, gid: 2, gids: [3]), address: [127, 0, 0, 1], transport: .plain)
+  private static let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
+  private var context: Call.Context {
+    let requester = Requester(caller: Self.caller, clientid: 1, mount: nil)
+    return Call.Context(requester: requester, began: .zero, now: .zero, handle: Self.handle)
+  }
+  private var isPinned: Bool { store.withTable { $0.pinCount > 0 } }
+
+  private func open(_ key: MountOpen.Key = key, byteCount: Int = 1) throws -> Stateid4? {
+    let entry = DirectoryObject.Entry(
+      name: [1], cookie: 3, handle: key.handle, attributes: Fattr4())
+    let pin = Pin(
+      file: try #require(ListedFile(entry, .init(.init(id: 1)), in: Self.source)),
+      data: ByteBuffer(repeating: 1, count: byteCount), access: .READ, since: .zero,
+      region: .init(export: 0, label: 7))
+    return store.withTable { $0.open(key, by: Self.caller, pinning: pin) }
+  }
+
+  /// - Returns: whether the MDS has to be told.
+  @discardableResult
+  private func close(_ stateid: Stateid4?) throws -> Bool {
+    try store.withTable { try $0.close(stateid ?? .invalid, listedIn: Self.source, context) } != nil
+  }
+
+  /// Runs a PROXY_REOPEN, and `meanwhile` before its reply.
+  private func reopen(
+    _ verdict: PROXY_REOPEN4resok.Verdict = .done, change: Changeid4 = 1, now: Instant = .zero,
+    meanwhile: () throws -> Void = {}
+  ) throws {
+    let sent = try #require(store.withTable { $0.send(Self.key) })
+    try meanwhile()
+    var result = PROXY_REOPEN4resok.Result(verdict)
+    if [.done, .overwritten].contains(verdict) { result.other = Self.mds(0).other }
+    result.change = change
+    _ = store.withTable { $0.settle(sent, by: result, now: now) }
+  }
+
+  private func relayOpen(_ reply: Stateid4, reads: Bool = true) -> Stateid4 {
+    store.withTable { $0.opened(Self.key, as: reply, reads: reads, by: Self.caller) }
+  }
+
+  private func translate(_ stateid: Stateid4?) -> String {
+    do {
+      return "\(try store.withTable { try $0.translate(stateid ?? .invalid, context) })"
+    } catch Detour.park(.reopening) {
+      return "reopen"
+    } catch {
+      return "\(error)"
+    }
+  }
+
+  private func save() {
+    let done = DispatchSemaphore(value: 0)
+    store.whenSaved { done.signal() }
+    done.wait()
+  }
+
+  @Test("the seqid rises by one with each OPEN, whether the peer or the MDS answers")
+  func seqids() throws {
+    let stateids = [try open(), try open(), relayOpen(Self.mds(1)), relayOpen(Self.mds(2))]
+    #expect(stateids.map(\.?.seqid) == [1, 2, 3, 4])
+    #expect(Set(stateids.map(\.?.other)).count == 1)
+    #expect(translate(stateids[3]) == "\(Self.mds(2))")
+    // The MDS must see that a CLOSE has been overtaken by an OPEN.
+    #expect(translate(stateids[2]) == "\(Self.mds(1))")
+    #expect(translate(stateids[1]) == "\(Self.mds(PROXY_REOPEN.seqid))")
+    #expect(translate(stateids[0]).contains("OLD_STATEID"))
+    #expect(try open() == nil)
+  }
+
+  @Test("a reply that the MDS repeats gives the same stateid")
+  func retry() throws {
+    _ = try open()
+    #expect(relayOpen(Self.mds(1)) == relayOpen(Self.mds(1)))
+  }
+
+  @Test("the MDS's stateid passes unchanged if the MDS answers first, also for a new open")
+  func relayedFirst() {
+    for stateid in [Self.mds(1), Self.mds(2), Self.mds(1, 2)] {
+      #expect(relayOpen(stateid) == stateid)
+      #expect(translate(stateid) == "\(stateid)")
+    }
+  }
+
+  @Test("the MDS learns of read access before a call uses it", arguments: [false, true])
+  func reopening(afterOpenForWriting: Bool) throws {
+    var stateid = try open()
+    if afterOpenForWriting { stateid = relayOpen(Self.mds(1), reads: false) }
+    #expect(translate(stateid) == "reopen")
+    try reopen()
+    let reopened = Self.mds(afterOpenForWriting ? 1 : PROXY_REOPEN.seqid)
+    #expect(translate(stateid) == "\(reopened)" && !isPinned)
+    #expect(relayOpen(Self.mds(afterOpenForWriting ? 2 : 1)).seqid == (stateid?.seqid ?? 0) + 1)
+  }
+
+  @Test("the MDS hears of a close only if it may have the open, and changes wait for that")
+  func closing() throws {
+    var withheld: [UInt64] { store.withTable { $0.withhold { _ in false } } }
+    #expect(try !close(open()) && withheld.isEmpty)
+    let stateid = try open()
+    try reopen { try close(stateid) }
+    // A further brief open does not hide the close.
+    #expect(try close(open()) && withheld == [Self.source.key])
+    try reopen()
+    #expect(withheld.isEmpty)
+  }
+
+  @Test("an overwritten version is pinned until anything newer matters", arguments: 0..<6)
+  func overwritten(event: Int) throws {
+    _ = try open()
+    for _ in 0..<2 { try reopen(.overwritten) }
+    #expect(try isPinned && open() == nil)
+    switch event {
+    case 0, 1: store.withTable { $0.show(event == 0 ? nil : 1, of: Self.handle, to: 1) }
+    case 2: _ = relayOpen(Self.mds(1), reads: false)
+    case 3: try reopen(.overwritten, change: 2)
+    case 4:
+      let other = MountOpen.Key(clientid: 1, owner: [8], handle: Self.handle)
+      let settled = MountOpen(key: other, stateid: Self.mds(1, 2), opener: Self.caller)
+      store.withTable { $0.apply(.open(other, settled)) }
+      try reopen(.overwritten)
+    default: try reopen(.overwritten, now: .zero + Pin.overwrittenLifetime)
+    }
+    #expect(!isPinned)
+  }
+
+  @Test(
+    "the MDS copies no file that the client reads from a pin",
+    arguments: [PROXY_REOPEN4resok.Verdict.overwritten, .gone, .refused])
+  func copy(verdict: PROXY_REOPEN4resok.Verdict) throws {
+    let stateid = try #require(try open())
+    try reopen(verdict)
+    var context = context
+    context.asked = [Self.key]
+    let result = Result {
+      try store.withTable { try $0.translate(stateid, for: .OP_COPY, context) }
+    }
+    #expect("\(result)".contains("XDEV"))
+  }
+
+  @Test("a pin is hidden from another client, address or kind of port")
+  func foreign() throws {
+    _ = try open()
+    try reopen(.gone)
+    var callers = [Caller](repeating: Self.caller, count: 4)
+    callers[2].isPrivileged = false
+    callers[3].address = [10, 0, 0, 1]
+    let found = zip(callers, [1, 2, 1, 1] as [Clientid4]).map { caller, clientid in
+      let requester = Requester(caller: caller, clientid: clientid, mount: nil)
+      return store.withTable { $0.pinned(Self.handle, for: requester) != nil }
+    }
+    #expect(found == [true, false, false, false])
+  }
+
+  @Test(
+    "an open can be reclaimed after the MDS has restarted, but not the client", arguments: [1, 2])
+  func reclaim(verifier: Verifier4) throws {
+    _ = try open()
+    add(client: 2, verifier: verifier)
+    var key = Self.key
+    key.clientid = 2
+    #expect(store.withTable { $0.reclaim(key) }?.seqid == (verifier == 1 ? 1 : nil))
+    #expect(store.withTable { Array($0.clients.keys) } == [2])
+  }
+
+  @Test("a pin does not hide a write that a restarted MDS has acknowledged")
+  func writtenAfterRestart() throws {
+    _ = try open()
+    add(client: 2)
+    var key = Self.key
+    key.clientid = 2
+    let sent = try #require(store.withTable { $0.reclaim(key) == nil ? nil : $0.send(key) })
+    var result = PROXY_REOPEN4resok.Result(.overwritten)
+    result.other = Self.mds(0).other
+    _ = store.withTable { $0.settle(sent, by: result, now: .zero) }
+    #expect(!isPinned)
+  }
+
+  @Test(
+    "a pin does not hide a write that was acknowledged while the peer had only other leases",
+    arguments: [false, true], [PROXY_REOPEN4resok.Verdict.overwritten, .gone])
+  func writtenWithoutLease(hasLease: Bool, verdict: PROXY_REOPEN4resok.Verdict) throws {
+    _ = try open()
+    try reopen(verdict) {
+      store.withTable { table in
+        table.outdateUnconfirmedPins(now: .zero) { hasLease || $1.label != 7 ? .seconds(5) : .zero }
+      }
+    }
+    #expect(isPinned == (hasLease || verdict == .gone))
+  }
+
+  @Test("a pin does not hide a write that has outwaited a slow reopen", arguments: [4, 6])
+  func slowReopen(seconds: Int) throws {
+    _ = try open()
+    try reopen(.overwritten) {
+      store.withTable { table in
+        table.outdateUnconfirmedPins(now: .zero) { _, _ in .seconds(5) }
+        table.outdateUnconfirmedPins(now: .seconds(seconds)) { _, _ in nil }
+      }
+    }
+    #expect(isPinned == (seconds < 5))
+  }
+
+  @Test("pinned bytes are bounded, and a close frees them")
+  func pins() throws {
+    let first = try #require(try open(byteCount: MountTable.pinLimitBytes))
+    let other = MountOpen.Key(clientid: 1, owner: [8], handle: Self.handle)
+    #expect(try open(other) == nil)
+    try close(first)
+    #expect(try open(other) != nil)
+  }
+
+  @Test("the next process has the same table, from a journal that does not grow")
+  func journal() throws {
+    try withTemporaryDirectory { directory in
+      let (path, problems) = (directory + "/mounts", ProblemTracker(logger: quiet))
+      store.restore("mounts", in: directory, problems: problems)
+      for _ in 0..<200 {
+        try close(open(byteCount: 100_000))
+        save()
+      }
+      let stateid = try open(byteCount: 3)
+      save()
+      let saved = try Data(contentsOf: URL(fileURLWithPath: path))
+      #expect(saved.count < 2 * MountStore.slackBytes)
+      // The process was killed in the middle of a further record.
+      try (saved + [0, 0, 0, 3, 1]).write(to: URL(fileURLWithPath: path))
+      let next = MountStore()
+      next.restore("mounts", in: directory, problems: problems)
+      #expect(next.withTable { $0.clients } == store.withTable { $0.clients })
+      let restored = next.withTable { $0.send(Self.key) }
+      #expect(restored?.open?.opener == Self.caller && restored?.open?.stateid == stateid)
+      #expect(restored?.open?.isOutdated == true)
+      #expect(restored?.pin?.data == ByteBuffer(repeating: 1, count: 3))
+      #expect(next.withTable { $0.unsettled.count } == 1)
+    }
+  }
+
+  @Test("a journal of format 2 is restored, and written again with the same bytes")
+  func journalSample() throws {
+    // One record of each kind. Never change a released sample.
+    let text = """
+      cDJwbW91AAIAAAAEAAAAAQAAAAAAAAABAAAAAQAAAAAAAAABAAAAAAAAAAUAAAAEbm9kZQAAAAAAAAAAAAAABH8AAAEA
+      AAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAABAAAAAAAAAAYAAAACAAAAAAAAEAAAACAAAAAIAAAAAAgAAAAQAAAAAAAA
+      AAIAAAAAAAAAAQAAAAEHAAAAAAAABGZpbGUAAAABAAAAAwAAAAAAAAAKAAAACQAAAAEAAAAYAAAAAAAAAAAAAAABAAAA
+      AgAAAAEAAAADAAAABH8AAAEAAAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAALAAAACQAAAAIAAAAAAAAAAAAAAAEAAAAB
+      AAAAAAAAAAwAAAADAAAAAAAAAAEAAAABBwAAAAAAAARmaWxlAAAAAQAAAAAAAAABAAAAAAAAAAEAAAABAAAAAQAAAAAA
+      AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABGZpbGUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+      AAAAAAAAAAAAENFkaXIAAAACAAAAAAAAAAMAAAAAAAAABAAAAAEAAAADYWJjAAAAAAQAAAAAAAAAAQAAAAEHAAAAAAAA
+      BGZpbGUAAAABAAAAAQAAABDRZGlyAAAAAgAAAAAAAAADAAAAAAAAAAQ=
+      """
+    let sample = try #require(Data(base64Encoded: text, options: .ignoreUnknownCharacters))
+    try withTemporaryDirectory { directory in
+      let file = URL(filePath: directory + "/mounts")
+      try sample.write(to: file)
+      let next = MountStore()
+      next.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
+      #expect(try Data(contentsOf: file) == sample)
+      let table = next.withTable { $0 }
+      let open = try #require(table.opens[Self.key])
+      #expect(table.clients[1]?.sessions.map(\.id) == [Sessionid4(high: 1, low: 6)])
+      #expect(open.opener.principal == Self.caller.principal && open.stateid == Self.mds(3, 10))
+      #expect(open.localCount == 2 && open.verdict == .overwritten && open.statedChange == 12)
+      #expect(table.pinCount == 1 && table.unsettled.count == 1)
+    }
+  }
+
+  @Test("a journal that cannot be written is reported, and a missing one is written again")
+  func unwritable() throws {
+    try withTemporaryDirectory { directory in
+      let problems = ProblemTracker(logger: quiet)
+      let path = directory + "/missing/mounts"
+      store.restore("mounts", in: directory + "/missing", problems: problems)
+      #expect(try open() != nil)
+      save()
+      store.maintain(now: .zero)
+      #expect(problems.active.map(\.kind) == ["mount_table_unwritable"])
+      try FileManager.default.createDirectory(
+        atPath: directory + "/missing", withIntermediateDirectories: false)
+      for _ in 0..<2 {
+        for _ in 0..<3000 where access(path, F_OK) != 0 {
+          store.maintain(now: .zero)
+          usleep(10_000)
+        }
+        try FileManager.default.removeItem(atPath: path)
+      }
+    }
+  }
+}

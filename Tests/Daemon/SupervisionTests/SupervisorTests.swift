@@ -1,0 +1,71 @@
+@testable import Supervision
+import Foundation
+import Glibc
+import Logging
+import TestSupport
+import Testing
+
+/// The tests run serially because signal handlers are process-wide.
+@Suite(.serialized, .timeLimit(.minutes(1))) struct SupervisorTests {
+  /// Supervises a shell script, in which the command `beat` sends a heartbeat.
+  /// - Returns: the supervisor's exit status.
+  private func run(_ script: String) throws -> Int32 {
+    let directory = TemporaryDirectory()
+    let text = """
+      cd \(directory.path) || exit 99
+      pipe=/proc/self/fd/${P2PNFSD_SUPERVISED%% *}
+      beat() { echo >"$pipe"; }
+      \(script)
+      """
+    return try Supervisor(
+      program: "/bin/sh", arguments: ["sh", "-c", text], checkMilliseconds: 20,
+      logger: quiet
+    ).run()
+  }
+
+  @Test("the supervisor returns the exit status of its child")
+  func status() throws {
+    #expect(try run("exit 5") == 5)
+    #expect(try run("beat; exit 0") == 0)
+    #expect(try run("kill -SEGV $$") == 128 + SIGSEGV)
+  }
+
+  @Test("a child that is stopped or dies is restarted")
+  func hangs() throws {
+    #expect(
+      try run(
+        """
+        test -e second && exit 7
+        touch second; beat
+        kill -STOP $$
+        """) == 7)
+    #expect(
+      try run(
+        """
+        test -e second && exit 8
+        touch second; beat
+        kill -KILL $$
+        """) == 8)
+  }
+
+  @Test("the child is given the supervisor's PID and default signal dispositions")
+  func child() throws {
+    #expect(
+      try run(
+        """
+        test "${P2PNFSD_SUPERVISED##* }" = \(getpid()) || exit 1
+        test "$PPID" = \(getpid()) || exit 2
+        grep -q 'SigIgn:.*0000$' /proc/self/status || exit 3
+        grep -q 'SigBlk:.*0000$' /proc/self/status || exit 4
+        exit 42
+        """) == 42)
+  }
+
+  @Test("a missing executable causes a SupervisorError")
+  func missing() {
+    let supervisor = Supervisor(
+      program: "/nowhere/p2pnfsd", arguments: ["p2pnfsd"],
+      logger: quiet)
+    #expect(throws: SupervisorError.self) { try supervisor.run() }
+  }
+}
