@@ -46,9 +46,7 @@ struct ParentPolicy {
     if isRecorded, let section = neighborhood.sections[requester],
       let parent = uploader(of: Sections.Feed(section: section, length: 1))
     {
-      // A slow member belongs at the end, where it takes bandwidth from no other member.
-      let end = neighborhood.isSlow(requester) ? neighborhood.sections.size(of: section) : 0
-      return wait(for: section, toReach: end) ?? .parent(parent, .chain)
+      return .parent(parent, .chain)
     }
     let all = members.entries.filter(qualifies)
     // A chunk that is already in the requester's rack does not enter it again.

@@ -71,12 +71,10 @@ struct Sections: Sendable {
   /// The section of a member; nil if it does not serve or is in another zone.
   subscript(member: MemberID) -> Section? { sections[member] }
 
-  func size(of section: Section) -> Int { sizes[section] ?? 1 }
-
   /// Returns the streams that a section can supply if its chain begins `hops` from the seeder.
   /// - Parameter turnLength: the number of readers that supply one stream in rotation, if any.
   func feeds(of section: Section, hops: Int, turnLength: Int?) -> [Feed] {
-    let size = size(of: section)
+    let size = sizes[section] ?? 1
     let last = Feed(section: section, length: 1, end: size, hops: hops + size)
     guard let turnLength, sections.count >= Self.sizeLimit else { return [last] }
     var ends =

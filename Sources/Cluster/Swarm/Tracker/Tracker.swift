@@ -253,9 +253,7 @@ public struct Tracker: Sendable {
     let choice = policy.choose()
     switch choice {
     case .none: return (choice, members.baseRank)
-    case .wait(let section, _):
-      let isFirst = section != neighborhood.sections[query.requester]
-      return (choice, isFirst ? min(limit, policy.chain?.rank ?? limit) : limit)
+    case .wait: return (choice, min(limit, policy.chain?.rank ?? limit))
     case .parent(let parent, let rule):
       decisions.sample(query, parent: parent, rule: rule, now: now) { policy.candidates }
       let next = (members[parent]?.rank ?? .lowest) + 1
