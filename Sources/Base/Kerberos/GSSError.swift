@@ -12,7 +12,9 @@ public struct GSSError: Error, Sendable, CustomStringConvertible {
 
   /// Creates a GSS_S_FAILURE.
   public init(_ description: String) {
-    (major, minor, self.description) = (13 << 16, 0, description)
+    major = 13 << 16
+    minor = 0
+    self.description = description
   }
 
   /// The library keeps the detailed message for each thread, so it is copied immediately.
@@ -20,7 +22,9 @@ public struct GSSError: Error, Sendable, CustomStringConvertible {
     var (ignored, position, text): (UInt32, UInt32, _) = (0, 0, gss_buffer_desc())
     let (code, type) = minor == 0 ? (major, GSS_C_GSS_CODE) : (minor, GSS_C_MECH_CODE)
     gss_display_status(&ignored, code, type, nil, &position, &text)
-    (self.major, self.minor, description) = (major, minor, String(buffer: text.take()))
+    self.major = major
+    self.minor = minor
+    description = String(buffer: text.take())
   }
 
   /// Makes a call that returns the major status and stores the minor one.

@@ -73,7 +73,8 @@ public final class KeytabMonitor: Sendable {
   private let queue = DispatchQueue(label: "p2pnfs.Keytab")
 
   public init(_ keytab: Keytab, problems: ProblemTracker) {
-    (self.keytab, self.problems) = (keytab, problems)
+    self.keytab = keytab
+    self.problems = problems
   }
 
   /// Whether an export uses Kerberos. Until then, the keytab is read once and nothing is reported.
@@ -128,7 +129,8 @@ public final class KeytabMonitor: Sendable {
       guard !state.isChecking,
         state.checked.map({ state.isRequired && now - $0 >= Self.interval }) ?? true
       else { return false }
-      (state.isChecking, state.checked) = (true, now)
+      state.isChecking = true
+      state.checked = now
       return true
     }
     guard isDue else {

@@ -15,7 +15,10 @@ public struct BoundedCache<Key: Hashable, Value> {
     /// The value of `clockSeconds` at the last use.
     @usableFromInline var usedAt: Int64 = 0
 
-    @inlinable init(key: Key, value: Value) { (self.key, self.value) = (key, value) }
+    @inlinable init(key: Key, value: Value) {
+      self.key = key
+      self.value = value
+    }
   }
 
   /// The maximum number of entries, at least 1.
@@ -111,7 +114,10 @@ public struct BoundedCache<Key: Hashable, Value> {
 
   /// Removes all entries and releases their memory.
   @inlinable public mutating func removeAll() {
-    (nodes, indices, oldestIndex, newestIndex) = ([], [:], -1, -1)
+    nodes = []
+    indices = [:]
+    oldestIndex = -1
+    newestIndex = -1
   }
 
   /// Removes the entries that have not been used for `age`, and frees the memory of a cache that
@@ -161,7 +167,10 @@ extension BoundedCache: Sequence {
     @usableFromInline let nodes: [Node]
     @usableFromInline var index: Int
 
-    @inlinable init(nodes: [Node], index: Int) { (self.nodes, self.index) = (nodes, index) }
+    @inlinable init(nodes: [Node], index: Int) {
+      self.nodes = nodes
+      self.index = index
+    }
 
     /// The next more recently used entry.
     @inlinable public mutating func next() -> (key: Key, value: Value)? {

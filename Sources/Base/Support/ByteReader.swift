@@ -20,7 +20,9 @@ public struct ByteReader<Failure: ByteReaderError>: Sendable {
   @inlinable public init(_ bytes: [UInt8]) { self.init(bytes, bytes.indices) }
 
   @inlinable init(_ bytes: [UInt8], _ range: Range<Int>) {
-    (self.bytes, offset, end) = (bytes, range.lowerBound, range.upperBound)
+    self.bytes = bytes
+    offset = range.lowerBound
+    end = range.upperBound
   }
 
   /// The offset of the next byte in the original input.

@@ -53,7 +53,8 @@ public final class ControlLoop: TaskExecutor {
 
   /// Creates an instance that is never idle until ``setIdleInterval(_:)`` is called.
   public init(_ loop: any EventLoop) {
-    (self.loop, origin) = (loop, loop.now)
+    self.loop = loop
+    origin = loop.now
     state = Mutex(State(activeAt: loop.now))
   }
 

@@ -65,7 +65,8 @@ public struct Problem: Error, Codable, Hashable, Sendable, CustomStringConvertib
   /// The problem without its subject and detail, which may name paths and clients.
   public var redacted: Problem {
     var problem = self
-    (problem.subject, problem.detail) = ("see p2pnfs status", "")
+    problem.subject = "see p2pnfs status"
+    problem.detail = ""
     return problem
   }
 

@@ -29,7 +29,10 @@ public final class ProblemTracker: Sendable {
 
     /// Uses up one of this minute's log lines, if any is left.
     mutating func takeLine(now: Instant) -> Bool {
-      if now - minuteStart >= .seconds(60) { (minuteStart, linesInMinute) = (now, 0) }
+      if now - minuteStart >= .seconds(60) {
+        minuteStart = now
+        linesInMinute = 0
+      }
       guard linesInMinute < ProblemTracker.linesPerMinute else { return false }
       linesInMinute += 1
       return true

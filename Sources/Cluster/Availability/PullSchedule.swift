@@ -39,7 +39,9 @@ struct PullSchedule: Sendable {
   /// Records the result of comparing the view with the member's summary.
   mutating func compared(isExact: Bool, now: Instant) {
     if isExact {
-      (differsSince, failures, notBefore) = (nil, 0, .zero)
+      differsSince = nil
+      failures = 0
+      notBefore = .zero
     } else if differsSince == nil {
       differsSince = now
     }

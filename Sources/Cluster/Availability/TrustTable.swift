@@ -65,7 +65,8 @@ struct TrustTable: Sendable {
     if record.disproofs >= Self.disproofLimit, record.distrustedUntil <= now {
       let period = Self.distrust * (1 << min(record.offences, 20))
       record.distrustedUntil = now + min(period, Self.distrustCeiling)
-      (record.disproofs, record.offences) = (0, record.offences + 1)
+      record.disproofs = 0
+      record.offences = record.offences + 1
     }
     records.insert(record, forKey: member)
   }

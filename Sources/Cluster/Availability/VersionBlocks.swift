@@ -32,7 +32,9 @@ public struct VersionBlocks: Hashable, Sendable {
         ByteWriter.varintBytes(UInt64(run.first) - lowest)
         + ByteWriter.varintBytes(UInt64(run.last - run.first))
       if bytes + runBytes + ByteWriter.varintBytes(UInt64(count + 1)) > remainingBytes { break }
-      (count, bytes, lowest) = (count + 1, bytes + runBytes, UInt64(run.last) + 2)
+      count = count + 1
+      bytes = bytes + runBytes
+      lowest = UInt64(run.last) + 2
     }
     guard count > 0 else { return nil }
     remainingBytes -= bytes + ByteWriter.varintBytes(UInt64(count))

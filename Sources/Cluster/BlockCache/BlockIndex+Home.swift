@@ -55,7 +55,8 @@ extension BlockIndex {
         home.declined.add(first.key, now: table.now)
         return false
       }
-      (home.isDisplacing, home.vacatedBytes) = (true, max(0, home.vacatedBytes - bytes))
+      home.isDisplacing = true
+      home.vacatedBytes = max(0, home.vacatedBytes - bytes)
     }
     for (key, bytes) in new {
       if let slot = table.directory.slot(of: key) {

@@ -97,7 +97,8 @@ extension BlockIndex {
     let (old, isHome) = (table.directory.versionToEvict(of: key.version), isHome(key))
     // The parts of a block still need its ghost, to follow it into the same log.
     if !content.isLink || content.fingerprint != 0 { _ = ghosts.take(key) }
-    (home.expected[key], floorReclaimedFor) = (nil, nil)
+    home.expected[key] = nil
+    floorReclaimedFor = nil
     let entry = RecordTable.Entry(
       segment: row, offset: offset, packed: UInt32(location.recordBytes))
     let slot = table.enter(key, entry, content)
@@ -133,8 +134,10 @@ extension BlockIndex {
     } else if eviction == .sieve {
       entry.visits = 0
     }
-    (entry.segment, entry.offset) = (row, offset)
-    (entry[.home], entry[.read]) = (target.queue == .home, false)
+    entry.segment = row
+    entry.offset = offset
+    entry[.home] = target.queue == .home
+    entry[.read] = false
     table.entries[Int(slot)] = entry
     table.grow(row, to: move.target.offset + move.target.recordBytes, entry: slot)
     if table.directory.key(of: slot) != move.key { table.mark(move.target, .nameless) }

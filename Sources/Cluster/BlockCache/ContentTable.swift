@@ -51,7 +51,8 @@ struct ContentTable: Sendable {
     var row = Row(fingerprint: content.fingerprint, next: slot, previous: slot)
     let holder = holders[content.fingerprint]
     if let holder {
-      (row.previous, row.next) = (holder, rows[Int(holder)].next)
+      row.previous = holder
+      row.next = rows[Int(holder)].next
       rows[Int(row.next)].previous = slot
       rows[Int(holder)].next = slot
     }

@@ -61,7 +61,8 @@ public struct RecordHeader: Hashable, Sendable {
     self.key = key
     encoding = block.encoding
     uncompressedBytes = block.uncompressedBytes
-    (manifestBytes, storedBytes) = (block.manifest.count, block.bytes.readableBytes)
+    manifestBytes = block.manifest.count
+    storedBytes = block.bytes.readableBytes
     manifestChecksum = Self.checksum(ofManifest: ByteBuffer(bytes: block.manifest))
     checksum = xxh3Hash64(block.bytes, seed: 0)
     digest = block.digest
@@ -119,8 +120,10 @@ public struct RecordHeader: Hashable, Sendable {
       version: FileVersion(file: FileID(high: high, low: low), change: change), index: index)
     self.encoding = encoding
     self.uncompressedBytes = Int(uncompressedBytes)
-    (self.manifestBytes, self.storedBytes) = (Int(manifestBytes), Int(storedBytes))
-    (self.manifestChecksum, self.checksum) = (manifestChecksum, checksum)
+    self.manifestBytes = Int(manifestBytes)
+    self.storedBytes = Int(storedBytes)
+    self.manifestChecksum = manifestChecksum
+    self.checksum = checksum
     self.digest = digest.allSatisfy { $0 == 0 } ? [] : digest
     self.state = State(rawValue: state) ?? .removed
   }

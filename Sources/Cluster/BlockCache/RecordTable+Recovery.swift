@@ -97,7 +97,8 @@ extension RecordTable {
       var block = SegmentCheckpoint.Block(
         key: key, offset: entry.offset, recordBytes: UInt32(entry.recordBytes),
         visits: entry.visits)
-      (block.content.isLink, block.isHome) = (entry[.link], entry[.home])
+      block.content.isLink = entry[.link]
+      block.isHome = entry[.home]
       block.content.fingerprint = contents.fingerprint(of: slot)
       return block
     }

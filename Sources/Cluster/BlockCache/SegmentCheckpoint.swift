@@ -144,7 +144,8 @@ public struct SegmentCheckpoint: Hashable, Sendable {
       var block = Block(
         key: BlockKey(version: version, index: index), offset: offset, recordBytes: recordBytes,
         visits: visits)
-      (block.content.isLink, block.isHome) = (flags & 1 != 0, flags & 2 != 0)
+      block.content.isLink = flags & 1 != 0
+      block.isHome = flags & 2 != 0
       block.content.fingerprint = fingerprint
       blocks.append(block)
     }

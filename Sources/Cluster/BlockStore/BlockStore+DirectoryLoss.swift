@@ -56,8 +56,10 @@ extension BlockStore.State {
   /// dropped.
   mutating func replace(index newIndex: BlockIndex, files newFiles: [UInt64: SegmentFile]) {
     let pinned = index.table.pinnedFiles
-    (index, files) = (newIndex, newFiles)
+    index = newIndex
+    files = newFiles
     for file in pinned { index.table.setPinned(true, file) }
-    (retryAt, fullAt) = (nil, nil)
+    retryAt = nil
+    fullAt = nil
   }
 }

@@ -213,7 +213,8 @@ public final class BlockStore: Sendable {
         return counted(nil)
       }
     }
-    (block.encoding, block.bytes) = (.plain, plain)
+    block.encoding = .plain
+    block.bytes = plain
     return counted(block)
   }
 
@@ -294,7 +295,10 @@ public final class BlockStore: Sendable {
   /// - Returns: whether the caller must call `scheduleWriterSoon`.
   public func offer(_ block: StoredBlock, parts: [StoredBlock] = [], for key: BlockKey) -> Bool {
     var block = block
-    if !parts.isEmpty { (block.bytes, block.digest) = (ByteBuffer(), []) }
+    if !parts.isEmpty {
+      block.bytes = ByteBuffer()
+      block.digest = []
+    }
     let isAccepted = state.withLock { state in
       if state.isClosed || state.index.contains(key) || state.queue.block(for: key) != nil {
         return true
@@ -464,7 +468,9 @@ public final class BlockStore: Sendable {
     let (location, file): (BlockLocation, SegmentFile)
     switch state.withLock({ find($0) }) {
     case .waiting(let block): return block
-    case .onDisk(let found, let segment): (location, file) = (found, segment)
+    case .onDisk(let found, let segment):
+      location = found
+      file = segment
     case .nowhere: return nil
     }
     let manifestEnd = RecordHeader.encodedBytes + BlockLimits.manifestBytes

@@ -90,7 +90,10 @@ final class SegmentWriter: Sendable {
     guard !isClosed else { return }
     body()
     let wasStuck = state.withLock { state in
-      defer { (state.writingSince, state.isStuck) = (nil, false) }
+      defer {
+        state.writingSince = nil
+        state.isStuck = false
+      }
       return state.isStuck
     }
     if wasStuck { endPassThrough() }
@@ -228,7 +231,9 @@ final class SegmentWriter: Sendable {
       guard let header = RecordHeader(of: block, key: key) else {
         preconditionFailure("no header for a validated block of \(block.uncompressedBytes) bytes")
       }
-      (self.header, self.block, self.location) = (header, block, location)
+      self.header = header
+      self.block = block
+      self.location = location
     }
   }
 
@@ -459,7 +464,10 @@ final class SegmentWriter: Sendable {
 
   private func endPassThrough() {
     let isTransition = state.withLock { state in
-      defer { (state.retryAt, state.isDiskFull) = (nil, false) }
+      defer {
+        state.retryAt = nil
+        state.isDiskFull = false
+      }
       return state.retryAt != nil
     }
     guard isTransition else { return }

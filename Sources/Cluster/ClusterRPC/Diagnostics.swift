@@ -39,8 +39,11 @@ public struct MembersReply: Codable, Sendable {
     public var service: HostPort
 
     public init(id: MemberID, name: String, isPeer: Bool, gossip: HostPort, service: HostPort) {
-      (self.id, self.name, self.isPeer) = (id, name, isPeer)
-      (self.gossip, self.service) = (gossip, service)
+      self.id = id
+      self.name = name
+      self.isPeer = isPeer
+      self.gossip = gossip
+      self.service = service
     }
   }
 
@@ -54,7 +57,10 @@ public struct MembersReply: Codable, Sendable {
   public var members: [Entry]
 
   /// Creates the reply of a process that is not a cluster member.
-  public init(id: MemberID) { (self.id, members) = (id, []) }
+  public init(id: MemberID) {
+    self.id = id
+    members = []
+  }
 }
 
 /// The arguments of PROBE, which asks the callee to test the caller's addresses.
@@ -65,7 +71,10 @@ public struct ProbeRequest: Codable, Sendable {
   public var tcp: [HostPort]
   public var udp: HostPort?
 
-  public init(tcp: [HostPort], udp: HostPort?) { (self.tcp, self.udp) = (tcp, udp) }
+  public init(tcp: [HostPort], udp: HostPort?) {
+    self.tcp = tcp
+    self.udp = udp
+  }
 }
 
 /// The result of PROBE.
@@ -93,7 +102,9 @@ public struct ClientStatus: Codable, Sendable {
     public var servesMetadata: Bool
 
     public init(path: String, isWritable: Bool, servesMetadata: Bool) {
-      (self.path, self.isWritable, self.servesMetadata) = (path, isWritable, servesMetadata)
+      self.path = path
+      self.isWritable = isWritable
+      self.servesMetadata = servesMetadata
     }
   }
 
@@ -107,7 +118,9 @@ public struct ClientStatus: Codable, Sendable {
     public var problems: [Problem]
 
     public init(domain: String?, time: Double, problems: [Problem] = []) {
-      (self.domain, self.time, self.problems) = (domain, time, problems)
+      self.domain = domain
+      self.time = time
+      self.problems = problems
     }
   }
 

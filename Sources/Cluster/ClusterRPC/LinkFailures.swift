@@ -38,14 +38,23 @@ public struct LinkFailures: Sendable {
     totals[fault, default: 0] += 1
     var entry = entries[member] ?? Entry(address: address, fault: fault, lastFailure: now)
     if entry.failingSince == nil || now - entry.lastFailure > Self.gapLimit {
-      (entry.failingSince, entry.loggedAt) = (now, nil)
+      entry.failingSince = now
+      entry.loggedAt = nil
     }
-    (entry.address, entry.fault, entry.lastFailure) = (address, fault, now)
+    entry.address = address
+    entry.fault = fault
+    entry.lastFailure = now
     entry.count += 1
-    if now >= minuteEnd { (minuteEnd, linesInMinute) = (now + .seconds(60), 0) }
+    if now >= minuteEnd {
+      minuteEnd = now + .seconds(60)
+      linesInMinute = 0
+    }
     let isDue = entry.loggedAt.map { now - $0 >= Self.logInterval } ?? true
     let logs = isDue && linesInMinute < Self.linesPerMinute
-    if logs { (entry.loggedAt, linesInMinute) = (now, linesInMinute + 1) }
+    if logs {
+      entry.loggedAt = now
+      linesInMinute = linesInMinute + 1
+    }
     entries[member] = entry
     return logs
   }

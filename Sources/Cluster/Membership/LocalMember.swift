@@ -47,7 +47,9 @@ struct LocalMember: Sendable {
   /// Tracks the latest incarnation that all members have had time to learn.
   mutating func sampleIncarnation(now: Instant) {
     guard now - sampledAt >= .seconds(10) else { return }
-    (knownIncarnation, sampledIncarnation, sampledAt) = (sampledIncarnation, incarnation, now)
+    knownIncarnation = sampledIncarnation
+    sampledIncarnation = incarnation
+    sampledAt = now
   }
 
   /// Starts a datagram from this member. Rumors can be appended to it.

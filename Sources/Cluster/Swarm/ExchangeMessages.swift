@@ -44,8 +44,11 @@ public struct LocateRequest: Hashable, Sendable {
     file: ExchangedFile, index: UInt32, rank: Rank = .highest, excluded: [MemberID] = [],
     turn: UInt32 = 0
   ) {
-    (self.file, self.index, self.rank) = (file, index, rank)
-    (self.excluded, self.turn) = (excluded, turn)
+    self.file = file
+    self.index = index
+    self.rank = rank
+    self.excluded = excluded
+    self.turn = turn
   }
 
   public var key: BlockKey { BlockKey(version: file.version, index: index) }
@@ -76,8 +79,11 @@ public struct FetchRequest: Hashable, Sendable {
     file: ExchangedFile, indices: Range<UInt32>, isDemand: Bool, rank: Rank = .highest,
     excluded: [MemberID] = []
   ) {
-    (self.file, self.indices, self.isDemand) = (file, indices, isDemand)
-    (self.rank, self.excluded) = (rank, excluded)
+    self.file = file
+    self.indices = indices
+    self.isDemand = isDemand
+    self.rank = rank
+    self.excluded = excluded
   }
 
   public var keys: [BlockKey] { indices.map { BlockKey(version: file.version, index: $0) } }

@@ -13,7 +13,10 @@ public struct SharingDocument: Codable, Hashable, Sendable {
 
     /// Creates an entry.
     public init(name: String, calls: Double, bytes: Double, advice: String) {
-      (self.name, self.calls, self.bytes, self.advice) = (name, calls, bytes, advice)
+      self.name = name
+      self.calls = calls
+      self.bytes = bytes
+      self.advice = advice
     }
   }
 
@@ -56,5 +59,8 @@ public struct SharingDocument: Codable, Hashable, Sendable {
   public var paths: [Path]?
 
   /// Creates the entry of an idle export.
-  public init(id: UInt32, path: String) { (self.id, self.path) = (id, path) }
+  public init(id: UInt32, path: String) {
+    self.id = id
+    self.path = path
+  }
 }

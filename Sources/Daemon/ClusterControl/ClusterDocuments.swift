@@ -145,7 +145,8 @@ package final class ClusterDocuments: Sendable {
       } else {
         try store.remove(Self.policyName)
       }
-      (stored.policy, stored.isPolicyInDoubt) = (policy, false)
+      stored.policy = policy
+      stored.isPolicyInDoubt = false
     }
     try stored.jobs.save(jobs, clockStart: clockStart)
   }

@@ -14,7 +14,8 @@ package struct ClusterTables: Sendable {
   var awaitsPeersUntil = Instant.zero
 
   mutating func restore(_ stored: JobTable, now: Instant) {
-    (jobs, hasLoadedJobs) = (stored, true)
+    jobs = stored
+    hasLoadedJobs = true
     if !stored.jobs.isEmpty { awaitsPeersUntil = now + reports.silence }
   }
 

@@ -102,7 +102,9 @@ package final class MetadataCluster: ClusterSource {
     let locality =
       server?.locality
       ?? service.operations.selector.locality(ofServerAt: [address], declared: declared)
-    (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
+    report.zone = locality.zone
+    report.rack = locality.rack
+    report.node = locality.node
     // The MDS knows the address that clients use better than a peer that listens on a wildcard
     // address.
     if let server {

@@ -209,7 +209,8 @@ final class CompoundRunner: Sendable {
     // Leave half of the session's slots to the client's other calls.
     guard !job.isHeld, let slot = job.work.run.ticket?.slotid, slot < sessions.limits.maxSlots / 2
     else { return }
-    (job.isHeld, job.deadline) = (true, .now() + Self.leaseTimeout)
+    job.isHeld = true
+    job.deadline = .now() + Self.leaseTimeout
   }
 
   private func finish(_ job: inout Job) {

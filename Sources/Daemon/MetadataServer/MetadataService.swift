@@ -145,7 +145,8 @@ final class MetadataService: RPCService, ServerParts {
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,
       diagnostics: diagnostics, clock: clock, problems: problems, logger: logger)
-    (self.authority, self.kerberos) = (authority, kerberos)
+    self.authority = authority
+    self.kerberos = kerberos
     self.connections = connections
     clientConnections = ConnectionHandover(connections, metrics: metrics, logger: logger)
     self.threads = threads

@@ -113,7 +113,8 @@ struct MetadataStatus: ServingLeader {
         "policy": JSONValue(localPolicy()),
       ])
     let versions = versions()
-    (document.protocolVersion, document.peerVersions) = (versions.protocol, versions.peers)
+    document.protocolVersion = versions.protocol
+    document.peerVersions = versions.peers
     document.sharing = service.sharing.documents
     document.filers = service.sharing.filers
     return document

@@ -70,7 +70,9 @@ struct PeerProcess {
     self.store = store
     self.savedIn = savedIn
     self.threads = threads
-    (self.group, self.downloads, self.control) = (group, downloads, control)
+    self.group = group
+    self.downloads = downloads
+    self.control = control
     self.credentials = credentials
     self.problems = problems
     kerberos = GSSServer(

@@ -155,7 +155,8 @@ extension PeerStatus {
     var counts: [UInt32: PeerReport.ExportCounts] = [:]
     for export in traffic().exports {
       var answered = PeerReport.ExportCounts(id: export.id)
-      (answered.calls, answered.readBytes) = (export.usage.requests, export.usage.readBytes)
+      answered.calls = export.usage.requests
+      answered.readBytes = export.usage.readBytes
       counts[export.id] = answered
     }
     for (id, relayed) in server.mounts.counters.relayed.withLock({ Array($0) }) {
@@ -177,7 +178,9 @@ extension PeerStatus {
       admin: adminAddress.value, boot: boot)
     report.protocolVersion = BlockProtocol.versions.upperBound
     let locality = exchange.nodeLocality
-    (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
+    report.zone = locality.zone
+    report.rack = locality.rack
+    report.node = locality.node
     report.uptimeSeconds = Int(MonotonicClock.now().sinceOrigin / .seconds(1))
     report.state = service.reported
     report.acceptsKerberos = kerberos.keys.isUsable ? true : nil

@@ -17,10 +17,14 @@ public enum DescriptorMessage {
   public static func send(_ bytes: [UInt8], descriptor: Int32?, on socket: Int32) -> Bool {
     var (bytes, control) = (bytes, Control())
     control.header.cmsg_len = Control.length
-    (control.header.cmsg_level, control.header.cmsg_type) = (SOL_SOCKET, Int32(SCM_RIGHTS))
+    control.header.cmsg_level = SOL_SOCKET
+    control.header.cmsg_type = Int32(SCM_RIGHTS)
     control.descriptor = descriptor ?? -1
     return transfer(&bytes, &control) { message in
-      if descriptor == nil { (message.msg_control, message.msg_controllen) = (nil, 0) }
+      if descriptor == nil {
+        message.msg_control = nil
+        message.msg_controllen = 0
+      }
       return sendmsg(socket, &message, Int32(MSG_NOSIGNAL))
     } >= 0
   }
@@ -41,8 +45,10 @@ public enum DescriptorMessage {
       return withUnsafeMutablePointer(to: &vector) { vector in
         withUnsafeMutableBytes(of: &control) { control in
           var message = msghdr()
-          (message.msg_iov, message.msg_iovlen) = (vector, 1)
-          (message.msg_control, message.msg_controllen) = (control.baseAddress, control.count)
+          message.msg_iov = vector
+          message.msg_iovlen = 1
+          message.msg_control = control.baseAddress
+          message.msg_controllen = control.count
           return call(&message)
         }
       }

@@ -29,8 +29,10 @@ package final class LoopWatchdog: Sendable {
 
   private init(loops: [any EventLoop], control: ControlLoop, heartbeat: Heartbeat?, logger: Logger)
   {
-    (self.loops, self.control) = (loops + [control.loop], control)
-    (self.heartbeat, self.logger) = (heartbeat, logger)
+    self.loops = loops + [control.loop]
+    self.control = control
+    self.heartbeat = heartbeat
+    self.logger = logger
   }
 
   /// Starts watching `loops` and `control` until `stop` is called or the process exits.

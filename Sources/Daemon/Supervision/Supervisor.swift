@@ -53,7 +53,8 @@ public struct Supervisor {
     keptSockets: [Int32] = [], onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
     onCheck: @escaping @Sendable () -> Void = {}
   ) {
-    (self.keptSockets, self.onKeep) = (keptSockets, onKeep)
+    self.keptSockets = keptSockets
+    self.onKeep = onKeep
     self.onCheck = onCheck
     self.program = program
     self.arguments = arguments
@@ -180,7 +181,9 @@ public struct Supervisor {
         throw SupervisorError(
           description: "cannot create a socket pair: \(String(cString: strerror(errno)))")
       }
-      (local, child, self.kept) = (ends[0], ends[1], kept)
+      local = ends[0]
+      child = ends[1]
+      self.kept = kept
     }
 
     deinit { for descriptor in [local, child] + kept { close(descriptor) } }

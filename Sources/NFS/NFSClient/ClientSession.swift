@@ -41,7 +41,8 @@ public final class ClientSession: Sendable {
     public init(credential: OpaqueAuth, waitingLimit: Int, timeout: TimeAmount) {
       self.credential = credential
       self.waitingLimit = waitingLimit
-      (requestTimeout, setupTimeout) = (timeout, timeout)
+      requestTimeout = timeout
+      setupTimeout = timeout
     }
   }
 
@@ -63,8 +64,11 @@ public final class ClientSession: Sendable {
       build: @escaping @Sendable (inout CompoundBuilder) -> Void,
       completion: @escaping @Sendable (Result<CompoundResults, ClientError>) -> Void
     ) {
-      (self.credential, self.isRepeatable, self.timeout) = (credential, isRepeatable, timeout)
-      (self.build, self.completion) = (build, completion)
+      self.credential = credential
+      self.isRepeatable = isRepeatable
+      self.timeout = timeout
+      self.build = build
+      self.completion = completion
     }
   }
 

@@ -82,7 +82,8 @@ public struct ClientStateMachine<Request: SessionRequest> {
   /// previous session move to the front of the queue.
   public mutating func startSession(_ id: Sessionid4, clientid: Clientid4, slotCount: UInt32) {
     waiting = Deque(endSession())
-    (sessionid, self.clientid) = (id, clientid)
+    sessionid = id
+    self.clientid = clientid
     slots = SlotTable(count: Int(min(parameters.foreChannel.maxrequests, slotCount)))
     calls = Array(repeating: nil, count: slots.count)
     backSlots = BackSlotTable()
@@ -91,7 +92,11 @@ public struct ClientStateMachine<Request: SessionRequest> {
   /// Forgets the session.
   /// - Returns: the outstanding requests in slot order, followed by the waiting ones.
   public mutating func endSession() -> [Request] {
-    defer { (sessionid, calls, waiting) = (nil, [], []) }
+    defer {
+      sessionid = nil
+      calls = []
+      waiting = []
+    }
     return outstanding.compactMap(\.request) + waiting
   }
 

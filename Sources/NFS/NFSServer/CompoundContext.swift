@@ -86,7 +86,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
     currentStateid = nil
     referral = nil
     isExcluded = false
-    (hasWrongFlavor, isAtRoot) = (false, false)
+    hasWrongFlavor = false
+    isAtRoot = false
     isOpenedToRead = false
     isReadHere = false
     isDirect = false

@@ -221,7 +221,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     while work.run.remainingOperations > 0 {
       if let queue, queue != self.queue(for: work) { return nil }
       let mark = work.run.mark
-      (work.context.awaited, work.context.isSettling) = (nil, false)
+      work.context.awaited = nil
+      work.context.isSettling = false
       work.context.mayWait = mayWait
       work.run.step { opnum, run, encoder throws(OperationFailure) in
         try self.perform(opnum, &run, &work.context, &encoder)

@@ -43,8 +43,10 @@ public final class PosixObject: FileObject {
       let birthNanoseconds: UInt32
 
       init(_ identity: FileIdentity, _ mount: FileSystemMount) {
-        (device, inode) = (mount.device, identity.inode)
-        (birthSeconds, birthNanoseconds) = (identity.birthSeconds, identity.birthNanoseconds)
+        device = mount.device
+        inode = identity.inode
+        birthSeconds = identity.birthSeconds
+        birthNanoseconds = identity.birthNanoseconds
       }
 
       package var hashedWords: (UInt64, UInt64) { (inode, device) }

@@ -22,7 +22,10 @@ public enum MemberCallCounts {
   static func add(_ call: RPCCall, isSent: Bool) {
     var key = Key(isSent: isSent, program: call.prog, procedure: call.proc)
     counts.withLock {
-      if $0.count >= keyLimit, $0[key] == nil { (key.program, key.procedure) = (0, 0) }
+      if $0.count >= keyLimit, $0[key] == nil {
+        key.program = 0
+        key.procedure = 0
+      }
       $0[key, default: 0] += 1
     }
   }

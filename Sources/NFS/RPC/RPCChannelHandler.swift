@@ -122,7 +122,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     mayReplyInline = service.repliesInline
     self.limits = limits
     self.logger = logger
-    (self.budget, self.problems) = (budget, problems)
+    self.budget = budget
+    self.problems = problems
     self.account = ConnectionAccount(budget: nil, id: 0)
     self.assembler = RecordAssembler(
       recordLimitBytes: limits.recordBytes, trustsLengths: identity?.member != nil)

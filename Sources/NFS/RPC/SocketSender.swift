@@ -81,7 +81,8 @@ final class SocketSender: @unchecked Sendable {
     init?() {
       var ends: [CInt] = [-1, -1]
       guard clinux_pipe2(&ends, O_CLOEXEC | O_NONBLOCK) == 0 else { return nil }
-      (reading, writing) = (ends[0], ends[1])
+      reading = ends[0]
+      writing = ends[1]
       guard clinux_resize_pipe(writing, Self.limitBytes) >= Self.limitBytes else { return nil }
     }
 

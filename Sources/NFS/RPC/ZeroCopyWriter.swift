@@ -50,7 +50,8 @@ final class ZeroCopyWriter: ChannelOutboundHandler {
   }
 
   func handlerRemoved(context: ChannelHandlerContext) {
-    (heldBytes, isFull) = (0, false)
+    heldBytes = 0
+    isFull = false
     for piece in exchange(&held, with: []) { piece.promise?.fail(ChannelError.ioOnClosedChannel) }
   }
 

@@ -13,7 +13,9 @@ public struct Caller: Hashable, Sendable {
     public var mounted: HostAddress
 
     public init(member: MemberID, address: HostAddress, mounted: HostAddress = .unknown) {
-      (self.member, self.address, self.mounted) = (member, address, mounted)
+      self.member = member
+      self.address = address
+      self.mounted = mounted
     }
   }
 

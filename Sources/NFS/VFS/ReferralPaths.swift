@@ -6,6 +6,7 @@ public struct ReferralPaths: Hashable, Sendable {
   public var directPath: [String]
 
   public init(path: [String], directPath: [String]) {
-    (self.path, self.directPath) = (path, directPath)
+    self.path = path
+    self.directPath = directPath
   }
 }

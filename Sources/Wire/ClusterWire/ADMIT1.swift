@@ -22,11 +22,14 @@ public struct ADMIT1args: XDRCodable, Hashable, Sendable {
   public var permissionClass: UInt64
 
   public init(object: NfsFh4, directory: NfsFh4, permissionClass: UInt64) {
-    (self.object, self.directory, self.permissionClass) = (object, directory, permissionClass)
+    self.object = object
+    self.directory = directory
+    self.permissionClass = permissionClass
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    (object, directory) = (try NfsFh4(from: &decoder), try NfsFh4(from: &decoder))
+    object = try NfsFh4(from: &decoder)
+    directory = try NfsFh4(from: &decoder)
     permissionClass = try decoder.uint64()
   }
 
@@ -59,7 +62,9 @@ public struct ADMIT1res: XDRCodable, Hashable, Sendable {
   public var access: Access4
 
   public init(_ admission: Admission, permissionClass: UInt64 = 0, access: Access4 = []) {
-    (self.admission, self.permissionClass, self.access) = (admission, permissionClass, access)
+    self.admission = admission
+    self.permissionClass = permissionClass
+    self.access = access
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -67,7 +72,8 @@ public struct ADMIT1res: XDRCodable, Hashable, Sendable {
     guard let known = Admission(rawValue: value) else {
       throw .badEnumeration(type: "admission1", value: value)
     }
-    (admission, permissionClass) = (known, try decoder.uint64())
+    admission = known
+    permissionClass = try decoder.uint64()
     access = Access4(rawValue: try decoder.uint32())
   }
 

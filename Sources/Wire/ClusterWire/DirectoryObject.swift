@@ -107,7 +107,10 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public var high: UInt64
     public var low: UInt32
 
-    public init(high: UInt64, low: UInt32) { (self.high, self.low) = (high, low) }
+    public init(high: UInt64, low: UInt32) {
+      self.high = high
+      self.low = low
+    }
   }
 
   /// The place of a file in its pack, and in the bundle that peers fetch once they read enough of
@@ -120,8 +123,10 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public var offset, byteCount: UInt32
 
     public init(position: UInt16, files: Range<UInt16>, offset: UInt32, byteCount: UInt32) {
-      (self.position, self.files) = (position, files)
-      (self.offset, self.byteCount) = (offset, byteCount)
+      self.position = position
+      self.files = files
+      self.offset = offset
+      self.byteCount = byteCount
     }
   }
 
@@ -141,7 +146,10 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public var member: Member?
 
     public init(name: [UInt8], cookie: UInt64, handle: NfsFh4, attributes: Fattr4) {
-      (self.name, self.cookie, self.handle, self.attributes) = (name, cookie, handle, attributes)
+      self.name = name
+      self.cookie = cookie
+      self.handle = handle
+      self.attributes = attributes
     }
 
     public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -194,7 +202,10 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
   /// For a remote directory, how long a peer may trust the result of ``REVALIDATE1args``.
   public var revalidateSeconds: UInt32?
 
-  public init(directory: Entry, class: Class) { (self.directory, classes) = (directory, [`class`]) }
+  public init(directory: Entry, class: Class) {
+    self.directory = directory
+    classes = [`class`]
+  }
 
   /// Returns the hash by which the index finds a name.
   public static func fingerprint(of name: [UInt8]) -> UInt32 {
@@ -222,8 +233,10 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     classes = try decoder.array(limit: Self.entryLimit + 1) { d throws(XDRError) in
       var value = Class(id: try d.uint64())
       let flags = try d.uint32()
-      (value.isPublic, value.isWritable) = (flags & 1 != 0, flags & 2 != 0)
-      (value.access, value.acl) = (try d.uint32(), try Fattr4(from: &d))
+      value.isPublic = flags & 1 != 0
+      value.isWritable = flags & 2 != 0
+      value.access = try d.uint32()
+      value.acl = try Fattr4(from: &d)
       value.pack = Pack(high: try d.uint64(), low: try d.uint32())
       return value
     }

@@ -36,8 +36,12 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
     file: BlockFile1, index: UInt32, count: UInt32 = 1, isDemand: Bool, rank: UInt32 = .max,
     excluded: [MemberID] = []
   ) {
-    (self.file, self.index, self.count) = (file, index, count)
-    (self.isDemand, self.rank, self.excluded) = (isDemand, rank, excluded)
+    self.file = file
+    self.index = index
+    self.count = count
+    self.isDemand = isDemand
+    self.rank = rank
+    self.excluded = excluded
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {

@@ -10,7 +10,10 @@ public struct HANDOFF1args: XDRCodable, Hashable, Sendable {
   public var file: BlockFile1
   public var indices: [UInt32]
 
-  public init(file: BlockFile1, indices: [UInt32]) { (self.file, self.indices) = (file, indices) }
+  public init(file: BlockFile1, indices: [UInt32]) {
+    self.file = file
+    self.indices = indices
+  }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     file = try BlockFile1(from: &decoder)

@@ -23,8 +23,11 @@ public struct LOCATE1args: XDRCodable, Hashable, Sendable {
     file: BlockFile1, index: UInt32, rank: UInt32 = .max, turn: UInt32 = 0,
     excluded: [MemberID] = []
   ) {
-    (self.file, self.index, self.rank) = (file, index, rank)
-    (self.turn, self.excluded) = (turn, excluded)
+    self.file = file
+    self.index = index
+    self.rank = rank
+    self.turn = turn
+    self.excluded = excluded
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {

@@ -22,7 +22,8 @@ public struct Manifest1: XDRCodable, Hashable, Sendable {
     public var digest: [UInt8]
 
     public init(byteCount: UInt32, digest: [UInt8]) {
-      (self.byteCount, self.digest) = (byteCount, digest)
+      self.byteCount = byteCount
+      self.digest = digest
     }
   }
 
@@ -46,7 +47,9 @@ public struct Manifest1: XDRCodable, Hashable, Sendable {
   public var signature: [UInt8]
 
   public init(first: UInt32, digests: [[UInt8]], signature: [UInt8]) {
-    (self.first, self.digests, self.signature) = (first, digests, signature)
+    self.first = first
+    self.digests = digests
+    self.signature = signature
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {

@@ -57,8 +57,11 @@ public struct ObjectName: Hashable, Sendable {
   public var low: UInt64
 
   public init(_ kind: Kind, directory: NfsFh4, part: UInt32 = 0, high: UInt64, low: UInt64) {
-    (self.kind, self.directory, self.part) = (kind, directory, part)
-    (self.high, self.low) = (high, low)
+    self.kind = kind
+    self.directory = directory
+    self.part = part
+    self.high = high
+    self.low = low
   }
 
   /// Names the bundle of some files of a pack. All bundles of a pack differ only in `low`.

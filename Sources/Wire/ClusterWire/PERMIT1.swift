@@ -19,7 +19,10 @@ public struct PERMIT1args: XDRCodable, Hashable, Sendable {
   public var permissionClass: UInt64 = 0
 
   public init(member: MemberID, address: HostAddress, export: UInt32, file: BlockFile1?) {
-    (self.member, self.address, self.export, self.file) = (member, address, export, file)
+    self.member = member
+    self.address = address
+    self.export = export
+    self.file = file
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -50,11 +53,13 @@ public struct PERMIT1reply: XDRCodable, Hashable, Sendable {
   public var permissionClass: UInt64
 
   public init(_ result: PERMIT1res, permissionClass: UInt64 = 0) {
-    (self.result, self.permissionClass) = (result, permissionClass)
+    self.result = result
+    self.permissionClass = permissionClass
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    (result, permissionClass) = (try PERMIT1res(from: &decoder), try decoder.uint64())
+    result = try PERMIT1res(from: &decoder)
+    permissionClass = try decoder.uint64()
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -34,8 +34,11 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
     address: HostAddress, isPrivileged: Bool = false, transport: TransportSecurity = .plain,
     isQuery: Bool = false, mounted: HostAddress = .unknown
   ) {
-    (self.address, self.isPrivileged) = (address, isPrivileged)
-    (self.transport, self.isQuery, self.mounted) = (transport, isQuery, mounted)
+    self.address = address
+    self.isPrivileged = isPrivileged
+    self.transport = transport
+    self.isQuery = isQuery
+    self.mounted = mounted
   }
 
   /// The values of `xprtsec1`, by number.

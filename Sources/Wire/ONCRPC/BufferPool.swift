@@ -27,7 +27,10 @@ public enum BufferPool {
     var address: Int
     var byteCount: Int
 
-    init(_ addresses: Range<Int>) { (address, byteCount) = (addresses.lowerBound, addresses.count) }
+    init(_ addresses: Range<Int>) {
+      address = addresses.lowerBound
+      byteCount = addresses.count
+    }
 
     var start: UnsafeMutableRawPointer? { UnsafeMutableRawPointer(bitPattern: address) }
 
@@ -119,7 +122,10 @@ public enum BufferPool {
     let unused = state.withLock { state -> [Mapping] in
       defer { state.isIdle = true }
       guard state.isIdle else { return [] }
-      defer { (state.spares, state.fresh) = (Spares(), 0..<0) }
+      defer {
+        state.spares = Spares()
+        state.fresh = 0..<0
+      }
       return state.spares.mappings + [Mapping(state.fresh)]
     }
     for mapping in unused { mapping.unmap() }

@@ -13,5 +13,9 @@ public struct HostKey: Hashable, Sendable {
   }
 
   /// Creates a distinct key for a host whose address is unknown.
-  public init(unknown number: UInt64) { (high, low, byteCount) = (number, 0, .max) }
+  public init(unknown number: UInt64) {
+    high = number
+    low = 0
+    byteCount = .max
+  }
 }

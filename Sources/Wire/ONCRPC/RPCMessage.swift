@@ -64,8 +64,11 @@ public struct RPCCall: Sendable {
     self.xid = xid
     rpcvers = try decoder.uint32()
     guard rpcvers == rpcVersion else {
-      (prog, vers, proc) = (0, 0, 0)
-      (cred, verf) = (.none, .none)
+      prog = 0
+      vers = 0
+      proc = 0
+      cred = .none
+      verf = .none
       arguments = decoder.remainder
       return
     }

@@ -36,8 +36,10 @@ public struct RpcGssCred: XDRCodable, Hashable, Sendable {
   public var handle: ByteBuffer
 
   public init(_ procedure: Procedure, sequence: UInt32, service: RpcGssSvc, handle: ByteBuffer) {
-    (self.procedure, self.sequence) = (procedure, sequence)
-    (self.service, self.handle) = (service.rawValue, handle)
+    self.procedure = procedure
+    self.sequence = sequence
+    self.service = service.rawValue
+    self.handle = handle
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -91,11 +93,16 @@ public struct RpcGssInitRes: XDRCodable, Hashable, Sendable {
 
   /// Creates the results of a success.
   public init(handle: ByteBuffer, window: UInt32, token: ByteBuffer) {
-    (self.handle, self.window, self.token) = (handle, window, token)
+    self.handle = handle
+    self.window = window
+    self.token = token
   }
 
   /// Creates the results of a failure.
-  public init(major: UInt32, minor: UInt32) { (self.major, self.minor) = (major, minor) }
+  public init(major: UInt32, minor: UInt32) {
+    self.major = major
+    self.minor = minor
+  }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     handle = try decoder.opaque(limit: OpaqueAuth.bodyLimitBytes)
@@ -124,7 +131,10 @@ public struct KerberosPrincipal: XDRCodable, Hashable, Sendable, CustomStringCon
   public var name: [UInt8]
   public var service: RpcGssSvc
 
-  public init(name: [UInt8], service: RpcGssSvc) { (self.name, self.service) = (name, service) }
+  public init(name: [UInt8], service: RpcGssSvc) {
+    self.name = name
+    self.service = service
+  }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     service = try RpcGssSvc(from: &decoder)

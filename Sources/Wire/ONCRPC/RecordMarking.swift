@@ -93,7 +93,8 @@ public struct RecordAssembler {
         ? BufferPool.buffer(capacity: whole) : ByteBuffer(exactCapacity: whole)
     else { return false }
     exact.writeImmutableBuffer(received)
-    (received, hasExactBuffer) = (exact, true)
+    received = exact
+    hasExactBuffer = true
     return true
   }
 
@@ -116,7 +117,9 @@ public struct RecordAssembler {
 
   private mutating func advanceIfConsumed() {
     guard received.readableBytes == 0 else { return }
-    (received, following, hasExactBuffer) = (following, ByteBuffer(), false)
+    received = following
+    following = ByteBuffer()
+    hasExactBuffer = false
   }
 
   /// Returns the next complete record, or nil if more bytes are needed.

@@ -126,7 +126,9 @@ import Testing
   mutating func fuzz() {
     var generator = SplitMix64(seed: 77)
     view = AvailabilityView(limiting: {
-      ($0.members, $0.totalBytes, $0.memberBytes) = (4, 9000, 6000)
+      $0.members = 4
+      $0.totalBytes = 9000
+      $0.memberBytes = 6000
     })
     var owner = Holdings(generation: 1)
     var accepted = 0

@@ -27,7 +27,9 @@ import Testing
       case 1: disk.index.table.remove(version: block.version)
       case 2: disk.index.table.remove(block)
       case 3: disk.settle()
-      case 4: (evictedCount, disk) = (evictedCount + disk.index.evictedCount, disk.restarted())
+      case 4:
+        evictedCount = evictedCount + disk.index.evictedCount
+        disk = disk.restarted()
       default:
         if disk.index.visit(block) == nil {
           let recordBytes = Int.random(in: RecordHeader.encodedBytes..<40_000, using: &generator)

@@ -43,7 +43,9 @@ private final class RunNotingIO: BlockFileIO {
 
   private func open(_ path: String? = nil, linger: Duration = .seconds(3600)) throws -> BlockStore {
     var options = BlockStore.Options()
-    (options.io, options.linger, options.retryAfter) = (io, linger, .zero)
+    options.io = io
+    options.linger = linger
+    options.retryAfter = .zero
     return try BlockStore(
       directory: path ?? scratch.cache, quotaBytes: 256 << 20, freeSpaceFloorBytes: 0,
       logger: quiet, options: options

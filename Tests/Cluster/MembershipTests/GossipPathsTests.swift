@@ -92,7 +92,8 @@ private struct PathBench {
   @Test("a dead member is never mistaken for blocked UDP")
   func dead() {
     var bench = PathBench()
-    (bench.udpWorks, bench.tcpWorks) = (false, false)
+    bench.udpWorks = false
+    bench.tcpWorks = false
     for _ in 0..<30 {
       bench.probe(1)
       #expect(bench.paths.blocked.isEmpty && !bench.paths.prefersTCP)

@@ -45,7 +45,9 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
 
   static var sampleRecord: MemberRecord {
     var record = record(2, boot: 0xb007_0000_0002)
-    (record.name, record.rack, record.node) = ("n2", nil, "x")
+    record.name = "n2"
+    record.rack = nil
+    record.node = "x"
     return record
   }
 
@@ -69,7 +71,8 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
     for gossip in [six, mapped] {
       for service in [six, mapped] {
         var record = Self.sampleRecord
-        (record.gossip, record.service) = (gossip, service)
+        record.gossip = gossip
+        record.service = service
         #expect(try decodeRecord(encoded(record)) == record)
       }
     }

@@ -37,7 +37,9 @@ import Testing
   @discardableResult
   private func report(_ state: JobProgress.State, by peer: MemberID) -> [JobPart] {
     var progress = JobProgress(id: "x")
-    (progress.filesKnown, progress.filesDone, progress.state) = (500, 400, state)
+    progress.filesKnown = 500
+    progress.filesDone = 400
+    progress.state = state
     return table.reported([progress], by: peer)
   }
 

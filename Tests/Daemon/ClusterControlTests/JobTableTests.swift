@@ -26,7 +26,9 @@ import Testing
     known: Int, done: Int, _ state: JobProgress.State = .running
   ) -> JobProgress {
     var progress = JobProgress(id: "x")
-    (progress.filesKnown, progress.filesDone, progress.state) = (known, done, state)
+    progress.filesKnown = known
+    progress.filesDone = done
+    progress.state = state
     progress.bytesDone = 10 * done
     return progress
   }

@@ -69,7 +69,8 @@ import Testing
       run(first: .max), run(first: -1), run(count: .max), run(count: 0), run(source: 9),
       run(file: -1), run(first: 4), run(ago: .min),
     ])
-    (lie.lost, lie.left) = (.min, .max)
+    lie.lost = .min
+    lie.left = .max
     for _ in 0..<3 { table.reported(lie, by: 1, time: 0, now: .zero) }
     lie.blockBytes = 0
     table.reported(lie, by: 2, time: 0, now: .zero)

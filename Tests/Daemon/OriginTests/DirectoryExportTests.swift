@@ -65,7 +65,8 @@ import VFS
     // Set the clock far ahead, so that every version counts as settled.
     options.now = { (Int64.max / 4, 0) }
     var export = ExportDefinition(path: fixture.export, pseudo: "/env", squash: .none)
-    (export.servesMetadata, export.servesPrivateFiles) = (true, servesPrivate)
+    export.servesMetadata = true
+    export.servesPrivateFiles = servesPrivate
     export.mayServe = { path, _ in path != "sub/key" }
     export.hasServeRules = true
     tree = try fixture.tree([export], options)

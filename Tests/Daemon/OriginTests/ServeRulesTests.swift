@@ -47,7 +47,8 @@ import VFS
     let rights: [String: UInt16] = ["denied": 0, "granted": 6, "d": 4]
     for (name, granted) in rights {
       var acl = PosixACL(mode: 0o755)
-      (acl.users, acl.mask) = ([PosixACL.Named(id: 1000, rights: granted)], 7)
+      acl.users = [PosixACL.Named(id: 1000, rights: granted)]
+      acl.mask = 7
       let file = try Linux.open(path: fixture.path("export/" + name), flags: Linux.pathFlags)
       try acl.encoded.withUnsafeBytes {
         try Linux.setExtendedAttribute(bytes("system.posix_acl_access"), of: file, to: $0, flags: 0)

@@ -21,10 +21,18 @@ import XDR
   @Test("any selection of an entry's attributes has the encoding that the MDS would send")
   func attributes() throws {
     var all = FileAttributes()
-    (all.type, all.change, all.size, all.fileid, all.mountedOnFileid) = (.NF4REG, 1, 2, 3, 4)
-    (all.mode, all.numlinks, all.spaceUsed) = (0o644, 5, 6)
-    (all.fsid, all.rawdev) = (Fsid4(major: 7, minor: 8), Specdata4(specdata1: 9, specdata2: 10))
-    (all.owner, all.ownerGroup) = (OwnerName.id(12345), OwnerName.id(1000))
+    all.type = .NF4REG
+    all.change = 1
+    all.size = 2
+    all.fileid = 3
+    all.mountedOnFileid = 4
+    all.mode = 0o644
+    all.numlinks = 5
+    all.spaceUsed = 6
+    all.fsid = Fsid4(major: 7, minor: 8)
+    all.rawdev = Specdata4(specdata1: 9, specdata2: 10)
+    all.owner = OwnerName.id(12345)
+    all.ownerGroup = OwnerName.id(1000)
     all.timeAccess = Nfstime4(seconds: 11, nseconds: 12)
     all.timeMetadata = Nfstime4(seconds: 13, nseconds: 14)
     all.timeModify = Nfstime4(seconds: 15, nseconds: 16)
@@ -32,7 +40,8 @@ import XDR
       name: [1], cookie: 3, handle: Self.handle(1), attributes: Fattr4(all))
     let name = ObjectName(.directory, directory: Self.handle(0), high: 1, low: 0)
     let file = try #require(ListedFile(entry, .init(.init(id: 1)), in: name))
-    (all.filehandle, all.rdattrError) = (entry.handle, .NFS4_OK)
+    all.filehandle = entry.handle
+    all.rdattrError = .NFS4_OK
     var random = SplitMix64(seed: 1)
     for _ in 0..<1000 {
       let mask = Bitmap4(random.next(), random.next()).intersection(ListedFile.attributeMask)

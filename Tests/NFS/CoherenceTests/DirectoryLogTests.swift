@@ -27,8 +27,12 @@ private struct Follower {
     request.used = used
     let reply = log.sync(request, from: clientid, as: peer, granting: wanted, now: now)
     guard !isLost else { return reply }
-    if reply.epoch != epoch { (versions, expiry) = ([:], [:]) }
-    (epoch, position) = (reply.epoch, reply.position)
+    if reply.epoch != epoch {
+      versions = [:]
+      expiry = [:]
+    }
+    epoch = reply.epoch
+    position = reply.position
     for entry in reply.entries { versions[entry.key] = entry.number }
     for lease in reply.leases { expiry[lease.region.export] = now + .seconds(Int64(lease.seconds)) }
     return reply

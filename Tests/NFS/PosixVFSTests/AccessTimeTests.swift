@@ -35,7 +35,8 @@ import Testing
   func incomplete() throws {
     let fixture = try TreeFixture(on: .tmpfs)
     var export = ExportDefinition(path: fixture.export, pseudo: "/e", squash: .none)
-    (export.updatesAccessTimes, export.servesMetadata) = (true, true)
+    export.updatesAccessTimes = true
+    export.servesMetadata = true
     #expect(
       try fixture.tree([export]).monitor.checkFileSystems().map(\.kind) == ["atime_incomplete"])
   }

@@ -68,7 +68,8 @@ extension TreeFixture {
     options.bootID = "another boot"
     let rebooted = try fixture.leader(options: options)
     #expect(try rebooted.change(of: rebooted.walk("data")) > change)
-    (options.bootID, options.hostName) = ("a third boot", "a clone")
+    options.bootID = "a third boot"
+    options.hostName = "a clone"
     fixture.expectRefusal(of: "export", options: options, because: "local file system")
   }
 

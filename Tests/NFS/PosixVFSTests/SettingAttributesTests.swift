@@ -247,7 +247,10 @@ import VFS
     try fixture.file("export/f", uid: 5, gid: 5)
     let tree = try fixture.writable(mode)
     let name = OwnerName.name(bytes("root@\(try #require(IDMap.domain))"))
-    var root = attributesWith { ($0.owner, $0.ownerGroup) = (name, name) }
+    var root = attributesWith {
+      $0.owner = name
+      $0.ownerGroup = name
+    }
     var foreign = attributesWith { $0.owner = .name(bytes("root@other.invalid")) }
     #expect(throws: Nfsstat4.NFS4ERR_BADOWNER) { try tree.resolveOwners(in: &foreign, for: alice) }
     #expect(tree.problems.active.contains { $0.kind == "id_domain_mismatch" })

@@ -13,13 +13,18 @@ import XDR
     let rights: WorldRights
 
     init(_ name: String, _ mode: UInt32, _ acls: [String: [UInt8]], _ rights: WorldRights) {
-      (testDescription, self.mode, self.acls, self.rights) = (name, mode, acls, rights)
+      testDescription = name
+      self.mode = mode
+      self.acls = acls
+      self.rights = rights
     }
   }
 
   private static func posix(user: UInt16 = 7, group: UInt16 = 5) -> [String: [UInt8]] {
     var acl = PosixACL(mode: 0o755)
-    (acl.users, acl.group, acl.mask) = ([PosixACL.Named(id: 1000, rights: user)], group, 7)
+    acl.users = [PosixACL.Named(id: 1000, rights: user)]
+    acl.group = group
+    acl.mask = 7
     return ["system.posix_acl_access": acl.encoded]
   }
 

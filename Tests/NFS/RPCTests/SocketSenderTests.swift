@@ -15,7 +15,8 @@ import Testing
       var ends: [CInt] = [-1, -1]
       let kind = CInt(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
       try #require(socketpair(AF_UNIX, kind, 0, &ends) == 0)
-      (sending, receiving) = (ends[0], ends[1])
+      sending = ends[0]
+      receiving = ends[1]
     }
 
     deinit {

@@ -20,7 +20,9 @@ public final class InProcessNode {
   private var running: (services: ServiceGroup, end: EventLoopFuture<Void>)?
 
   init(address: String, logger: Logger, configuration: String) {
-    (self.address, self.logger, self.configuration) = (address, logger, configuration)
+    self.address = address
+    self.logger = logger
+    self.configuration = configuration
   }
 
   /// Starts a stopped node with the state or the cache that it had, and waits until it is ready.
@@ -56,7 +58,8 @@ public final class InProcessNode {
     // The line is `ready role=ROLE nfs=HOST:PORT admin=HOST:PORT`.
     let words = try ready.futureResult.wait().split { $0 == " " || $0 == ":" }
     let ports = words.compactMap { Int($0) }
-    (port, adminPort) = (ports[0], ports[1])
+    port = ports[0]
+    adminPort = ports[1]
   }
 
   /// Stops the node as SIGINT does, if it is running.

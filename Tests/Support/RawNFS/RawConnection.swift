@@ -16,7 +16,8 @@ public final class RawConnection {
     public let isTimeout: Bool
 
     init(_ description: String, isTimeout: Bool = false) {
-      (self.description, self.isTimeout) = (description, isTimeout)
+      self.description = description
+      self.isTimeout = isTimeout
     }
   }
 
@@ -33,7 +34,8 @@ public final class RawConnection {
   /// Takes ownership of a connected, blocking socket.
   /// - Parameter address: the server's address, for error messages.
   public init(descriptor: Int32, address: String) {
-    (self.descriptor, self.address) = (descriptor, address)
+    self.descriptor = descriptor
+    self.address = address
   }
 
   /// Connects from the calling thread's network namespace, with a timeout of 20 seconds.

@@ -35,7 +35,8 @@ public struct RawSession {
       parameters.createSession(client.clientid, sequence: known ?? client.sequenceid),
       minorversion: minorversion, send: send)
     self.parameters = parameters
-    (clientid, id) = (client.clientid, session.sessionid)
+    clientid = client.clientid
+    id = session.sessionid
     slots = Array(repeating: 0, count: Int(session.foreChanAttrs.maxrequests))
   }
 

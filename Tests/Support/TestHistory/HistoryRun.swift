@@ -125,7 +125,8 @@ public final class HistoryRun {
       var found: (index: Int, text: String)?
       try await withTestBed { found = await HistoryRun($0).run(candidate, in: history.tree) }
       guard let found else { return false }
-      (steps, text) = (Array(candidate[...found.index]), found.text)
+      steps = Array(candidate[...found.index])
+      text = found.text
       return true
     }
     guard try await fails(steps) else { return nil }

@@ -243,7 +243,8 @@ public struct MountHistory {
     case .removedSmall, .removedLarge: choices = [[open, throughNFS]]
     case .overwrittenSmall, .overwrittenLarge, .touched:
       // This loads the first block, and starts no read-ahead.
-      (choices, cached) = ([[unnoticed, open, reader(.read)]], 70_000)
+      choices = [[unnoticed, open, reader(.read)]]
+      cached = 70_000
     }
     let warm = Step.warm(directory: directory, node: node, byteCount: cached)
     // Another user of the node reads with the opener's stateid.

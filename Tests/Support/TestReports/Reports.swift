@@ -11,7 +11,9 @@ public enum Reports {
     var report = PeerReport(
       name: name, version: "1", address: "192.0.2.\(name.utf8.count):2049",
       admin: "127.0.0.1:9701", boot: boot)
-    (report.zone, report.rack, report.uptimeSeconds) = ("a", rack, uptime)
+    report.zone = "a"
+    report.rack = rack
+    report.uptimeSeconds = uptime
     report.counts.bytesBySource = ["ram": ram]
     report.counts.fetchedBytes = fetched
     report.counts.downloadedBytes = taken

@@ -58,7 +58,8 @@ public struct TestTable {
 extension SessionParameters {
   public static func test(_ owner: ClientOwner4) -> SessionParameters {
     var parameters = SessionParameters(owner: owner, minorversion: 1)
-    (parameters.exchangeFlags, parameters.sessionFlags) = ([], .CONN_BACK_CHAN)
+    parameters.exchangeFlags = []
+    parameters.sessionFlags = .CONN_BACK_CHAN
     parameters.foreChannel = ChannelAttrs4(
       requestBytes: 1 << 20, replyBytes: 1 << 20, cachedBytes: 4096, operations: 8, slots: 4)
     parameters.backChannel.maxrequests = 2
@@ -80,7 +81,8 @@ extension CREATE_SESSION4args {
     slots: UInt32 = 4
   ) -> CREATE_SESSION4args {
     var parameters = SessionParameters.test(ClientOwner4(verifier: 0, ownerid: []))
-    (parameters.sessionFlags, parameters.foreChannel.maxrequests) = (flags, slots)
+    parameters.sessionFlags = flags
+    parameters.foreChannel.maxrequests = slots
     return parameters.createSession(clientid, sequence: sequence)
   }
 }

@@ -119,7 +119,8 @@ extension ServiceTests {
         cp old.crt tls.crt; cp old.key tls.key; cp read first
         """)
       let mds = try await cluster.mds.start {
-        ($0.admin.listen, $0.admin.tokenFile) = ("0.0.0.0:9701", folder + "/write")
+        $0.admin.listen = "0.0.0.0:9701"
+        $0.admin.tokenFile = folder + "/write"
         $0.merge("admin.read_token_file: \(folder)/read")
         $0.merge("admin.tls: {cert_file: \(folder)/tls.crt, key_file: \(folder)/tls.key}")
       }

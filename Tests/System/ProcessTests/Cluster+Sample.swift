@@ -39,10 +39,12 @@ extension Cluster {
     cluster.mds.configuration.export.pseudo = "/"
     for peer in cluster.peers {
       var settings = peer.configuration
-      (settings.listen, settings.admin.listen) = ("0.0.0.0:2049", "127.0.0.1:9702")
+      settings.listen = "0.0.0.0:2049"
+      settings.admin.listen = "127.0.0.1:9702"
       settings.merge("gossip.listen: null")
       settings.locality = .init()
-      (settings.cache.bytes, settings.cache.memoryBytes) = (64 << 20, 16 << 20)
+      settings.cache.bytes = 64 << 20
+      settings.cache.memoryBytes = 16 << 20
       settings.cache.freeSpaceFloor = 0
       peer.configuration = settings
     }

@@ -76,7 +76,8 @@ extension ProcessTests {
 
     private static func write(during cut: Cut) async throws {
       let (cluster, mds) = try await Cluster.startMDS {
-        ($0.export.isWritable, $0.leaseSeconds) = (true, 5)
+        $0.export.isWritable = true
+        $0.leaseSeconds = 5
       }
       chmod(cluster.exportPath + "/large", 0o666)
       let peer = try await cluster.peer.start()
@@ -121,7 +122,8 @@ extension ProcessTests {
     @Test("a peer that was frozen for longer than its lease serves no stale data on resuming")
     func frozen() async throws {
       let (cluster, mds, peer) = try await Cluster.start {
-        ($0.export.isWritable, $0.leaseSeconds) = (true, 5)
+        $0.export.isWritable = true
+        $0.leaseSeconds = 5
       }
       chmod(cluster.exportPath + "/large", 0o666)
       let (started, written, sent) = (Flag(), Flag(), Flag())
@@ -182,7 +184,8 @@ extension ProcessTests {
     private static func setClock(seconds: Int) async throws {
       let cluster = try await Cluster.create()
       let machine = try await FaultyMachine(cluster)
-      (cluster.mds.prefix, cluster.peer.prefix) = (machine.prefix, machine.prefix)
+      cluster.mds.prefix = machine.prefix
+      cluster.peer.prefix = machine.prefix
       let mds = try await cluster.mds.start { $0.leaseSeconds = 5 }
       let peer = try await cluster.peer.start()
       let start = try await peer.status().uptimeSeconds

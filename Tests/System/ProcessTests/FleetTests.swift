@@ -47,7 +47,8 @@ extension ServiceTests {
         let change = try client.settledChange(of: handle)
         return (2..<16).map { index in
           var request = RawClient.fetching(handle, change: change)
-          (request.file.blockBytes, request.index) = (65_536, UInt32(index))
+          request.file.blockBytes = 65_536
+          request.index = UInt32(index)
           return request
         }
       }

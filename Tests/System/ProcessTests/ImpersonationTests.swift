@@ -96,9 +96,9 @@ extension ProcessTests {
         }
         var claim = rogue.registration(at: victim)
         claim.addrs += rogue.registration().addrs
-        (claim.zone, claim.rack, claim.node) = (
-          Array("z".utf8), Array("r".utf8), Array("victim".utf8)
-        )
+        claim.zone = Array("z".utf8)
+        claim.rack = Array("r".utf8)
+        claim.node = Array("victim".utf8)
         let reply = try member.register(claim)
         #expect(reply.zone.isEmpty && reply.rack.isEmpty && reply.node.isEmpty)
 

@@ -31,9 +31,12 @@ private struct RealmTestBed: Sendable {
     alice = try await realm.tickets(of: "alice", for: ["mds", "node1"])
     bob = try await realm.tickets(of: "bob", for: ["mds", "node1"])
     try await cluster.mds.start {
-      ($0.export.pseudo, $0.export.flavors, $0.export.servesPrivate) = ("/krb5p", ["krb5p"], true)
+      $0.export.pseudo = "/krb5p"
+      $0.export.flavors = ["krb5p"]
+      $0.export.servesPrivate = true
       $0.exports.append($0.export)
-      ($0.exports[1].pseudo, $0.exports[1].flavors) = ("/weaker", ["krb5i", "krb5"])
+      $0.exports[1].pseudo = "/weaker"
+      $0.exports[1].flavors = ["krb5i", "krb5"]
     }
     try await cluster.peer.start()
   }
@@ -210,7 +213,8 @@ extension ServiceTests {
         let client = try RawClient(bed.connect(bed.alice))
         let handle = try client.lookup("krb5p/small")
         var open = client.opening("")
-        (open.shareAccess, open.claim) = (OPEN4.SHARE_ACCESS_READ, .fh)
+        open.shareAccess = OPEN4.SHARE_ACCESS_READ
+        open.claim = .fh
         let opened = try client.perform(OPEN.self, open, on: handle)
         guard case .read(let delegation) = opened.delegation else {
           throw LabError("no delegation")

@@ -143,7 +143,8 @@ extension ProcessTests {
       var mds = try await cluster.mds.start { $0.merge("tls: {certificate_lifetime: 14s}") }
       let key = try cluster.writeKeys(Cluster.key, to: cluster.directory + "/peer.key")
       let peer = try await cluster.peer.start {
-        ($0.gossip.keyFile, $0.locality.node) = (key, "one")
+        $0.gossip.keyFile = key
+        $0.locality.node = "one"
       }
       let second = try await RogueMember.join(cluster, name: "one")
       #expect(second.identity.name.hasPrefix("one-"))
@@ -162,7 +163,8 @@ extension ProcessTests {
 
       await mds.kill()
       mds = try await cluster.mds.start {
-        ($0.stateDirectory, $0.gossip.keyFile) = (cluster.directory + "/other", key)
+        $0.stateDirectory = cluster.directory + "/other"
+        $0.gossip.keyFile = key
       }
       try await waitUntil("the other CA is refused") { peer.log.contains("new state_dir") }
       #expect(try await registered(at: mds) == 0)

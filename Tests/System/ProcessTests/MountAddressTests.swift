@@ -72,7 +72,8 @@ extension ProcessTests {
       try await cluster.peer.start { $0.listen = listen }
       let other = cluster.makePeer("other-peer", on: cluster.peerNode)
       try await other.start {
-        ($0.mds, $0.listen) = ([otherMDS.node.address], "0.0.0.0:2051")
+        $0.mds = [otherMDS.node.address]
+        $0.listen = "0.0.0.0:2051"
         $0.gossip.listen = "0.0.0.0:7947"
       }
       var mounts: [(peer: Cluster.Server<PeerConfiguration>, address: String, file: NfsFh4)] = []

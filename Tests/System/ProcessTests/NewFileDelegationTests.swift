@@ -10,7 +10,8 @@ extension ServiceTests {
     @Test("the OPEN that creates a file grants a read delegation if the client asks for one")
     func created() async throws {
       let (cluster, mds) = try await Cluster.startMDS {
-        ($0.export.isWritable, $0.export.squash) = (true, .none)
+        $0.export.isWritable = true
+        $0.export.squash = .none
       }
       try await cluster.stranger.inside {
         let client = try RawClient(to: cluster.mdsNode.address, owner: "creator")
@@ -29,7 +30,8 @@ extension ServiceTests {
       arguments: [(1, Nfsstat4.NFS4_OK), (2, .NFS4ERR_DELAY)])
     func upgrade(holderCount: Int, expected: Nfsstat4) async throws {
       let (cluster, _) = try await Cluster.startMDS {
-        ($0.export.isWritable, $0.export.squash) = (true, .none)
+        $0.export.isWritable = true
+        $0.export.squash = .none
       }
       let status = try await cluster.stranger.inside {
         let clients = try (0..<holderCount).map { _ in try RawClient(to: cluster.mdsNode.address) }

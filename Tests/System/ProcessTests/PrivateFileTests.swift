@@ -40,7 +40,8 @@ private struct PrivateTestBed: Sendable {
       Export(path: base + "/env", pseudo: "/env", squash: .none, servesMetadata: true),
       Export(path: base + "/closed", pseudo: "/closed"),
     ]
-    (exports[0].servesPrivate, exports[1].servesPrivate) = (servesPrivate, servesPrivate)
+    exports[0].servesPrivate = servesPrivate
+    exports[1].servesPrivate = servesPrivate
     exports[2].clients = [mdsHost, peerHost]
     let mds = try await cluster.mds.start {
       $0.exports = exports
@@ -253,7 +254,8 @@ extension ProcessTests {
       }
       var object = try await bed.file("env/home/open")
       let directory = object.fh
-      (object.fh, object.change) = (try await bed.name(of: directory), 0)
+      object.fh = try await bed.name(of: directory)
+      object.change = 0
       for (uid, expected) in [(4321, []), (0, ["mds", "peer"])] as [(UInt32, [String])] {
         try await cluster.stranger.inside {
           _ = try bed.rogue.connect(to: mds).call(.KEEP, KEEP1args(rules: 0, files: []).xdr)
@@ -312,7 +314,8 @@ extension ProcessTests {
           stolen.fh.bytes.getSlice(at: stolen.fh.bytes.readerIndex, length: 8) ?? ByteBuffer()
         routed.writeImmutableBuffer(file.handle.bytes)
         var arguments = stolen
-        (arguments.fh, arguments.stateid) = (NfsFh4(routed), file.stateid)
+        arguments.fh = NfsFh4(routed)
+        arguments.stateid = file.stateid
         arguments.client.ownerid =
           mounted.owner.ownerid + " (via \(String(rogue.identity.id.rawValue, radix: 16)))".utf8
         arguments.client.verifier = mounted.owner.verifier

@@ -97,7 +97,8 @@ extension ProcessTests {
       }
       let mds = try await cluster.mds.start { $0.listen = "[::]:2049" }
       let peer = try await cluster.peer.start {
-        ($0.mds, $0.listen) = (["[fd00::1]:2049"], "[::]:2049")
+        $0.mds = ["[fd00::1]:2049"]
+        $0.listen = "[::]:2049"
       }
       try await waitUntil("the peer knows the MDS") { peer.logTail.contains("member joined") }
       let findings = try await doctorOnPeer(cluster)

@@ -18,7 +18,8 @@ extension ServiceTests {
       #expect(second.text.contains("0.0.0.0:2049") && second.text.contains("in use"))
       #expect(second.text.contains("listen"), "\(second.text)")
       let admin = try await cluster.mds.run {
-        ($0.listen, $0.stateDirectory) = ("0.0.0.0:2050", cluster.directory + "/state3")
+        $0.listen = "0.0.0.0:2050"
+        $0.stateDirectory = cluster.directory + "/state3"
       }
       #expect(admin.status == 1)
       #expect(admin.text.contains("admin.listen") && admin.text.contains("127.0.0.1:9701"))
@@ -28,7 +29,8 @@ extension ServiceTests {
       #expect(peer.text.contains("0.0.0.0:2049") && peer.text.contains("listen"))
       let peerAdmin = try await neighbor.run {
         $0 = cluster.peer.configuration
-        ($0.listen, $0.admin.listen) = ("0.0.0.0:2051", "127.0.0.1:9701")
+        $0.listen = "0.0.0.0:2051"
+        $0.admin.listen = "127.0.0.1:9701"
       }
       #expect(peerAdmin.status == 1)
       #expect(peerAdmin.text.contains("admin.listen"), "\(peerAdmin.text)")

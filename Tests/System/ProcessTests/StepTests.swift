@@ -19,7 +19,10 @@ struct StepTests {
       try Data(count: 1 << 20).write(to: URL(fileURLWithPath: path))
       chmod(path, 0o666)
     }
-    try await cluster.mds.start { ($0.export.isWritable, $0.leaseSeconds) = (true, 5) }
+    try await cluster.mds.start {
+      $0.export.isWritable = true
+      $0.leaseSeconds = 5
+    }
     try await cluster.peer.start()
     return cluster
   }

@@ -201,13 +201,15 @@ extension WaitingClients {
       defer { etcd?.stop() }
       try await KerberosTestBed.run { cluster, realm in
         let second = cluster.makeMDS("second", on: try await cluster.network.node("second"))
-        (standby, etcd) = (second, try await EtcdCluster.start(on: [second.node]))
+        standby = second
+        etcd = try await EtcdCluster.start(on: [second.node])
         address = try cluster.network.reserveAddress()
         try await realm.add(host: "service", at: address)
         for mds in [cluster.mds, second] {
           mds.prefix = realm.prefix(host: "service")
           mds.configuration.exports = cluster.mds.configuration.exports
-          (mds.configuration.listen, mds.configuration.leaseSeconds) = ("0.0.0.0:2049", 20)
+          mds.configuration.listen = "0.0.0.0:2049"
+          mds.configuration.leaseSeconds = 20
           mds.configuration.merge(etcd?.failoverSection(leaseSeconds: 10) ?? "")
         }
         cluster.peers[0].configuration.mds = [cluster.mds.node.address, second.node.address]

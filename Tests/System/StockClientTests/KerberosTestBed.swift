@@ -36,7 +36,9 @@ struct KerberosTestBed: Sendable {
       cluster.mds.configuration.leaseSeconds = 10
       cluster.mds.configuration.exports = ["krb5", "krb5i", "krb5p", "sys"].map { flavor in
         var export = Export(path: cluster.exportPath, pseudo: "/" + flavor, isWritable: true)
-        (export.flavors, export.servesPrivate, export.servesMetadata) = ([flavor], true, true)
+        export.flavors = [flavor]
+        export.servesPrivate = true
+        export.servesMetadata = true
         return export
       }
       try await prepare(cluster, realm)

@@ -39,9 +39,12 @@ extension LongWritingTests {
         let guest = try await cluster.boot(
           "client", on: cluster.nodes[0], userland: .whole, memoryMiB: Self.guestMiB)
         var peer = cluster.peers[0].configuration
-        (peer.mds, peer.listen) = ([cluster.mds.node.address + ":2049"], "0.0.0.0:2049")
-        (peer.gossip.listen, peer.gossip.keyFile) = (guest.address + ":7946", "/tmp/key")
-        (peer.cache.path, peer.cache.freeSpaceFloor) = ("/tmp/cache", 1 << 20)
+        peer.mds = [cluster.mds.node.address + ":2049"]
+        peer.listen = "0.0.0.0:2049"
+        peer.gossip.listen = guest.address + ":7946"
+        peer.gossip.keyFile = "/tmp/key"
+        peer.cache.path = "/tmp/cache"
+        peer.cache.freeSpaceFloor = 1 << 20
         let capabilities = hasCapability ? "+sys_resource" : "-all"
         _ = try guest.start(
           """

@@ -33,7 +33,8 @@ extension WaitingClients.MetadataServerRestartTests {
       $0 = MDSConfiguration(
         exports: [Export(path: directory + "/export", pseudo: "/")],
         stateDirectory: directory + "/state")
-      ($0.listen, $0.admin.listen) = (mds.node.address + ":2051", "127.0.0.1:9711")
+      $0.listen = mds.node.address + ":2051"
+      $0.admin.listen = "127.0.0.1:9711"
     }
   }
 

@@ -57,7 +57,8 @@ private struct TestBed: HistoryTestBed {
     let isPrivate = variant.isPrivate
     let cluster = try await Cluster(on: network, nodeCount: 2)
     let (tree, mirror) = (cluster.exportPath, network.directory + "/mirror")
-    (self.cluster, paths) = (cluster, (tree, mirror))
+    self.cluster = cluster
+    paths = (tree, mirror)
     async let booted = cluster.bootGuests(userland: .whole, sharesNodeAddress: true)
     try await cluster.mds.start {
       $0.leaseSeconds = 30
@@ -245,7 +246,8 @@ private struct Agent: HistoryClient {
       return descriptor != nil
     }
     socket = FileHandle(fileDescriptor: descriptor ?? -1, closeOnDealloc: true)
-    (self.node, settings) = (node, "\(root) \(writes ? 1 : 0)")
+    self.node = node
+    settings = "\(root) \(writes ? 1 : 0)"
   }
 
   static func start(_ root: String, in guest: Guest, site: Site?) async throws -> Agent {

@@ -131,7 +131,8 @@ extension WaitingClients {
       let other = try await node.inside {
         let other = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         var (address, on) = (sockaddr_in(), Int32(1))
-        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), UInt16(2049).bigEndian)
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = UInt16(2049).bigEndian
         setsockopt(other, SOL_SOCKET, SO_REUSEADDR, &on, 4)
         let result = withUnsafePointer(to: &address) {
           $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { bind(other, $0, 16) }

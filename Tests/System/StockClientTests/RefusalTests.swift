@@ -231,7 +231,8 @@ extension RawClient {
     sequence: UInt32? = nil
   ) throws {
     var parameters = SessionParameters(owner: owner, minorversion: minorversion)
-    (parameters.exchangeFlags, parameters.sessionFlags) = (flags, [])
+    parameters.exchangeFlags = flags
+    parameters.sessionFlags = []
     try self.init(connection, parameters: parameters, sequence: sequence)
   }
 

@@ -84,7 +84,9 @@ extension WaitingClients {
       func start(_ name: String) async throws -> Server {
         let host = try await network.node(name)
         let daemon = try await cluster.makeMDS(name, on: host).start {
-          ($0.listen, $0.advertise, $0.leaseSeconds) = ("0.0.0.0:2049", address, 600)
+          $0.listen = "0.0.0.0:2049"
+          $0.advertise = address
+          $0.leaseSeconds = 600
           $0.exports = [Export(path: export, pseudo: "/", isWritable: true, squash: .none)]
           $0.gossip.keyFile = nil
           $0.merge(etcd.failoverSection())

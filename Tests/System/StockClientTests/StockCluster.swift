@@ -65,7 +65,8 @@ actor StockCluster {
 
   fileprivate init(_ plan: SharedCluster, on network: Network) async throws {
     let base = try await Cluster(on: network, nodeCount: plan.nodeCount, racks: plan.racks)
-    (self.base, mountsPeers) = (base, plan.mountsPeers)
+    self.base = base
+    mountsPeers = plan.mountsPeers
     async let booted = base.bootGuests(
       userland: .whole, sharesNodeAddress: plan.sharesAddresses || plan.mountsPeers,
       modules: Guest.supportsTLS ? Guest.tlsModules : [])

@@ -11,7 +11,8 @@ struct RepeatedTest: Sendable, CustomTestStringConvertible {
   let run: @Sendable () async throws -> Void
 
   init(_ name: String, _ run: @escaping @Sendable () async throws -> Void) {
-    (testDescription, self.run) = (name, run)
+    testDescription = name
+    self.run = run
   }
 }
 

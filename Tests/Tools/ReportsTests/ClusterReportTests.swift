@@ -75,7 +75,9 @@ import Testing
   func bar() {
     var map = FileMapDocument(
       path: "/a", sizeBytes: 1 << 20, change: 1, isServable: true, reason: nil)
-    (map.blockBytes, map.blockCount, map.coveredBlocks) = (1 << 14, 64, 33)
+    map.blockBytes = 1 << 14
+    map.blockCount = 64
+    map.coveredBlocks = 33
     map.holders = [
       .init(name: "p", address: "x:1", rack: "a/1", blockCount: 33, runs: [[0, 31], [63, 63]])
     ]

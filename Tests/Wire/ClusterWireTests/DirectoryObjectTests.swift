@@ -11,13 +11,19 @@ import Testing
     var entry = DirectoryObject.Entry(
       name: [0x61], cookie: 3, handle: NfsFh4(bytes([9])), attributes: attributes)
     let own = entry
-    (entry.flags, entry.target) = ([.stable, .cacheable], [0x62])
+    entry.flags = [.stable, .cacheable]
+    entry.target = [0x62]
     entry.member = .init(position: 3, files: 2..<6, offset: 17, byteCount: 18)
     var permissions = DirectoryObject.Class(id: 4)
-    (permissions.isWritable, permissions.access, permissions.acl) = (true, 0x21, attributes)
+    permissions.isWritable = true
+    permissions.access = 0x21
+    permissions.acl = attributes
     permissions.pack = .init(high: 6, low: 7)
     var object = DirectoryObject(directory: own, class: permissions)
-    (object.region, object.entries, object.pages, object.index) = (11, [entry], [12], [13])
+    object.region = 11
+    object.entries = [entry]
+    object.pages = [12]
+    object.index = [13]
     object.revalidateSeconds = 14
     let name: [UInt32] = [1, 0x6100_0000, 0, 3, 4, 9]
     let words: [[UInt32]] = [

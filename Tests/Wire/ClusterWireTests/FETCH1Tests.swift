@@ -36,7 +36,9 @@ extension Fixture {
   @Test("a request can name several blocks and what it does not need of them")
   func omitted() {
     var arguments = FETCH1args(file: Fixture.blockFile, index: 7, isDemand: false, rank: 0)
-    (arguments.count, arguments.isDescribeOnly, arguments.omitted) = (3, true, [4, 9])
+    arguments.count = 3
+    arguments.isDescribeOnly = true
+    arguments.omitted = [4, 9]
     let words: [UInt32] = [7, 3, 0, 0, 0, 1, 2, 4, 9]
     expectWire(
       arguments, Fixture.blockFileWords + words,

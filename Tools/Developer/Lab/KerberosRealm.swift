@@ -25,7 +25,8 @@ public final class KerberosRealm: Sendable {
   /// Creates the realm and starts its KDC.
   /// - Throws: ``LabError`` if that fails.
   public init(on network: Network) async throws {
-    (node, directory) = (try await network.node("kdc"), network.directory + "/realm")
+    node = try await network.node("kdc")
+    directory = network.directory + "/realm"
     try FileManager.default.createDirectory(
       atPath: directory + "/etc", withIntermediateDirectories: true)
     let files = [

@@ -83,7 +83,10 @@ public final class Relay: Sendable {
     _ scale: Int, _ link: Link?
   ) throws {
     left = Mutex(breaks)
-    (self.address, self.target, self.scale, self.link) = (address, target, scale, link)
+    self.address = address
+    self.target = target
+    self.scale = scale
+    self.link = link
     listener = socket(AF_INET, Sockets.streamCloseOnExec, 0)
     Self.set(SOL_SOCKET, SO_REUSEADDR, to: 1, on: listener)
     guard let bound = Self.bind(listener, to: address, port: port), listen(listener, 64) == 0 else {

@@ -85,7 +85,8 @@ struct CompareCommand: AsyncParsableCommand {
     try await Network.temporary { network in
       var paths = try ComparePaths(
         root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress)
-      (paths.isMount, paths.threads) = (mount, threads)
+      paths.isMount = mount
+      paths.threads = threads
       try await paths.measure(other: otherDaemon, memoryBytes: memory.bytes, into: &report)
     }
     return report

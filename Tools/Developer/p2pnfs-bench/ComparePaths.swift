@@ -127,7 +127,8 @@ private struct PathTestBed {
     cluster = try await Cluster(on: network, nodeCount: 2)
     cluster.mds.program = program
     mds = try await cluster.mds.start {
-      ($0.exports[0].path, $0.exports[0].servesMetadata) = (paths.root, paths.isMount)
+      $0.exports[0].path = paths.root
+      $0.exports[0].servesMetadata = paths.isMount
     }
     for peer in cluster.peers {
       peer.program = program

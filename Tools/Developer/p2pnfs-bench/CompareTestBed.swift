@@ -57,23 +57,27 @@ struct CompareTestBed {
       let program: String? = index == 0 ? nil : other
       let mds = cluster.makeMDS("mds\(index)", on: node)
       let peer = cluster.makePeer("peer\(index)", on: node)
-      (mds.program, peer.program) = (program, program)
+      mds.program = program
+      peer.program = program
       if let prefix = realm?.prefix(host: node.name) {
-        (mds.prefix, peer.prefix) = (prefix, prefix)
+        mds.prefix = prefix
+        peer.prefix = prefix
         mds.configuration.exports[0].flavors = ["krb5", "krb5i", "krb5p"]
         mds.configuration.exports[0].servesPrivate = true
       }
       // The daemons share an address, so each needs its own ports.
       let port = 2100 + 10 * index
       let mdsDaemon = try await mds.start {
-        ($0.listen, $0.gossip.listen) = ("\(host):\(port)", "\(host):\(port + 1)")
+        $0.listen = "\(host):\(port)"
+        $0.gossip.listen = "\(host):\(port + 1)"
         $0.admin.listen = "127.0.0.1:0"
         $0.exports[0].isWritable = true
         // The loads together open more connections than there are reserved ports.
         $0.exports[0].isSecure = false
       }
       let peerDaemon = try await peer.start {
-        ($0.listen, $0.gossip.listen) = ("\(host):\(port + 2)", "\(host):\(port + 3)")
+        $0.listen = "\(host):\(port + 2)"
+        $0.gossip.listen = "\(host):\(port + 3)"
         $0.admin.listen = "127.0.0.1:0"
         $0.mds = [mds.configuration.listen]
         $0.cache.bytes = (4 * megabytes + 64) << 20

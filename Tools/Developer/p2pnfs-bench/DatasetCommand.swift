@@ -164,7 +164,10 @@ struct DatasetCommand: AsyncParsableCommand {
         let count = Int(match.1),
         let checksum = Int(match.2), let bytes = Int(match.3), let seconds = Double(match.4)
       else { throw LabError("the reader printed no result: \(output)") }
-      (self.count, self.checksum, self.bytes, self.seconds) = (count, checksum, bytes, seconds)
+      self.count = count
+      self.checksum = checksum
+      self.bytes = bytes
+      self.seconds = seconds
     }
   }
 

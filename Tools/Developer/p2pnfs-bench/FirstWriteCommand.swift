@@ -55,7 +55,9 @@ struct FirstWriteCommand: AsyncParsableCommand {
     // The readers take turns among the files for half a minute.
     for number in 0..<300 {
       var step = ImportTrace.Step(.read, names[number % names.count])
-      (step.offset, step.count, step.thinkMicroseconds) = (4096, 4096, 100_000)
+      step.offset = 4096
+      step.count = 4096
+      step.thinkMicroseconds = 100_000
       trace.steps.append(step)
     }
     return try await Network.temporary { [trace] network in

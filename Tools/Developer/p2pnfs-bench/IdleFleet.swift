@@ -47,7 +47,8 @@ struct IdleFleet: Sendable {
     cluster = try await Cluster(on: network, nodeCount: 0)
     self.progress = progress
     let nfs = try await cluster.mds.start().ready.nfs
-    (host, port) = (nfs?.address ?? "", Int(nfs?.port ?? 0))
+    host = nfs?.address ?? ""
+    port = Int(nfs?.port ?? 0)
     let text = try String(contentsOfFile: cluster.keyFile, encoding: .utf8)
     key = Array(Data(base64Encoded: text, options: .ignoreUnknownCharacters) ?? Data())
   }

@@ -66,11 +66,14 @@ extension ImportTrace {
     else { return nil }
     var step = Step(operation, path)
     if let read = call.arguments(of: READ.self) {
-      (step.offset, step.count) = (read.offset, read.count)
+      step.offset = read.offset
+      step.count = read.count
     } else if let read = call.arguments(of: READ_PLUS.self) {
-      (step.offset, step.count) = (read.offset, read.count)
+      step.offset = read.offset
+      step.count = read.count
     } else if let list = call.arguments(of: READDIR.self) {
-      (step.offset, step.count) = (min(list.cookie, 1), list.maxcount)
+      step.offset = min(list.cookie, 1)
+      step.count = list.maxcount
     }
     return step
   }

@@ -48,7 +48,8 @@ private struct MountTestBed {
   private var shared: String { cluster.network.directory + "/shared" }
 
   init(on network: Network, rounds: Int) async throws {
-    (cluster, self.rounds) = (try await Cluster(on: network, nodeCount: 2), rounds)
+    cluster = try await Cluster(on: network, nodeCount: 2)
+    self.rounds = rounds
     let sizes = Array(repeating: Self.fileBytes, count: 1 + rounds)
     try RandomFiles.make(sizes, seed: 1, in: cluster.exportPath)
     for number in 0..<2 * rounds {
@@ -115,7 +116,8 @@ private struct MountTestBed {
   private func fillCache(of index: Int) async throws {
     _ = try await use("/env/d0", name: "f0", on: index)
     let whole = try await load(on: index, readBytes: 1 << 20, slots: 1)
-    (whole.plan.seconds, whole.plan.turnLimit) = (600, Self.fileBytes >> 20)
+    whole.plan.seconds = 600
+    whole.plan.turnLimit = Self.fileBytes >> 20
     try await untilLocal(on: index) { _ = try whole.run() }
   }
 
@@ -213,7 +215,9 @@ private struct MountTestBed {
       for number in 0..<25 {
         // Each size gives other offsets.
         let load = try await load(file: file, on: 1, readBytes: 4096 - number, slots: 8)
-        (load.plan.warmupSeconds, load.plan.seconds, load.plan.turnLimit) = (0, 600, 8)
+        load.plan.warmupSeconds = 0
+        load.plan.seconds = 600
+        load.plan.turnLimit = 8
         readers.append(Moved(value: load))
       }
       let alone = try hits.run().latencySeconds(50)

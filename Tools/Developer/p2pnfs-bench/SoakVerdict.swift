@@ -64,7 +64,11 @@ struct SoakCheck: Encodable, Sendable {
   let limit: Double?
 
   init(_ key: String, _ title: String, _ value: Double, _ unit: Metric.Unit, limit: Double? = nil) {
-    (self.key, self.title, self.value, self.unit, self.limit) = (key, title, value, unit, limit)
+    self.key = key
+    self.title = title
+    self.value = value
+    self.unit = unit
+    self.limit = limit
   }
 
   var passes: Bool { limit.map { value <= $0 } ?? true }

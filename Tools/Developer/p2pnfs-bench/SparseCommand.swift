@@ -57,7 +57,8 @@ struct SparseCommand: AsyncParsableCommand {
 
   private static func read(page: Int, of path: String) -> ImportTrace.Step {
     var step = ImportTrace.Step(.read, path)
-    (step.offset, step.count) = (UInt64(page) * 4096, 4096)
+    step.offset = UInt64(page) * 4096
+    step.count = 4096
     return step
   }
 

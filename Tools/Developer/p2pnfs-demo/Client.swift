@@ -29,7 +29,9 @@ struct LinuxClient: Client {
   init(_ guest: Guest, of cluster: Cluster, _ workload: Workload, checksums: [String: String])
     throws
   {
-    (self.guest, self.cluster, self.checksums) = (guest, cluster, checksums)
+    self.guest = guest
+    self.cluster = cluster
+    self.checksums = checksums
     files = workload.files
     list = try guest.put(workload.list, as: "list")
   }
@@ -67,7 +69,8 @@ actor OwnClient: Client {
   private var byteCount = 0
 
   init(name: String, host: String, port: UInt16, _ workload: Workload) {
-    (self.name, self.workload) = (name, workload)
+    self.name = name
+    self.workload = workload
     server = ServerAddress(host: host, port: Int(port))
   }
 

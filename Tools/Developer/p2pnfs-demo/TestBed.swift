@@ -25,7 +25,9 @@ struct TestBed: Sendable {
   /// - Throws: ``LabError`` if one of them does not start.
   init(on network: Network, nodeCount: Int, linkMegabits: Int, _ workload: Workload) async throws {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
-    (self.cluster, self.workload, self.linkMegabits) = (cluster, workload, linkMegabits)
+    self.cluster = cluster
+    self.workload = workload
+    self.linkMegabits = linkMegabits
     cluster.mds.configuration.exports[0].path = workload.root
     // Otherwise the requests of plain NFS would include a refused LAYOUTGET for each READ.
     cluster.mds.configuration.grantsLayouts = false
@@ -61,7 +63,8 @@ struct TestBed: Sendable {
       clients.append(
         OwnClient(name: "client\(number)", host: peer.node.address, port: relay.port, workload))
     }
-    (self.clients, relayedLink) = (clients, link)
+    self.clients = clients
+    relayedLink = link
   }
 
   /// Restarts the MDS with layouts, starts the peers and waits until they know each other.

@@ -158,7 +158,8 @@ struct Exerciser {
     while later != then, attempts > 0 {
       attempts -= 1
       usleep(100_000)
-      (later, then) = (DirectoryListing.of(tested), DirectoryListing.of(trusted))
+      later = DirectoryListing.of(tested)
+      then = DirectoryListing.of(trusted)
     }
     if later == then { return nil }
     let different = zip(later, then).first { $0 != $1 }

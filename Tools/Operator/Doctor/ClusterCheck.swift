@@ -32,7 +32,9 @@ public struct ClusterCheck: Sendable {
       let listen = values["listen"].flatMap({ Endpoint($0) }),
       let gossipListen = values["gossip.listen"].flatMap({ Endpoint($0) })
     else { return nil }
-    (self.values, self.listen, self.gossipListen) = (values, listen, gossipListen)
+    self.values = values
+    self.listen = listen
+    self.gossipListen = gossipListen
     servers = (values["mds"] ?? "").split { $0 == "," || $0 == " " }
       .compactMap { Endpoint(String($0)) }.map { HostPort(host: $0.host, port: $0.port) }
     serves = values["serve"] != "false"

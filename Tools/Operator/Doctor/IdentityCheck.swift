@@ -29,7 +29,8 @@ struct IdentityCheck {
     if let ca = values["tls.ca_file"], let certificate = values["tls.cert_file"],
       let key = values["tls.key_file"]
     {
-      (keyFile, keys) = (nil, [])
+      keyFile = nil
+      keys = []
       try credentials.load(
         CertificateFiles(site: .init(ca: ca, certificate: certificate, key: key)))
       return

@@ -31,7 +31,10 @@ public struct ComparedRun: Codable, Hashable, Sendable {
   public init(byteCount: Int, seconds: Double, serverCPUSeconds: Double) {
     turnsPerSecond = 1 / seconds
     bytesPerSecond = Double(byteCount) / seconds
-    (p50, p99, p999, peakBytes) = (0, 0, 0, 0)
+    p50 = 0
+    p99 = 0
+    p999 = 0
+    peakBytes = 0
     self.serverCPUSeconds = serverCPUSeconds / Double(byteCount) * 1e9
   }
 

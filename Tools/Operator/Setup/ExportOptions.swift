@@ -111,7 +111,8 @@ struct ExportOptions {
       let words = value.split(separator: ":")
       switch name {
       case "sec":
-        (flavors, listsFlavors) = (words, true)
+        flavors = words
+        listsFlavors = true
         for flavor in words.map(String.init) where !listed.contains(where: { $0.flavor == flavor })
         {
           if SecurityFlavor(rawValue: flavor) != nil {

@@ -132,7 +132,8 @@ public struct ExportsImport {
     let client = entry.client
     var rule = Rule(entry: entry, kind: .host, obstacle: entry.options.obstacle)
     if client == "*" || client.isEmpty {
-      (rule.kind, rule.ranges) = (.everyone, CIDR.everyone)
+      rule.kind = .everyone
+      rule.ranges = CIDR.everyone
     } else if client.hasPrefix("gss/") {
       rule.kind = .flavor
       rule.obstacle = "this syntax is obsolete; use *(sec=\(client.dropFirst(4))) instead"

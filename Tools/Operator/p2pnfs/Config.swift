@@ -132,12 +132,14 @@ struct Config: ParsableCommand {
       let first = try Config.load(file).values
       let (before, after): ([String: String], [String: String])
       if let other {
-        (before, after) = (first, try Config.load(other).values)
+        before = first
+        after = try Config.load(other).values
       } else {
         let running = try await node.get("/v1/settings") {
           try JSONText.decoded([String: String].self, from: $0)
         }
-        (before, after) = (running, first)
+        before = running
+        after = first
       }
       let keys = Set(before.keys).union(after.keys).sorted().filter { before[$0] != after[$0] }
       for key in keys {

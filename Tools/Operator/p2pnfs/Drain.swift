@@ -75,7 +75,8 @@ struct Drain: AsyncParsableCommand {
       for index in job.peers.indices where job.peers[index].state == "done" {
         let peer = cluster.peers.first { $0.address == job.peers[index].address }
         guard let reason = peer.flatMap(Self.obstacle) else { continue }
-        (shown.peers[index].state, shown.peers[index].reason) = ("draining", reason)
+        shown.peers[index].state = "draining"
+        shown.peers[index].reason = reason
       }
       guard job.isComplete else { return try options.conclude(shown) }
       if shown.isComplete || !wait { return try options.printResult(shown) }

@@ -52,7 +52,8 @@ struct Warm: AsyncParsableCommand {
   func run() async throws {
     let job = try await options.run(.warm, files.paths) { request in
       request.bytesPerSecond = rate.flatMap { ByteSize($0)?.bytes }
-      (request.copies, request.within) = (copies, within.isEmpty ? nil : within)
+      request.copies = copies
+      request.within = within.isEmpty ? nil : within
     }
     try skipping.check(job, "loaded")
   }

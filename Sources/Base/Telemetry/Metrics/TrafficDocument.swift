@@ -40,7 +40,10 @@ public struct TrafficDocument: Codable, Hashable, Sendable {
 
     /// Creates an entry.
     public init(name: String, count: Int, errors: Int, latencies: Latencies?) {
-      (self.name, self.count, self.errors, self.latencies) = (name, count, errors, latencies)
+      self.name = name
+      self.count = count
+      self.errors = errors
+      self.latencies = latencies
     }
   }
 
@@ -55,7 +58,9 @@ public struct TrafficDocument: Codable, Hashable, Sendable {
 
     /// Creates an entry.
     public init(id: UInt32, path: String?, usage: Usage) {
-      (self.id, self.path, self.usage) = (id, path, usage)
+      self.id = id
+      self.path = path
+      self.usage = usage
     }
   }
 
@@ -70,7 +75,9 @@ public struct TrafficDocument: Codable, Hashable, Sendable {
 
     /// Creates an entry.
     public init(address: String, idleSeconds: Int, usage: Usage) {
-      (self.address, self.idleSeconds, self.usage) = (address, idleSeconds, usage)
+      self.address = address
+      self.idleSeconds = idleSeconds
+      self.usage = usage
     }
   }
 

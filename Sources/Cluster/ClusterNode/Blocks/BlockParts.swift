@@ -39,7 +39,8 @@ extension Manifest1 {
   public func storedParts(of plain: ByteBuffer) -> [StoredBlock] {
     zip(parts, slices(of: plain)).map { part, bytes in
       var block = StoredBlock.compressing(bytes)
-      (block.bytes, block.digest) = (block.bytes.compact, part.digest)
+      block.bytes = block.bytes.compact
+      block.digest = part.digest
       return block
     }
   }

@@ -55,7 +55,8 @@ final class GossipCore {
     onEvent: @escaping @Sendable (GossipEvent) -> Void
   ) {
     self.address = address
-    (self.control, eventLoop) = (control, control.loop)
+    self.control = control
+    eventLoop = control.loop
     self.shared = shared
     self.logger = logger
     self.onEvent = onEvent
@@ -95,7 +96,8 @@ final class GossipCore {
   }
 
   func channelClosed() {
-    (channel, socket) = (nil, nil)
+    channel = nil
+    socket = nil
     guard !isClosed else { return }
     logger.warning("the gossip socket failed and will be opened again")
     reopenLater()
@@ -275,7 +277,8 @@ final class GossipCore {
     leaving?.succeed()
     leaving = nil
     guard let channel else { return eventLoop.makeSucceededVoidFuture() }
-    (self.channel, socket) = (nil, nil)
+    self.channel = nil
+    socket = nil
     logger.notice("gossip stopped")
     return channel.close()
   }

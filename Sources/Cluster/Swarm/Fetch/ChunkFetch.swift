@@ -45,7 +45,9 @@ struct ChunkFetch: Sendable {
   private(set) var waiters: [Waiter] = []
 
   init(_ chunk: Chunk, of file: ExchangedFile, turn: UInt32) {
-    (self.chunk, self.file, self.turn) = (chunk, file, turn)
+    self.chunk = chunk
+    self.file = file
+    self.turn = turn
   }
 
   /// Where the blocks were requested, if they were.
@@ -79,7 +81,9 @@ struct ChunkFetch: Sendable {
 
   /// Starts an attempt. A rank is lowered to `rankLimit`, whatever the tracker assigned.
   mutating func enter(_ next: State, as call: ExchangeCall, now: Instant) {
-    (state, self.call, since) = (next, call, now)
+    state = next
+    self.call = call
+    since = now
     if case .fetching(let parent, let rank) = next {
       state = .fetching(parent: parent, min(rank, rankLimit))
     }
@@ -113,7 +117,9 @@ struct ChunkFetch: Sendable {
 
   /// Removes blocks that have arrived or failed.
   mutating func remove(_ bits: UInt32, now: Instant?) {
-    (wanted, demanded, demandedAt) = (wanted & ~bits, demanded & ~bits, now ?? demandedAt)
+    wanted = wanted & ~bits
+    demanded = demanded & ~bits
+    demandedAt = now ?? demandedAt
   }
 
   mutating func admit(_ waiter: Waiter) {
@@ -134,7 +140,10 @@ struct ChunkFetch: Sendable {
     return chunk.runs(in: bits).map { run in
       var request = FetchRequest(
         file: file, indices: run, isDemand: demanded & bits != 0, rank: rank)
-      if source == .origin { (request.rank, request.excluded) = (rankLimit, excluded) }
+      if source == .origin {
+        request.rank = rankLimit
+        request.excluded = excluded
+      }
       return .fetch(call, from: source, request)
     }
   }

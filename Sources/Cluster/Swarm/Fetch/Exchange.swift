@@ -50,7 +50,10 @@ public struct Exchange: Sendable {
 
   /// The settings. Changing them does not disturb transfers in progress.
   public var settings: Settings {
-    didSet { (tracker.settings, uploads.settings) = (settings.tracker, settings.uploads) }
+    didSet {
+      tracker.settings = settings.tracker
+      uploads.settings = settings.uploads
+    }
   }
   /// The members. Remove them with ``remove(_:now:)``.
   public var neighborhood: Neighborhood
@@ -81,7 +84,8 @@ public struct Exchange: Sendable {
   private var directives: [ExchangeDirective] = []
 
   public init(local: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
-    (self.settings, self.availability) = (settings, availability)
+    self.settings = settings
+    self.availability = availability
     neighborhood = Neighborhood(local: local)
     tracker = Tracker(settings: settings.tracker)
     uploads = UploadScheduler(settings: settings.uploads)
@@ -182,7 +186,8 @@ public struct Exchange: Sendable {
       fetches[chunk, default: ChunkFetch(chunk, of: file, turn: UInt32(truncatingIfNeeded: turn))]
         .wanted |= bit
       added[chunk, default: 0] |= bit
-      (wantedCount, blockCount) = (wantedCount + 1, blockCount + 1)
+      wantedCount = wantedCount + 1
+      blockCount = blockCount + 1
     }
     if isDemand { fetches[chunk]?.demand(bit, now: now) }
     return true

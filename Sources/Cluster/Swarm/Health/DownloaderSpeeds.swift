@@ -63,7 +63,9 @@ struct DownloaderSpeeds: Sendable {
       } else if now - run.since < Timing.recentRate {
         continue
       }
-      (run.since, run.sentBytes, run.sharerCount) = (now, 0, 1)
+      run.since = now
+      run.sentBytes = 0
+      run.sharerCount = 1
     }
   }
 

@@ -17,7 +17,8 @@ public struct Neighbor: Hashable, Sendable {
   public var queueSeconds: Double = 0
 
   public init(id: MemberID, locality: Locality, isServing: Bool = true, cacheMiB: UInt32 = 0) {
-    (self.id, self.cacheMiB) = (id, cacheMiB)
+    self.id = id
+    self.cacheMiB = cacheMiB
     self.locality = locality
     self.isServing = isServing
   }
@@ -319,7 +320,8 @@ public struct Neighborhood: Sendable {
   private mutating func arrange() {
     forgetTrackers()
     tiers = []
-    (knownLikelyParents, knownHomes) = (nil, nil)
+    knownLikelyParents = nil
+    knownHomes = nil
   }
 
   /// Invalidates the cached trackers after weights changed.

@@ -25,7 +25,8 @@ struct Pace: Sendable {
     let time = isLarge ? elapsed : max(elapsed, Timing.ratePeriod / 2)
     let rate = Double(sample.bytes - max(bytes, Self.bufferedBytes)) / time.inSeconds
     if rate >= bytesPerSecond || isComplete && now - measuredAt >= Timing.memory {
-      (bytesPerSecond, measuredAt) = (rate, now)
+      bytesPerSecond = rate
+      measuredAt = now
     }
     if isComplete { sample.bytes = 0 }
   }

@@ -70,7 +70,8 @@ public struct RateMeter: Sendable {
     let isSlower = 2 * max(rate, latestReceived) < max(bestSent, bestReceived)
     slowerCount = isSlower ? slowerCount + 1 : 0
     if slowerCount >= Self.slowerLimit {
-      (bestSent, bestReceived) = (rate, latestReceived)
+      bestSent = rate
+      bestReceived = latestReceived
     } else {
       bestSent = max(rate, bestSent * Self.fading)
       bestReceived *= Self.fading

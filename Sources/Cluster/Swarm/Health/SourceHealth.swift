@@ -57,7 +57,9 @@ struct SourceHealth: Sendable {
   }
 
   mutating func progressed(at time: Instant) {
-    (heardAt, progressAt, isIdle) = (max(heardAt, time), max(progressAt, time), false)
+    heardAt = max(heardAt, time)
+    progressAt = max(progressAt, time)
+    isIdle = false
   }
 
   /// Records the end of a STATUS call. `isQueued` is nil if there was no reply.
@@ -66,7 +68,8 @@ struct SourceHealth: Sendable {
     guard let sentAt = probedAt.take() else { return true }
     guard let isQueued else { return heardAt > sentAt }
     replyTime = min(Timing.replyLimit, max(now - sentAt, replyTime - replyTime / 8))
-    (heardAt, isIdle) = (now, true)
+    heardAt = now
+    isIdle = true
     if isQueued { progressed(at: now) }
     return true
   }

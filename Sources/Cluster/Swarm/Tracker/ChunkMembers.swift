@@ -81,7 +81,9 @@ struct ChunkMembers: Sendable {
     }
     if let previous = entry.parent { self[previous]?.children.removeAll { $0 == member } }
     if let parent { self[parent]?.children.append(member) }
-    (entry.parent, entry.rank, entry.strikes) = (parent, rank, 0)
+    entry.parent = parent
+    entry.rank = rank
+    entry.strikes = 0
     self[member] = entry
   }
 }

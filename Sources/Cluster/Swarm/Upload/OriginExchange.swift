@@ -15,7 +15,8 @@ public struct OriginExchange: Sendable {
     public var uploads = UploadScheduler.Settings()
 
     public init() {
-      (tracker.chunkLimit, tracker.memberLimit) = (32_768, 64)
+      tracker.chunkLimit = 32_768
+      tracker.memberLimit = 64
       uploads.slots = Policy.Default.originSlots
       uploads.slotsPerMember = Policy.Default.originSlotsPerMember
       uploads.limit = 32_768
@@ -30,7 +31,10 @@ public struct OriginExchange: Sendable {
 
   /// The settings. Changing them does not disturb transfers in progress.
   public var settings: Settings {
-    didSet { (tracker.settings, uploads.settings) = (settings.tracker, settings.uploads) }
+    didSet {
+      tracker.settings = settings.tracker
+      uploads.settings = settings.uploads
+    }
   }
   public var neighborhood: Neighborhood
   /// The peers' block availability, as learned by gossip.
@@ -39,7 +43,8 @@ public struct OriginExchange: Sendable {
   private var uploads: UploadScheduler
 
   public init(local: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
-    (self.settings, self.availability) = (settings, availability)
+    self.settings = settings
+    self.availability = availability
     neighborhood = Neighborhood(
       local: Neighbor(id: local.id, locality: local.locality, isServing: false))
     neighborhood.setOrigin(local.id, locality: local.locality)

@@ -180,7 +180,8 @@ public struct UploadScheduler: Sendable {
   }
 
   private mutating func account(_ upload: Upload, _ change: Int) {
-    (count, bytes) = (count + change, bytes + change * upload.bytes)
+    count = count + change
+    bytes = bytes + change * upload.bytes
     let held = countsByExport[upload.export, default: 0] + change
     countsByExport[upload.export] = held > 0 ? held : nil
   }

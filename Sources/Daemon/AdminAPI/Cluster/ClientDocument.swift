@@ -28,7 +28,11 @@ public struct ClientDocument: Codable, Hashable, Sendable {
     self.isPeer = isPeer
     self.leaseSecondsLeft = leaseSecondsLeft
     self.sessions = sessions
-    (opens, locks, delegations, layouts, grants) = (0, 0, 0, 0, 0)
+    opens = 0
+    locks = 0
+    delegations = 0
+    layouts = 0
+    grants = 0
   }
 
   /// Decodes a list of clients.

@@ -91,7 +91,8 @@ public struct JobDocument: Codable, Hashable, Sendable {
     id: String, action: JobAction, paths: [String], fileCount: Int, totalBytes: Int,
     ageSeconds: Int, peers: [Peer], copies: Int? = nil, skipped: Skipped? = nil
   ) {
-    (self.copies, self.skipped) = (copies, skipped)
+    self.copies = copies
+    self.skipped = skipped
     self.id = id
     self.action = action
     self.paths = paths

@@ -87,7 +87,9 @@ extension CountsDocument.Peer {
     self.id = "\(id)"
     name = report.name
     address = report.address
-    (zone, rack, node) = (report.zone, report.rack, report.node)
+    zone = report.zone
+    rack = report.rack
+    node = report.node
     isServing = report.state == .serving
     self.isUnresponsive = isUnresponsive
     boot = report.boot

@@ -11,7 +11,8 @@ struct KerberosExplainer {
   private let client: IPAddress
 
   init(_ service: any ServerParts, client: IPAddress) {
-    (self.service, self.client) = (service, client)
+    self.service = service
+    self.client = client
   }
 
   private var hasAuthenticated: Bool {

@@ -26,7 +26,8 @@ struct NodePresence: Sendable {
   mutating func closed(_ connection: RPCConnection, by member: MemberID, now: NIODeadline) {
     connections[member]?.removeAll { $0 === connection }
     guard connections[member]?.isEmpty == true else { return }
-    (connections[member], departures[member]) = (nil, now)
+    connections[member] = nil
+    departures[member] = now
   }
 
   mutating func expire(now: NIODeadline) {

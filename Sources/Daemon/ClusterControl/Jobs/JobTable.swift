@@ -239,10 +239,15 @@ extension JobTable {
 
     /// - Parameter clockStart: the time since 1970 at which the table's clock was zero.
     init(_ job: Job, clockStart: Duration) {
-      (id, action, paths) = (job.id, job.action, job.paths)
-      (fileCount, totalBytes) = (job.fileCount, job.totalBytes)
-      (bytesPerSecond, isCancelled) = (job.bytesPerSecond, job.isCancelled)
-      (copies, skipped) = (job.copies, job.skipped)
+      id = job.id
+      action = job.action
+      paths = job.paths
+      fileCount = job.fileCount
+      totalBytes = job.totalBytes
+      bytesPerSecond = job.bytesPerSecond
+      isCancelled = job.isCancelled
+      copies = job.copies
+      skipped = job.skipped
       issuedAt = UInt32(clamping: (clockStart + job.issued.sinceOrigin).components.seconds)
       peers = job.peers.map { member, progress in
         let known: Known = job.known[member] ?? ("?", "?", true)

@@ -167,13 +167,17 @@ public struct FailoverRole: Service {
     while (try? await Task.sleep(for: .milliseconds(250))) != nil {
       let exports = reloadedSettings.exports
       guard exports != checked || KillTimer.now >= due else { continue }
-      (checked, due) = (exports, KillTimer.now + Self.checkInterval)
+      checked = exports
+      due = KillTimer.now + Self.checkInterval
       do {
         try await checkExports()
         node.state.withLock { $0.exportError = nil }
       } catch {
         let text = "\(error)"
-        node.state.withLock { ($0.eligibleUntil, $0.exportError) = (.zero, text) }
+        node.state.withLock {
+          $0.eligibleUntil = .zero
+          $0.exportError = text
+        }
       }
     }
   }

@@ -149,7 +149,8 @@ package final class DirectoryExport: Sendable {
     self.serveRules = serveRules
     self.problems = problems
     self.schedule = schedule
-    (self.directoryLimit, self.contentLimitBytes) = (directoryLimit, contentLimitBytes)
+    self.directoryLimit = directoryLimit
+    self.contentLimitBytes = contentLimitBytes
     declined = metrics.counter(
       "directory_objects_declined", "Directory objects that were not built for lack of room.")
     built = metrics.counter("directory_objects_built", "Directory objects built for peers.")
@@ -370,7 +371,8 @@ package final class DirectoryExport: Sendable {
     let previous = table.withLock { table -> Distribution? in
       let previous = table.distributed[key]
       if let previous { table.remove(previous) }
-      (table.distributed[key], table.contents[key]) = (made, bytes)
+      table.distributed[key] = made
+      table.contents[key] = bytes
       table.weight += made.weight
       table.contentBytes += bytes.readableBytes
       while table.contentBytes > contentLimitBytes, let oldest = table.contents.removeOldest() {

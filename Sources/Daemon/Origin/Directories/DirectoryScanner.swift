@@ -151,7 +151,8 @@ package struct DirectoryScanner {
     inspector = try Self.attempt { () throws(Nfsstat4) in
       try DirectoryInspector(tree.objectUnchecked(directory), in: tree)
     }
-    (self.operations, self.watch) = (operations, watch)
+    self.operations = operations
+    self.watch = watch
     self.serveRules = serveRules
     guard !tree.containsExports(inspector.directory) else { throw .unsuitable }
   }
@@ -224,14 +225,16 @@ package struct DirectoryScanner {
         if count == 0 { pages.append(previous) }
         let fingerprint = DirectoryObject.fingerprint(of: name)
         index.append(UInt64(fingerprint) << 32 | UInt64(pages.count))
-        (count, previous) = (Self.endsPage(fingerprint, count: count + 1) ? 0 : count + 1, cookie)
+        count = Self.endsPage(fingerprint, count: count + 1) ? 0 : count + 1
+        previous = cookie
         return index.count <= limit
       }
     }
     indexedCount = index.count
     guard !pages.isEmpty else { throw .changing }
     guard index.count <= limit else { throw .unsuitable }
-    (object.pages, object.index) = (pages, index.sorted())
+    object.pages = pages
+    object.index = index.sorted()
   }
 
   // MARK: Building
@@ -297,7 +300,8 @@ package struct DirectoryScanner {
       mark: head.mark, fileid: head.fileid, permissionClass: head.permissionClass,
       region: head.region, builtAt: head.builtAt, listed: head.listed,
       start: object.pages[Int(part) - 1])
-    (object.pages, object.index) = ([], [])
+    object.pages = []
+    object.index = []
     var result: Result = (object, snapshot, [])
     guard head.listed == nil else {
       try add(names(inPage: part, of: head), to: &result)
@@ -345,8 +349,10 @@ package struct DirectoryScanner {
 
   private func wire(_ known: DirectoryInspector.Class) -> DirectoryObject.Class {
     var value = DirectoryObject.Class(id: known.value.id)
-    (value.isPublic, value.isWritable) = (known.value.isPublic, inspector.isWritable)
-    (value.access, value.acl) = (known.commonAccess, known.acl)
+    value.isPublic = known.value.isPublic
+    value.isWritable = inspector.isWritable
+    value.access = known.commonAccess
+    value.acl = known.acl
     return value
   }
 
@@ -391,7 +397,8 @@ package struct DirectoryScanner {
       (try? inspector.observe(object))?.version == seen.version
     else { return result }
     result.entry.flags = .stable
-    (result.entry.classIndex, result.entry.target) = (UInt32(details.classIndex), details.target)
+    result.entry.classIndex = UInt32(details.classIndex)
+    result.entry.target = details.target
     if details.hasNoExtendedAttributes { result.entry.flags.insert(.noExtendedAttributes) }
     if isCacheable(object, details) { result.entry.flags.insert(.cacheable) }
     if details.age < horizon, isDescribed || object.type == .NF4DIR || attributes.numlinks != 1 {

@@ -68,7 +68,8 @@ public final class DistributedFiles: Sendable {
       var (count, unread) = (0, decoder.remainingBytes)
       while let record = try? Distributed(from: &decoder) {
         loaded.apply(record)
-        (count, unread) = (count + 1, decoder.remainingBytes)
+        count = count + 1
+        unread = decoder.remainingBytes
       }
       // If a crash left the last record incomplete, the first write replaces the document.
       if unread == 0 { journal.withLock { [count] in $0.count = count } }

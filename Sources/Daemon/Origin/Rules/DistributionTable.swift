@@ -115,7 +115,10 @@ struct DistributionTable: Sendable {
   private var nextPass = Instant.zero
 
   /// - Parameter position: a random number, so that positions of an earlier run are not valid.
-  init(limit: Int, position: UInt64) { (self.limit, self.position) = (limit, position) }
+  init(limit: Int, position: UInt64) {
+    self.limit = limit
+    self.position = position
+  }
 
   /// Adds, replaces or removes an entry. The holders of one version accumulate.
   /// - Returns: the number of entries that were withdrawn to make room.
@@ -130,7 +133,8 @@ struct DistributionTable: Sendable {
       if isSameVersion {
         entry.holders.formUnion(previous.holders)
         if record.permissionClass == nil, previous.permissionClass != nil {
-          (entry.permissionClass, entry.source) = (previous.permissionClass, previous.source)
+          entry.permissionClass = previous.permissionClass
+          entry.source = previous.source
         }
       }
       let isReclassified = previous.permissionClass.map { $0 != entry.permissionClass } ?? false
@@ -209,7 +213,8 @@ struct DistributionTable: Sendable {
   /// Returns the entries to check in this round, by export.
   mutating func takeDue(except busy: Set<UInt32>, now: Instant) -> [UInt32: [Due]] {
     if now >= nextPass {
-      (lastPass, nextPass) = (now, now + Self.passInterval)
+      lastPass = now
+      nextPass = now + Self.passInterval
       for (export, ids) in byExport where passes[export] == nil {
         passes[export] = Array(ids)
         passPaths[export] = nextPaths.removeValue(forKey: export)

@@ -65,7 +65,8 @@ package final class RuleScanner: Sendable {
         state.isOutdated = true
         return false
       }
-      (state.isWalking, state.isOutdated) = (true, false)
+      state.isWalking = true
+      state.isOutdated = false
       return true
     }
     guard mayBegin else { return }
@@ -95,7 +96,8 @@ package final class RuleScanner: Sendable {
         state.isOutdated = false
         return false
       }
-      (state.isWalking, state.walkedAt) = (false, now)
+      state.isWalking = false
+      state.walkedAt = now
       if state.version == 0 { state.version = .random(in: 1...(.max)) }
       return true
     }

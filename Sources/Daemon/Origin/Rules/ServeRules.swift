@@ -106,7 +106,8 @@ public final class ServeRules: Sendable {
       guard let name = try names(of: object).first(where: { $0.permissionClass.id == id }),
         let guards = try visibility.guards(above: name.path, in: file.export)
       else { throw .NFS4ERR_ACCESS }
-      (source.path, source.guards) = (name.path, guards.reduce(0, ^))
+      source.path = name.path
+      source.guards = guards.reduce(0, ^)
       return source
     }
     let path = try publicPath(of: object)

@@ -87,7 +87,10 @@ package struct CacheRules: Sendable {
         // A reopened cache directory may hold blocks that the current export rules forbid.
         let reopenCount = exchange.store.reopenCount.load(ordering: .acquiring)
         let isReopened = reopenCount != knownReopenCount
-        if isReopened { (knownReopenCount, applied) = (reopenCount, 0) }
+        if isReopened {
+          knownReopenCount = reopenCount
+          applied = 0
+        }
         if isNews || isReopened { await remove { !exports.contains($0.export) } }
       }
       if let current, current.rules != 0 {

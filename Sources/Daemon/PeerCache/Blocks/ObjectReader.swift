@@ -89,7 +89,8 @@ package final class ObjectReader: Sendable {
   private var counters: PeerCounters { exchange.counters }
 
   package init(blocks: BlockReader, exchange: BlockExchange) {
-    (self.blocks, self.exchange) = (blocks, exchange)
+    self.blocks = blocks
+    self.exchange = exchange
   }
 
   package var control: ControlLoop { exchange.control }

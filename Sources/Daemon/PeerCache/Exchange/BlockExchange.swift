@@ -201,7 +201,8 @@ package final class BlockExchange: Sendable {
     let directives = state.withLock { state -> [ExchangeDirective] in
       // An earlier tick may have replaced this one.
       guard state.tickAt == due else { return [] }
-      (state.tickAt, state.exchange.slack) = (nil, control.slack)
+      state.tickAt = nil
+      state.exchange.slack = control.slack
       for member in state.exchange.awaitedMembers {
         guard let heard = links.lastHeard(from: member) else { continue }
         let age = Duration(NIODeadline.now() - heard.at)

@@ -34,7 +34,10 @@ package final class BlockRequester: Sendable {
       received = (block.bytes.readableBytes, Int(block.uncompressedBytes))
     }
 
-    mutating func replace(by block: Block1) { (reply, isAssembled) = (.block(block), true) }
+    mutating func replace(by block: Block1) {
+      reply = .block(block)
+      isAssembled = true
+    }
   }
 
   typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
@@ -64,7 +67,9 @@ package final class BlockRequester: Sendable {
   private let newSmallBlocks = TableLock(BoundedCache<UInt32, Int>(capacity: 1024))
 
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
-    (self.links, self.store, self.threads) = (links, store, threads)
+    self.links = links
+    self.store = store
+    self.threads = threads
     loans = BlockLoans(links: links, store: store, threads: threads)
     stripeLimit = links.stripeCount
   }

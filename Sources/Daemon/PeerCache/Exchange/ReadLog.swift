@@ -122,7 +122,9 @@ package final class ReadLog: Sendable {
       state.runs.removeFirst(report.runs.count)
       let remaining = Set(state.runs.map(\.version))
       state.files = state.files.filter { remaining.contains($0.key) }
-      (report.lost, report.left, state.lost) = (state.lost, state.runs.count, 0)
+      report.lost = state.lost
+      report.left = state.runs.count
+      state.lost = 0
       return report
     }
   }

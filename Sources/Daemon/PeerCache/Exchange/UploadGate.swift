@@ -103,7 +103,8 @@ package final class UploadGate: Sendable {
       return decide(byFile, for: procedure, under: rules.rules, finish)
     }
     var byClass = byFile
-    (byClass.file, byClass.permissionClass) = (nil, permissionClass)
+    byClass.file = nil
+    byClass.permissionClass = permissionClass
     decide(
       byClass, for: procedure, under: rules.rules,
       Waiter { [self] reply in

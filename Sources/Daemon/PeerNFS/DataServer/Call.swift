@@ -93,7 +93,10 @@ struct Call: Sendable {
     var caller: Caller { requester.caller }
 
     mutating func set(_ handle: NfsFh4, file: ListedFile? = nil, hasLayout: Bool = false) {
-      (self.handle, self.file, self.hasLayout, stateid) = (handle, file, hasLayout, nil)
+      self.handle = handle
+      self.file = file
+      self.hasLayout = hasLayout
+      stateid = nil
       access = nil
     }
 
@@ -130,7 +133,8 @@ final class WaitingCall: @unchecked Sendable {
   private var session: MountSession?
 
   init(_ call: Call) {
-    (self.call, loop) = (call, call.connection.eventLoop)
+    self.call = call
+    loop = call.connection.eventLoop
     call.relay?.waiting[ObjectIdentifier(self)] = self
   }
 
@@ -191,7 +195,8 @@ final class WaitingCall: @unchecked Sendable {
     guard var call = call.take() else { return nil }
     for timer in exchange(&timers, with: []) { timer.cancel() }
     call.relay?.waiting[ObjectIdentifier(self)] = nil
-    (call.context.now, call.context.file) = (MonotonicClock.now(), nil)
+    call.context.now = MonotonicClock.now()
+    call.context.file = nil
     session?.endWait(progressedAt: hasProgressed ? call.context.now : nil)
     return call
   }

@@ -64,9 +64,14 @@ package final class DataServer: RPCService {
     mounts: MountServer, grants: GrantStore, broker: GrantBroker, members: BlockCalls,
     counters: PeerCounters, problems: ProblemTracker, logger: Logger
   ) {
-    (self.mounts, sessions, reader) = (mounts, mounts.sessions, mounts.reader)
-    (self.grants, self.broker, self.members) = (grants, broker, members)
-    (self.counters, self.problems) = (counters, problems)
+    self.mounts = mounts
+    sessions = mounts.sessions
+    reader = mounts.reader
+    self.grants = grants
+    self.broker = broker
+    self.members = members
+    self.counters = counters
+    self.problems = problems
     fallbacks = Fallbacks(
       "refused a READ, so the client reads from the MDS; the troubleshooting guide has the reasons",
       logger: logger)

@@ -64,7 +64,8 @@ package final class Fallbacks<
   private let logger: Logger
 
   init(_ message: Logger.Message, logger: Logger) {
-    (self.message, self.logger) = (message, logger)
+    self.message = message
+    self.logger = logger
   }
 
   /// The number of fallbacks for each reason.

@@ -34,10 +34,14 @@ final class SourceCache: @unchecked Sendable {
       source: ReadSource, file: BlockFile, isPrivileged: Bool, address: HostAddress,
       fingerprint: UInt64
     ) {
-      (sessionid, stateid) = (frame.sequence.sessionid, frame.read.stateid.other)
+      sessionid = frame.sequence.sessionid
+      stateid = frame.read.stateid.other
       names = Array(record[frame.credential]) + Array(record[frame.handle])
-      (self.generation, self.source, self.fingerprint) = (generation, source, fingerprint)
-      (self.file, self.isPrivileged) = (file, isPrivileged)
+      self.generation = generation
+      self.source = source
+      self.fingerprint = fingerprint
+      self.file = file
+      self.isPrivileged = isPrivileged
       self.address = address
       argumentBytes = frame.argumentBytes
     }

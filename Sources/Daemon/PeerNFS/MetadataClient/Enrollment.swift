@@ -150,7 +150,8 @@ package final class Enrollment: Sendable {
         isDue() && !wasDue || MonotonicClock.now() >= attemptAt && (isDue() || self.lacks(local))
       }
       pause = isDue() && !wasDue ? .seconds(2) : min(.seconds(60), pause * 2)
-      (attemptAt, wasDue) = (MonotonicClock.now() + pause, isDue())
+      attemptAt = MonotonicClock.now() + pause
+      wasDue = isDue()
       guard let reply = try? await trust(version: 0, on: connection) else { continue }
       await renewIfNeeded(addresses: reply.addresses, on: connection)
       wasDue = isDue()

@@ -156,7 +156,10 @@ extension MetadataClient {
     let now = MonotonicClock.now()
     let left = grants.lease.timeLeft(now: now)
     guard left > .seconds(2), grants.retainGrants(now: now) else { return false }
-    state.withLock { ($0.retainedAt, $0.retainedUsedAt) = (now, now) }
+    state.withLock {
+      $0.retainedAt = now
+      $0.retainedUsedAt = now
+    }
     // Retained grants keep the lease from being extended. Drop them before it expires, even if the
     // new leader has failed too.
     group.any().scheduleTask(in: TimeAmount(left - .seconds(1))) { [grants] in

@@ -173,7 +173,8 @@ package final class MetadataClient: Sendable {
         // Log an untrusted MDS certificate even if the outage has already been logged.
         let isDistrusted = (error as? HandshakeFailure)?.cause == .foreign
         complain(of: error, at: address, isNews: !isOut || (isDistrusted && !wasDistrusted))
-        (isOut, wasDistrusted) = (true, isDistrusted)
+        isOut = true
+        wasDistrusted = isDistrusted
       }
       guard !state.withLock({ $0.isStopping }) else { break }
       let wait = backoff.wait(random: &random)

@@ -177,7 +177,8 @@ package final class DirectoryLease: Sendable {
     let mode: PROXY_SYNC4args.State = isAccepting ? .accepting : .serving
     let isNew = state.withLock { state in
       guard (state.mode, state.host) != (mode, host), state.mode != .released else { return false }
-      (state.mode, state.host) = (mode, host)
+      state.mode = mode
+      state.host = host
       return true
     }
     if isNew { requestSync() }
@@ -273,7 +274,8 @@ package final class DirectoryLease: Sendable {
     let hasNews = state.withLock { state -> Bool in
       guard state.view.follower.resets == resets else { return false }
       state.reportEndedLeases(to: store)
-      (state.currentAt, state.mountAddress) = (sentAt, reply.mountAddress)
+      state.currentAt = sentAt
+      state.mountAddress = reply.mountAddress
       if reply.leaseSeconds > 0 {
         state.leaseSeconds = reply.leaseSeconds
         grants.lease.setLease(seconds: reply.leaseSeconds)

@@ -37,7 +37,9 @@ final class MountOperations: Sendable {
   private let repeated = TableLock(RepeatedOpens())
 
   init(lease: DirectoryLease, reader: ObjectReader) {
-    (self.lease, store, self.reader) = (lease, lease.store, reader)
+    self.lease = lease
+    store = lease.store
+    self.reader = reader
   }
 
   var unavailableCount: Int {
@@ -317,7 +319,8 @@ final class MountOperations: Sendable {
     case .fh: file = try listedFile(&context)
     case .previous(.OPEN_DELEGATE_NONE):
       guard let stateid = store.withTable({ $0.reclaim(key) }) else { throw .relay(.openAtMDS) }
-      (results.stateid, context.stateid) = (stateid, stateid)
+      results.stateid = stateid
+      context.stateid = stateid
       context.hasOpened = true
       return results
     default: throw .relay(.operation)
@@ -366,7 +369,8 @@ final class MountOperations: Sendable {
     context.hasOpened = true
     reader.recordOpen(of: file)
     context.set(file.handle, file: file)
-    (context.stateid, context.access) = (results.stateid, access)
+    context.stateid = results.stateid
+    context.access = access
     return results
   }
 

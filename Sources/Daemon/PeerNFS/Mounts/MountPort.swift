@@ -56,9 +56,13 @@ package final class MountPort: Sendable {
     mayServe: Bool, isDrained: @escaping @Sendable () -> Bool,
     listen: @escaping @Sendable (_ host: String) async throws -> Listening
   ) {
-    (self.mounts, self.keeper, self.problems) = (mounts, keeper, problems)
-    (self.listenHost, self.mayServe) = (listenHost, mayServe)
-    (self.isDrained, self.listen) = (isDrained, listen)
+    self.mounts = mounts
+    self.keeper = keeper
+    self.problems = problems
+    self.listenHost = listenHost
+    self.mayServe = mayServe
+    self.isDrained = isDrained
+    self.listen = listen
   }
 
   /// Runs until the task is cancelled.
@@ -78,13 +82,17 @@ package final class MountPort: Sendable {
         announce()
       }
       // There is no second attempt, which would take the port from a peer that is being replaced.
-      if wantsNode, !hasTriedNode { (node, hasTriedNode) = (await bindNode(), true) }
+      if wantsNode, !hasTriedNode {
+        node = await bindNode()
+        hasTriedNode = true
+      }
       guard let address, address.isMountAddress, address != loopback?.address,
         MonotonicClock.now() >= retryAt
       else { return }
       retryAt = MonotonicClock.now() + .seconds(10)
       let (previous, (listening, lock)) = (loopback, try await bindLoopback(address))
-      (loopback, retryAt) = ((listening, lock, address), .zero)
+      loopback = (listening, lock, address)
+      retryAt = .zero
       problems.resolve(.mountPortUnavailable, subject: Self.subject)
       guard let previous else { return }
       await previous.listening.listener.close()

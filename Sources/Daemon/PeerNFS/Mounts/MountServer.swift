@@ -81,8 +81,12 @@ package final class MountServer: Sendable {
     member: MemberID, sessions: SessionService, client: MetadataClient, reader: ObjectReader,
     directory: String, threads: NIOThreadPool, problems: ProblemTracker, logger: Logger
   ) {
-    (self.member, self.sessions, self.client) = (member, sessions, client)
-    (lease, self.reader, self.threads) = (client.directories, reader, threads)
+    self.member = member
+    self.sessions = sessions
+    self.client = client
+    lease = client.directories
+    self.reader = reader
+    self.threads = threads
     operations = MountOperations(lease: lease, reader: reader)
     gate = MountGate(client: client)
     relayed = Fallbacks(
@@ -163,7 +167,8 @@ package final class MountServer: Sendable {
       for session in client.sessions where state.sessions[session.id] == nil {
         state.sessions[session.id] = MountSession(session, of: client.clientid)
       }
-      (state.seen[client.clientid], state.exchanged[client.clientid]) = (now, nil)
+      state.seen[client.clientid] = now
+      state.exchanged[client.clientid] = nil
     }
     sessions.withTable { table in
       for session in client.sessions {

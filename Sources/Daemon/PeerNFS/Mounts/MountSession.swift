@@ -45,8 +45,10 @@ final class MountSession: Sendable {
   private let state = TableLock(State())
 
   init(_ session: MountClient.Session, of clientid: Clientid4) {
-    (id, self.clientid) = (session.id, clientid)
-    (minorversion, peerSlot) = (session.minorversion, session.channel.maxrequests)
+    id = session.id
+    self.clientid = clientid
+    minorversion = session.minorversion
+    peerSlot = session.channel.maxrequests
   }
 
   // MARK: The client's lease
@@ -103,7 +105,12 @@ final class MountSession: Sendable {
   func setRelay(_ relay: Relay) { state.withLock { $0.relay = relay } }
 
   var hasEnded: Bool { state.withLock { $0.hasEnded } }
-  func end() { state.withLock { ($0.hasEnded, $0.relay) = (true, nil) } }
+  func end() {
+    state.withLock {
+      $0.hasEnded = true
+      $0.relay = nil
+    }
+  }
 
   // MARK: Properties of a file system
 

@@ -71,7 +71,8 @@ final class Relay: @unchecked Sendable {
   private var hasEverConnected = false
 
   init(for connection: RPCConnection, client: MetadataClient) {
-    (self.connection, self.client) = (connection, client)
+    self.connection = connection
+    self.client = client
   }
 
   var isConnected: Bool { hasUpstream.load(ordering: .relaxed) }
@@ -105,7 +106,8 @@ final class Relay: @unchecked Sendable {
 
   /// Ends the relay, because the client's connection has closed.
   func close() {
-    (isClosed, session) = (true, nil)
+    isClosed = true
+    session = nil
     connecting?.cancel()
     upstream.take()?.close()
     fail(.closed)
@@ -225,7 +227,8 @@ final class Relay: @unchecked Sendable {
       opened?.close()
       return fail(.refused(.authError(.AUTH_TOOWEAK)))
     }
-    (upstream, hasEverConnected) = (opened, true)
+    upstream = opened
+    hasEverConnected = true
     opened.resetUnlessConfirmed(within: Self.silenceLimit)
     for number in messages.keys.sorted() { transmit(number) }
     opened.channel.closeFuture.whenComplete { _ in

@@ -154,7 +154,10 @@ struct ReplyRecorder {
   // MARK: Files
 
   private mutating func move(to file: NfsFh4?, in directory: NfsFh4? = nil) {
-    (handle, parent, unnamedOpen, stateid) = (file, directory, nil, nil)
+    handle = file
+    parent = directory
+    unnamedOpen = nil
+    stateid = nil
   }
 
   private func record(_ files: [(NfsFh4, FileAttributes)]) {

@@ -116,14 +116,20 @@ struct Election {
       if let term, (view.term?.epoch ?? 0) <= term.epoch {
         lostTermExpiry = now + .seconds(term.leaseSeconds)
       }
-      (lastRead, vacantSince, expiry, isExpiryFinal) = (nil, nil, now, false)
+      lastRead = nil
+      vacantSince = nil
+      expiry = now
+      isExpiryFinal = false
     }
     term = view.term
     guard let term else { return }
     highestEpoch = max(highestEpoch, term.epoch)
     let duration = Duration.seconds(term.leaseSeconds)
     guard view.leaderLease != nil else {
-      if !isExpiryFinal { (expiry, isExpiryFinal) = (now + duration, true) }
+      if !isExpiryFinal {
+        expiry = now + duration
+        isExpiryFinal = true
+      }
       return
     }
     // A lease's remaining time is not read linearizably: an etcd member that was frozen can report
@@ -135,7 +141,8 @@ struct Election {
       expiry = max(expiry, now + .seconds(min(view.secondsLeft, term.leaseSeconds)))
       isExpiryFinal = false
     } else if view.secondsLeft == 0, !isExpiryFinal {
-      (expiry, isExpiryFinal) = (max(expiry, now + Self.margin / 2), true)
+      expiry = max(expiry, now + Self.margin / 2)
+      isExpiryFinal = true
     }
   }
 }

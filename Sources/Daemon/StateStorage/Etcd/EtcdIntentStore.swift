@@ -24,7 +24,8 @@ package struct EtcdIntentStore: IntentStore {
       }
       records.append(record)
     }
-    (inheritedIntents, self.store) = (records, store)
+    inheritedIntents = records
+    self.store = store
     writes = RecoveryWriteLog(
       location: "etcd", effect: "creating, renaming and removing files is delayed",
       remedy: "check etcd's health and alarms", logger: logger)

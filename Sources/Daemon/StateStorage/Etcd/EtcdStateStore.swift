@@ -176,7 +176,8 @@ package struct EtcdStateStore: StateStore {
     head.tail = Array(rest)
     operations.append(.put(key(name), head.encoded))
     if !base.isWrittenHere { operations += garbage(name, head) }
-    (head.revision, head.isWrittenHere) = (try writer.write(operations, if: conditions), true)
+    head.revision = try writer.write(operations, if: conditions)
+    head.isWrittenHere = true
     writer.keep(head, of: name)
   }
 

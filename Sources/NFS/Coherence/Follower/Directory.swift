@@ -33,7 +33,10 @@ package final class Directory: Sendable {
     guard let file = listed(object.directory), entries.count == object.entries.count else {
       return nil
     }
-    (self.name, self.file, pages, index) = (name, file, object.pages, object.index)
+    self.name = name
+    self.file = file
+    pages = object.pages
+    index = object.index
     region = PROXY_SYNC.Region(export: name.directory.exportID, label: object.region)
     revalidateSeconds = object.revalidateSeconds
     byName = Dictionary(entries.map { ($0.name, $0) }) { first, _ in first }
@@ -66,7 +69,8 @@ package final class ListedFile: Sendable {
     package let byteCount: UInt32
 
     package init(name: ObjectName, byteCount: UInt32) {
-      (self.name, self.byteCount) = (name, byteCount)
+      self.name = name
+      self.byteCount = byteCount
     }
   }
 
@@ -113,10 +117,18 @@ package final class ListedFile: Sendable {
     guard entry.attributes.attrmask.isSubset(of: DirectoryObject.entryAttributes),
       let decoded = try? FileAttributes(decoding: entry.attributes)
     else { return nil }
-    (self.source, self.permissions, member) = (source, permissions, entry.member)
-    (name, cookie, target, flags) = (entry.name, entry.cookie, entry.target, entry.flags)
-    (handle, id) = (entry.handle.detached(), FileID(hashing: entry.handle.bytes))
-    (type, change, size) = (decoded.type ?? .NF4REG, decoded.change ?? 0, decoded.size ?? 0)
+    self.source = source
+    self.permissions = permissions
+    member = entry.member
+    name = entry.name
+    cookie = entry.cookie
+    target = entry.target
+    flags = entry.flags
+    handle = entry.handle.detached()
+    id = FileID(hashing: entry.handle.bytes)
+    type = decoded.type ?? .NF4REG
+    change = decoded.change ?? 0
+    size = decoded.size ?? 0
     modified = decoded.timeModify
     attributes = Fattr4(
       attrmask: entry.attributes.attrmask,

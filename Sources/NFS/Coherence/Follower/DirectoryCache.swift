@@ -23,7 +23,9 @@ package struct DirectoryCache: Sendable {
     let export: UInt32
 
     init(_ caller: Caller, _ export: UInt32) {
-      (address, isPrivileged, self.export) = (caller.address, caller.isPrivileged, export)
+      address = caller.address
+      isPrivileged = caller.isPrivileged
+      self.export = export
       transport = caller.transport
     }
   }
@@ -76,7 +78,8 @@ package struct DirectoryCache: Sendable {
   /// - Returns: false if the log exceeds its limit. The copy has then been discarded.
   package mutating func apply(_ reply: PROXY_SYNC4resok) -> Bool {
     if reply.epoch != epoch { reset() }
-    (epoch, exports) = (reply.epoch, reply.exports)
+    epoch = reply.epoch
+    exports = reply.exports
     seen.horizon = .seconds(Int64(reply.horizonSeconds) + Int64(longestRevalidateSeconds))
     for entry in reply.entries {
       versions[entry.key] = max(entry.number, versions[entry.key] ?? 0)
@@ -88,7 +91,9 @@ package struct DirectoryCache: Sendable {
 
   /// Discards the log and everything that depends on it.
   package mutating func reset() {
-    (epoch, versions, entryCount) = (0, [:], 0)
+    epoch = 0
+    versions = [:]
+    entryCount = 0
     directories.removeAll()
     revalidations = [:]
     longestRevalidateSeconds = 0

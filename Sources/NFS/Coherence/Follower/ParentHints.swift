@@ -34,7 +34,8 @@ struct ParentHints: Sendable {
     let (shard, hash) = Self.position(of: file)
     count -= shards[shard].recent.count + shards[shard].older.count
     defer { count += shards[shard].recent.count + shards[shard].older.count }
-    (shards[shard].recent[hash], shards[shard].older[hash]) = (nil, nil)
+    shards[shard].recent[hash] = nil
+    shards[shard].older[hash] = nil
     guard let (directory, part) = parent else { return }
     let object = UInt32(truncatingIfNeeded: PROXY_SYNC.key(of: directory)) &+ part
     if objects.use(object).map({ $0 == (directory, part) }) != true {

@@ -56,7 +56,8 @@ package struct BlockFile: Hashable, Sendable {
     self.objectID = objectID
     id = FileID(hashing: wire)
     version = FileVersion(handle: wire, change: change, blockBytes: blockBytes)
-    (self.size, self.blockBytes) = (size, blockBytes)
+    self.size = size
+    self.blockBytes = blockBytes
   }
 
   /// Returns the same version, divided into blocks of another size.

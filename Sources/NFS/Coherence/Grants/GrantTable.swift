@@ -166,7 +166,8 @@ package struct GrantTable: Sendable {
   package mutating func end() {
     registration = nil
     // `insert` rejects every mark from before the start of the log.
-    (firstRevocation, revocations) = (mark + 1, CircularBuffer())
+    firstRevocation = mark + 1
+    revocations = CircularBuffer()
     removeAll(Set(entries.keys))
   }
 

@@ -44,7 +44,8 @@ public struct DirectoryLog: Sendable {
     var address: HostAddress
 
     public init(owner: [UInt8], address: HostAddress) {
-      (self.owner, self.address) = (owner, address)
+      self.owner = owner
+      self.address = address
     }
   }
 
@@ -143,7 +144,9 @@ public struct DirectoryLog: Sendable {
 
   /// - Parameter epoch: a random number, so that no earlier run of the server has used it.
   public init(epoch: UInt64, leaseSeconds: UInt32, keyLimit: Int = PROXY_SYNC.logLimit) {
-    (self.epoch, self.leaseSeconds, self.keyLimit) = (max(1, epoch), leaseSeconds, keyLimit)
+    self.epoch = max(1, epoch)
+    self.leaseSeconds = leaseSeconds
+    self.keyLimit = keyLimit
   }
 
   // MARK: Leases
@@ -197,7 +200,8 @@ public struct DirectoryLog: Sendable {
         reply.leases.append(lease)
       }
     }
-    (holder.sent, holder.isNotified) = (sent, false)
+    holder.sent = sent
+    holder.isNotified = false
     holder.isAccepting = peer != nil && request.state == .accepting
     holder.host = peer == nil ? [] : request.host
     holders[clientid] = holder
@@ -302,7 +306,8 @@ public struct DirectoryLog: Sendable {
     epoch = max(1, epoch &+ 1)
     head += 1
     start = head
-    (versions, entries) = ([:], [])
+    versions = [:]
+    entries = []
     end(Array(distributed.keys), logged: nil) { $0.leases.values.max() ?? .zero }
     lagging.formUnion(holders.keys)
   }

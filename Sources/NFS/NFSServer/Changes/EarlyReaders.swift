@@ -37,7 +37,8 @@ extension MetadataOperations {
       (try? fileSystem.openUnchecked(object)).map(fileSystem.isBeingWritten) == false,
       earlyReaders.withLock({ $0.waits(for: object.handle, version, now: now()) })
     else { return }
-    (context.awaited, context.isSettling) = (object.handle, true)
+    context.awaited = object.handle
+    context.isSettling = true
     throw .NFS4ERR_DELAY
   }
 }

@@ -34,7 +34,10 @@ extension MetadataOperations {
     }
     var reply = directories.sync(arguments, from: clientid, as: peer, granting: leases)
     // Grant no lease if the client was dropped meanwhile, because its recovery record is gone.
-    if !sessions.withTable({ $0.knows(clientid) }) { (reply.leaseSeconds, reply.leases) = (0, []) }
+    if !sessions.withTable({ $0.knows(clientid) }) {
+      reply.leaseSeconds = 0
+      reply.leases = []
+    }
     // Read the exports again, so that the list is at least as recent as the reply's epoch.
     reply.exports = Array(
       exportPolicy.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))

@@ -27,7 +27,9 @@ extension MetadataOperations {
   func flavors(of object: FileSystem.Object, entry: [UInt8]?, _ context: inout Context)
     -> SECINFO4resok
   {
-    (context.current, context.currentStateid, context.hasWrongFlavor) = (nil, nil, false)
+    context.current = nil
+    context.currentStateid = nil
+    context.hasWrongFlavor = false
     guard !context.isRelayed else { return SECINFO4resok([.sys]) }
     let flavors = exportPolicy.flavors(of: object, entry: entry, for: context.caller)
     // A client that is set up for Kerberos uses it for its client ID, whatever it mounts.

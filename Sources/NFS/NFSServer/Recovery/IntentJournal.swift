@@ -56,7 +56,8 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
 
   /// Finds the outcomes of the previous leader's intents. It blocks on the file system.
   init(store: any IntentStore, fileSystem: FileSystem) {
-    (self.store, self.fileSystem) = (store, fileSystem)
+    self.store = store
+    self.fileSystem = fileSystem
     var intents: [Key: Intent] = [:]
     for record in store.inheritedIntents {
       switch record {
@@ -171,7 +172,10 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
       state.withLock { state in
         state.writtenCount = count
         if isRewrite { state.allowance = records.count + Self.minimumGrowth }
-        if !isStored { (state.failedCount, state.allowance) = (count, 0) }
+        if !isStored {
+          state.failedCount = count
+          state.allowance = 0
+        }
       }
       return isStored
     }
@@ -249,7 +253,8 @@ extension MetadataOperations {
       return created.flatMap { value?[keyPath: $0].handle }
     }
     if hasRun, let value { return value }
-    (context.awaited, context.isSettling) = (object.handle, true)
+    context.awaited = object.handle
+    context.isSettling = true
     throw .NFS4ERR_DELAY
   }
 

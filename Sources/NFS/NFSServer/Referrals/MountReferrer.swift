@@ -63,8 +63,12 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     selector: DataServerSelector<FileSystem>, directories: DirectoryLeases<FileSystem>,
     recovery: Recovery, cluster: any ClusterQueries
   ) {
-    (self.serverState, self.sessions, self.selector) = (serverState, sessions, selector)
-    (self.directories, self.recovery, self.cluster) = (directories, recovery, cluster)
+    self.serverState = serverState
+    self.sessions = sessions
+    self.selector = selector
+    self.directories = directories
+    self.recovery = recovery
+    self.cluster = cluster
     let name = [0, 0] + sessions.identity.owner.majorId
     mountAddress = HostAddress(PROXY_SYNC.mountNetwork + name.suffix(2))
   }

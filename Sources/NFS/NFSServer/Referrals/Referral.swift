@@ -15,7 +15,10 @@ final class Referral: Sendable {
   /// present, but the client may still ask for locations because an earlier COMPOUND referred it.
   let peers: [HostAddress]
 
-  init(_ paths: ReferralPaths, peers: [HostAddress]) { (self.paths, self.peers) = (paths, peers) }
+  init(_ paths: ReferralPaths, peers: [HostAddress]) {
+    self.paths = paths
+    self.peers = peers
+  }
 
   /// Returns the peer's locations, and as a fallback the export's "/.direct" path at the MDS.
   /// - Parameter server: the address of the MDS.

@@ -37,7 +37,9 @@ public struct SessionLimits: Sendable {
   public static let exclusiveCourtesyTime = Duration.seconds(15 * 60)
 
   public init(clients: Int = 65_536) {
-    (self.clients, clientsPerAddress, sessions) = (clients, (clients + 1) / 2, 2 * clients)
+    self.clients = clients
+    clientsPerAddress = (clients + 1) / 2
+    sessions = 2 * clients
   }
 
   /// The sizes of a lone SEQUENCE and of its reply: RPC header, COMPOUND header and operation. A

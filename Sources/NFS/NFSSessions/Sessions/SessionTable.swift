@@ -186,7 +186,8 @@ public struct SessionTable: Sendable {
       var record = ClientRecord(
         clientid: clientid, owner: owner, principal: .none, address: caller.address, now: now)
       record.isConfirmed = true
-      (record.isPrivileged, record.transport) = (caller.isPrivileged, caller.transport)
+      record.isPrivileged = caller.isPrivileged
+      record.transport = caller.transport
       clients[clientid] = record
       count(record)
     }

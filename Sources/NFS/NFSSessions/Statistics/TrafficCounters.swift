@@ -55,8 +55,10 @@ public final class TrafficCounters: Sendable {
       shard.operations.add(OperationTable.compounds, nanoseconds: elapsed)
       if status != .NFS4_OK { shard.failures[status, default: 0] += 1 }
       var usage = Usage()
-      (usage.requests, usage.operations) = (1, operationCount)
-      (usage.readBytes, usage.writtenBytes) = (meter.readBytes, meter.writtenBytes)
+      usage.requests = 1
+      usage.operations = operationCount
+      usage.readBytes = meter.readBytes
+      usage.writtenBytes = meter.writtenBytes
       usage.seconds = Double(elapsed) / 1e9
       shard.add(usage, export: meter.exportID, client: client, at: meter.beganNanoseconds)
     }
@@ -71,7 +73,9 @@ public final class TrafficCounters: Sendable {
     on connection: ConnectionID
   ) {
     var usage = Usage()
-    (usage.requests, usage.operations, usage.readBytes) = (count, 3 * count, bytes)
+    usage.requests = count
+    usage.operations = 3 * count
+    usage.readBytes = bytes
     usage.seconds = latency.inSeconds * Double(count)
     let (nanoseconds, now) = (Int(latency.inSeconds * 1e9), monotonicNanoseconds())
     shard(of: connection).withLock { shard in

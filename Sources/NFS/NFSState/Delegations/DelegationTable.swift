@@ -286,7 +286,10 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       state.delegations.kept == nil || isWatched && !state.delegations.isWatched
     else { return }
     if let previous = state.delegations.kept { index.events.closed.append(previous) }
-    index.files.update(file) { ($0.delegations.kept, $0.delegations.isWatched) = (kept, isWatched) }
+    index.files.update(file) {
+      $0.delegations.kept = kept
+      $0.delegations.isWatched = isWatched
+    }
   }
 
   /// Replaces the result of `takeReadLease` by `kept`, so that the file can be opened for writing.
@@ -297,7 +300,10 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     guard let state = index.files[file]?.delegations, state.isWatched, let watched = state.kept
     else { return false }
     index.events.closed.append(watched)
-    index.files.update(file) { ($0.delegations.kept, $0.delegations.isWatched) = (kept, false) }
+    index.files.update(file) {
+      $0.delegations.kept = kept
+      $0.delegations.isWatched = false
+    }
     return true
   }
 
@@ -583,7 +589,8 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       if isLast {
         kept = $0.delegations.kept
         reader = $0.delegations.reader.take()
-        ($0.delegations.kept, $0.delegations.isWatched) = (nil, false)
+        $0.delegations.kept = nil
+        $0.delegations.isWatched = false
       }
       if delegation.isWriting {
         $0.delegations.writer = nil

@@ -60,7 +60,8 @@ struct StatePressure: Sendable {
   mutating func beginRound(now: Instant) -> Bool {
     if let lastRound, now - lastRound < Self.roundInterval { return false }
     lastRound = now
-    (areDescriptorsShort, isMemoryShort) = (false, false)
+    areDescriptorsShort = false
+    isMemoryShort = false
     return true
   }
 }

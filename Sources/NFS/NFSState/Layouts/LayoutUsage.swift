@@ -104,7 +104,8 @@ public struct LayoutUsage: Sendable {
   /// Records a LAYOUTGET, and returns an event if it is the client's first.
   public mutating func requestedLayout() -> LayoutUsageEvent? {
     guard !hasRequestedLayout else { return nil }
-    (hasRequestedLayout, lastReport) = (true, nil)
+    hasRequestedLayout = true
+    lastReport = nil
     return .requestsLayouts
   }
 
@@ -160,7 +161,8 @@ public struct LayoutUsage: Sendable {
     let hasRecovered =
       restriction.map { $0.missed.contains(server) } ?? (isRemote && !hasReachedRemote)
     guard hasRecovered else { return nil }
-    (restriction, hasReachedRemote) = (nil, isRemote)
+    restriction = nil
+    hasReachedRemote = isRemote
     // A client that reaches one data server but not another keeps its growing backoff.
     if lastMissed.contains(server) { consecutiveFailures = 0 }
     return .reachedDataServer
@@ -193,7 +195,10 @@ public struct LayoutUsage: Sendable {
       isLocal: !attempts.contains(where: \.isRemote))
     consecutiveFailures = min(consecutiveFailures + 1, Self.doublingLimit)
     deviceEpoch &+= 1
-    (attempts, reached, hasReachedRemote, lastReport) = ([], [], false, now)
+    attempts = []
+    reached = []
+    hasReachedRemote = false
+    lastReport = now
     return restriction
   }
 }

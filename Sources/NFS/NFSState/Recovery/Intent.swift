@@ -52,10 +52,14 @@ public struct Intent: Hashable, Sendable {
     call: CallID, position: UInt32, fingerprint: UInt64, caller: Caller, object: NfsFh4,
     name: [UInt8], effect: Effect
   ) {
-    (self.call, self.position, self.fingerprint) = (call, position, fingerprint)
+    self.call = call
+    self.position = position
+    self.fingerprint = fingerprint
     self.caller = caller
     self.caller.relay = nil
-    (self.object, self.name, self.effect) = (object, name, effect)
+    self.object = object
+    self.name = name
+    self.effect = effect
   }
 }
 
@@ -95,7 +99,8 @@ extension IntentRecord: XDRCodable {
       call: call, position: position, fingerprint: try decoder.uint64(),
       caller: try Caller(stored: &decoder), object: try NfsFh4(from: &decoder).detached(),
       name: try decoder.bytes(limit: NFS4.OPAQUE_LIMIT), effect: try Intent.Effect(from: &decoder))
-    (intent.outcome, intent.takeovers) = (outcome, try decoder.uint32())
+    intent.outcome = outcome
+    intent.takeovers = try decoder.uint32()
     self = .intent(intent)
   }
 

@@ -16,8 +16,10 @@ struct LookupCache: Sendable {
     let caller: CallerIdentity
 
     init(_ key: LookupKey) {
-      (directory, device) = (key.directory, key.device)
-      (exportID, caller) = (key.exportID, key.caller)
+      directory = key.directory
+      device = key.device
+      exportID = key.exportID
+      caller = key.caller
     }
 
     func hash(into hasher: inout Hasher) {

@@ -58,7 +58,10 @@ public struct DirectoryInspector {
     guard let path = file.export.relativePath(of: file.descriptor, tree.host.procFD) else {
       throw .NFS4ERR_ACCESS
     }
-    (self.directory, self.path, self.tree, self.file) = (directory, path, tree, file)
+    self.directory = directory
+    self.path = path
+    self.tree = tree
+    self.file = file
   }
 
   /// Whether clients may write to the directory's export.

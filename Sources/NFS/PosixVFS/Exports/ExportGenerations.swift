@@ -21,9 +21,12 @@ final class ExportGenerations: Sendable {
     var generation: UInt32
 
     init(_ export: Export) {
-      (self.export, path, generation) = (export.id, export.definition.path, 0)
+      self.export = export.id
+      path = export.definition.path
+      generation = 0
       let root = export.rootIdentity
-      (inode, birthSeconds) = (root.inode, root.birthSeconds)
+      inode = root.inode
+      birthSeconds = root.birthSeconds
       birthNanoseconds = root.birthNanoseconds
     }
 

@@ -367,7 +367,8 @@ public final class ExportRegistry: Sendable {
     }
     let handles = others.map { mount in
       var other = known
-      (other.exportID, other.mountID) = (mount.exportID, mount.mountID)
+      other.exportID = mount.exportID
+      other.mountID = mount.mountID
       other.generation = generations[mount.exportID]
       if case .indexed(var identity) = known.body {
         identity.mountID = mount.mountID

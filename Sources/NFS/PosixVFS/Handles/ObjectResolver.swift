@@ -75,7 +75,8 @@ final class ObjectResolver: Sendable {
     case .indexed(let identity):
       (descriptor, mount) = try indexResolver.open(identity, export)
     case .exportRoot:
-      (descriptor, mount) = (export.root, export.rootMount)
+      descriptor = export.root
+      mount = export.rootMount
     case .pseudo:
       throw .NFS4ERR_BADHANDLE
     }
@@ -166,7 +167,11 @@ final class ObjectResolver: Sendable {
       object.visibility.withLock({ $0.publicPath == nil })
     {
       let path = export.relativePath(of: descriptor, host.procFD)
-      object.visibility.withLock { ($0.stamp, $0.names, $0.otherPath) = (nil, nil, path) }
+      object.visibility.withLock {
+        $0.stamp = nil
+        $0.names = nil
+        $0.otherPath = path
+      }
     }
     return object
   }

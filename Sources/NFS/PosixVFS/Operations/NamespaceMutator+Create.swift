@@ -360,10 +360,20 @@ extension NamespaceMutator {
         guard text.count < NFS4.linktextLimitBytes else { throw .NFS4ERR_NAMETOOLONG }
         self.type = .NF4LNK
         self.text = text
-      case .fifo: (self.type, typeBits) = (.NF4FIFO, S_IFIFO)
-      case .sock: (self.type, typeBits) = (.NF4SOCK, S_IFSOCK)
-      case .blk(let device): (self.type, typeBits, self.device) = (.NF4BLK, S_IFBLK, device)
-      case .chr(let device): (self.type, typeBits, self.device) = (.NF4CHR, S_IFCHR, device)
+      case .fifo:
+        self.type = .NF4FIFO
+        typeBits = S_IFIFO
+      case .sock:
+        self.type = .NF4SOCK
+        typeBits = S_IFSOCK
+      case .blk(let device):
+        self.type = .NF4BLK
+        typeBits = S_IFBLK
+        self.device = device
+      case .chr(let device):
+        self.type = .NF4CHR
+        typeBits = S_IFCHR
+        self.device = device
       case .reg, .attrdir, .namedattr, .undefined: throw .NFS4ERR_BADTYPE
       }
       // The kernel's device numbers have 12 major bits and 20 minor bits.

@@ -60,7 +60,8 @@ public struct PathResolver: Sendable {
         trail.append((name, next))
         continue
       }
-      (linkCount, export) = (linkCount + 1, file.export)
+      linkCount = linkCount + 1
+      export = file.export
       guard linkCount <= 40 else { throw .NFS4ERR_SYMLINK }
       guard let text = try? Linux.linkText(of: file.descriptor) else { throw .NFS4ERR_IO }
       var target = names(text)

@@ -66,8 +66,12 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     subject: @escaping @Sendable (Key) -> String, lookup: @escaping Lookup
   ) {
     state = Mutex(State(entries: BoundedCache(capacity: limits.entries)))
-    (self.limits, self.problems, self.failure) = (limits, problems, failure)
-    (self.now, self.subject, self.lookup) = (now, subject, lookup)
+    self.limits = limits
+    self.problems = problems
+    self.failure = failure
+    self.now = now
+    self.subject = subject
+    self.lookup = lookup
   }
 
   /// The number of cached results.

@@ -51,7 +51,10 @@ package final class Visibility: Sendable {
   private let directories = TableLock(
     BoundedCache<Directory, (stamp: Stamp, guards: [UInt64])>(capacity: 4096))
 
-  init(host: HostFiles, key: SymmetricKey) { (self.host, hmac) = (host, HMAC(key: key)) }
+  init(host: HostFiles, key: SymmetricKey) {
+    self.host = host
+    hmac = HMAC(key: key)
+  }
 
   private var stamp: Stamp {
     Stamp(second: HostClock.uptime, generation: generation.load(ordering: .acquiring))
@@ -81,7 +84,9 @@ package final class Visibility: Sendable {
     if found == nil { found = try verified(export.relativePath(of: file.descriptor, host.procFD)) }
     if found == nil { found = try verified(memo.otherPath) }
     object.visibility.withLock { [found] in
-      ($0.stamp, $0.changed, $0.publicPath) = (stamp, status.changed, found)
+      $0.stamp = stamp
+      $0.changed = status.changed
+      $0.publicPath = found
     }
     return found
   }

@@ -14,7 +14,9 @@ public final class DirectoryWatch: Sendable {
     private let token: UInt64
 
     fileprivate init(owner: DirectoryWatch, number: Int32, token: UInt64) {
-      (self.owner, self.number, self.token) = (owner, number, token)
+      self.owner = owner
+      self.number = number
+      self.token = token
     }
 
     deinit { owner.remove(number, token) }

@@ -39,7 +39,9 @@ public enum WriterWatch {
     let notify: @Sendable () -> Void
 
     init(_ lease: Lease, notify: @escaping @Sendable () -> Void) {
-      (id, self.lease, self.notify) = (ObjectIdentifier(lease), lease, notify)
+      id = ObjectIdentifier(lease)
+      self.lease = lease
+      self.notify = notify
     }
   }
 

@@ -27,7 +27,10 @@ struct ContextTable<Context: Sendable>: Sendable {
     return established.insert(context, forKey: handle) == nil
   }
 
-  mutating func remove(_ handle: UInt128) { (pending[handle], established[handle]) = (nil, nil) }
+  mutating func remove(_ handle: UInt128) {
+    pending[handle] = nil
+    established[handle] = nil
+  }
 
   /// Removes the contexts that are no longer used. Most tickets last for less than a day.
   mutating func expire(now: Instant) {

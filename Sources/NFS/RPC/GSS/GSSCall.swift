@@ -19,7 +19,9 @@ final class GSSCall: CallProtection {
   init(_ principal: KerberosPrincipal, context: SecurityContext, number: Int = 0, sequence: UInt32)
   {
     contextNumber = number
-    (self.principal, self.context, self.sequence) = (principal, context, sequence)
+    self.principal = principal
+    self.context = context
+    self.sequence = sequence
   }
 
   func protect(_ results: [ByteBuffer]) -> (verifier: OpaqueAuth, results: [ByteBuffer])? {

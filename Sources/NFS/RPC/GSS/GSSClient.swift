@@ -30,7 +30,8 @@ public final class GSSClient {
       handle = ByteBuffer(bytes: results.handle.readableBytesView)
       return results.token
     }
-    (self.service, self.handle) = (service, handle)
+    self.service = service
+    self.handle = handle
   }
 
   /// Sets the credential and the verifier of a call, and wraps its arguments.

@@ -34,7 +34,8 @@ public final class GSSServer: Sendable {
     let window = Mutex(SequenceWindow())
 
     init(_ accepted: SecurityContext.Accepted) {
-      (security, client) = (accepted.context, accepted.client)
+      security = accepted.context
+      client = accepted.client
       expiry = MonotonicClock.now() + accepted.lifetime
     }
   }
@@ -53,7 +54,8 @@ public final class GSSServer: Sendable {
   ///     with ``RPCConnection/reply(to:_:results:promise:)``.
   ///   - keytab: a path, or nil for the system's keytab.
   public init(program: UInt32, keytab: String?, problems: ProblemTracker) {
-    (self.program, self.problems) = (program, problems)
+    self.program = program
+    self.problems = problems
     keys = KeytabMonitor(Keytab(path: keytab), problems: problems)
   }
 

@@ -13,7 +13,8 @@ public struct FsLocations4: XDRCodable, Hashable, Sendable {
     public var rootpath: [String]
 
     public init(servers: [String], rootpath: [String]) {
-      (self.servers, self.rootpath) = (servers, rootpath)
+      self.servers = servers
+      self.rootpath = rootpath
     }
   }
 
@@ -26,7 +27,8 @@ public struct FsLocations4: XDRCodable, Hashable, Sendable {
   static let countLimit = 512
 
   public init(fsRoot: [String], locations: [Location]) {
-    (self.fsRoot, self.locations) = (fsRoot, locations)
+    self.fsRoot = fsRoot
+    self.locations = locations
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {

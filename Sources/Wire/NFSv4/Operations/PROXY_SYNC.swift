@@ -45,7 +45,8 @@ public enum PROXY_SYNC: NfsOperation {
     public var label: UInt32
 
     public init(export: UInt32, label: UInt32 = allCold) {
-      (self.export, self.label) = (export, label)
+      self.export = export
+      self.label = label
     }
 
     /// Creates the region with a hash of its path.
@@ -102,12 +103,15 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
   public init(
     epoch: UInt64, position: UInt64, state: State, leases: [PROXY_SYNC.Region] = []
   ) {
-    (self.epoch, self.position, self.state) = (epoch, position, state)
+    self.epoch = epoch
+    self.position = position
+    self.state = state
     self.leases = leases
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    (epoch, position) = (try decoder.uint64(), try decoder.uint64())
+    epoch = try decoder.uint64()
+    position = try decoder.uint64()
     guard let state = State(rawValue: try decoder.uint32()) else { throw .badValue("psa_state") }
     self.state = state
     let limit = PROXY_SYNC.keyLimit
@@ -149,7 +153,10 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     /// The entry's number in its epoch, from 1. It is the directory's new version.
     public var number: UInt64
 
-    public init(key: UInt64, number: UInt64) { (self.key, self.number) = (key, number) }
+    public init(key: UInt64, number: UInt64) {
+      self.key = key
+      self.number = number
+    }
   }
 
   /// The right to reply from the directory objects of one region.
@@ -159,7 +166,8 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     public var seconds: UInt32
 
     public init(_ region: PROXY_SYNC.Region, seconds: UInt32) {
-      (self.region, self.seconds) = (region, seconds)
+      self.region = region
+      self.seconds = seconds
     }
   }
 
@@ -185,12 +193,16 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
   public init(
     epoch: UInt64, position: UInt64, leaseSeconds: UInt32, exports: [UInt32], entries: [Entry]
   ) {
-    (self.epoch, self.position, self.leaseSeconds) = (epoch, position, leaseSeconds)
-    (self.exports, self.entries) = (exports, entries)
+    self.epoch = epoch
+    self.position = position
+    self.leaseSeconds = leaseSeconds
+    self.exports = exports
+    self.entries = entries
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    (epoch, position) = (try decoder.uint64(), try decoder.uint64())
+    epoch = try decoder.uint64()
+    position = try decoder.uint64()
     leaseSeconds = try decoder.uint32()
     exports = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
       try d.uint32()

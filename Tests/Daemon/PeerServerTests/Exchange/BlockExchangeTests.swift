@@ -120,7 +120,8 @@ import Testing
       await running.eventually { store.heldKeys().count == 2 }
       script.content[99_999] ^= 1
       running.server.script.withLock { [content = script.content] in
-        ($0.change, $0.content) = (2, content)
+        $0.change = 2
+        $0.content = content
       }
       let (first, second) = (try await running.fetch(0), try await running.fetch(1))
       #expect(first.source == .disk)

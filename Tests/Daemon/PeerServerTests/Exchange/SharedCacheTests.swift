@@ -18,7 +18,8 @@ private struct Bed {
   {
     var configuration = InProcessCluster.Configuration(peerCount: peerCount)
     configuration.exports = ["a", "b"].map { ($0, $0, "access: rw, serve: {metadata: true}") }
-    (configuration.cacheBytes, configuration.memoryBytes) = (cacheBytes, 2 << 20)
+    configuration.cacheBytes = cacheBytes
+    configuration.memoryBytes = 2 << 20
     try await InProcessCluster.with(configuration) { cluster in
       var bed = Bed(cluster: cluster)
       try body(&bed)

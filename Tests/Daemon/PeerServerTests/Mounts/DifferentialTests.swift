@@ -58,7 +58,9 @@ import Testing
       ].enumerated().map {
         try RawMount($1.1, from: $1.0, in: cluster, writes: $0 / 2 == MountHistory.writer)
       }
-      (self.cluster, self.mounts, reference) = (cluster, mounts, mounts[6])
+      self.cluster = cluster
+      self.mounts = mounts
+      reference = mounts[6]
       clients = [0, 2, 4].map { (mounts[$0], mounts[$0 + 1]) }
       paths = (cluster.directory.path + "/tree", cluster.directory.path + "/mirror")
     }

@@ -21,7 +21,10 @@ final class RawMount: HistoryClient {
     var count = 0
     var isLost = false
 
-    init(_ handle: NfsFh4, user: Int) { (self.handle, self.user) = (handle, user) }
+    init(_ handle: NfsFh4, user: Int) {
+      self.handle = handle
+      self.user = user
+    }
   }
 
   private struct WrongStateid: Error {
@@ -50,7 +53,9 @@ final class RawMount: HistoryClient {
   init(
     _ export: String, from server: InProcessNode, in cluster: InProcessCluster, writes: Bool = false
   ) throws {
-    (self.export, self.server, self.cluster) = (export, server, cluster)
+    self.export = export
+    self.server = server
+    self.cluster = cluster
     isWriter = writes
     client = try RawClient(Self.connect(to: server))
   }
@@ -146,7 +151,8 @@ final class RawMount: HistoryClient {
             if let handle { $0.append(PUTFH.self, PUTFH4args(object: handle)) }
             build(&$0)
           })
-      (client.session, unanswered) = (session, call)
+      client.session = session
+      unanswered = call
       do {
         reply = try client.connection.results(of: call)
       } catch let failure as RawConnection.Failure where !failure.isTimeout {
@@ -230,7 +236,8 @@ final class RawMount: HistoryClient {
   private func opening(_ claim: OpenClaim4) -> OPEN4args {
     var arguments = client.opening(
       "", access: isWriter ? OPEN4.SHARE_ACCESS_BOTH : OPEN4.SHARE_ACCESS_READ)
-    (arguments.claim, arguments.owner.owner) = (claim, [UInt8(user)])
+    arguments.claim = claim
+    arguments.owner.owner = [UInt8(user)]
     return arguments
   }
 
@@ -260,7 +267,8 @@ final class RawMount: HistoryClient {
       state.count == 0 || stateid.other == state.stateid.other
     else { throw WrongStateid(previous: state.stateid, next: stateid) }
     if state.count == 0 { states.append(state) }
-    (state.stateid, state.count) = (stateid, state.count + 1)
+    state.stateid = stateid
+    state.count = state.count + 1
     let access = try results.next(ACCESS.self).access
     return (state, access, try FileAttributes(decoding: results.next(GETATTR.self).objAttributes))
   }

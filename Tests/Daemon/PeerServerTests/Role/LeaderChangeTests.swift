@@ -7,13 +7,16 @@ import Testing
 
   private static func script(epoch: UInt64) -> ScriptedMetadataServer.Script {
     var script = ScriptedMetadataServer.Script()
-    (script.content, script.epoch, script.leaseSeconds) = ([1, 2, 3], epoch, 90)
+    script.content = [1, 2, 3]
+    script.epoch = epoch
+    script.leaseSeconds = 90
     return script
   }
 
   private static func standby(epoch: UInt64) -> ScriptedMetadataServer {
     var script = Self.script(epoch: epoch)
-    (script.refusesConnections, script.cookie) = (true, 99)
+    script.refusesConnections = true
+    script.cookie = 99
     return ScriptedMetadataServer(script: script)
   }
 
@@ -28,7 +31,10 @@ import Testing
       let reader = try await StockReader(port: peer.port, group: peer.group)
       #expect(try await reader.read(Self.routed, offset: 0, count: 3).bytes == [1, 2, 3])
       peer.server.script.withLock { $0.isFrozen = true }
-      next.script.withLock { ($0.refusesConnections, $0.holdsRegistration) = (false, true) }
+      next.script.withLock {
+        $0.refusesConnections = false
+        $0.holdsRegistration = true
+      }
       try await Self.wait { next.heldCount > 0 }
       #expect(try await reader.read(Self.routed, offset: 0, count: 3).bytes == [1, 2, 3])
       let hasCompleted = next.seen.withLock { $0.hasCompletedReclaim }

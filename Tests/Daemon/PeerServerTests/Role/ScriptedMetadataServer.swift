@@ -199,7 +199,10 @@ final class ScriptedMetadataServer: RPCService {
 
   /// Sends the replies that were held back.
   func release() {
-    script.withLock { ($0.holdsProxyOpen, $0.holdsRegistration) = (false, false) }
+    script.withLock {
+      $0.holdsProxyOpen = false
+      $0.holdsRegistration = false
+    }
     let finish = held.withLock { held in
       defer { held = [] }
       return held

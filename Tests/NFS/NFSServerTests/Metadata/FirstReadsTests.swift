@@ -97,7 +97,10 @@ import Testing
 
   @Test("no first-read threshold is sent when layouts are disabled")
   func withoutPeers() throws {
-    let server = TestServer { ($0.firstReadBytes, $0.grantsLayouts) = (7, false) }
+    let server = TestServer {
+      $0.firstReadBytes = 7
+      $0.grantsLayouts = false
+    }
     let client = try TestClient(server)
     server.tree.add("file")
     #expect(try open("file", client) == (0, .NFS4ERR_LAYOUTUNAVAILABLE))

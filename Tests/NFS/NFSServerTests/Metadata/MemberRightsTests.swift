@@ -45,7 +45,8 @@ import VFS
     server.prove(peer.connection, member: 8)
     var arguments = REGISTER_DS4args.test(addresses: ["10.0.0.1.8.1"])
     #expect(status { try peer.run(REGISTER_DS.self, arguments) } == .NFS4ERR_PERM)
-    (arguments.member, arguments.name) = (8, Array("other".utf8))
+    arguments.member = 8
+    arguments.name = Array("other".utf8)
     try peer.run(REGISTER_DS.self, arguments)
     #expect(try registered().name == "peer")
   }

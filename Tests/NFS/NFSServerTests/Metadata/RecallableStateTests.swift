@@ -231,7 +231,10 @@ import Testing
 
   @Test("a long-lived client keeps getting layouts and grants, and none has to be recalled")
   func layoutTurnover() throws {
-    let server = TestServer(policy: { ($0.delegationsPerClient, $0.rememberedLimit) = (5, 450) })
+    let server = TestServer(policy: {
+      $0.delegationsPerClient = 5
+      $0.rememberedLimit = 450
+    })
     let peer = try TestClient(server, "peer")
     try peer.register(9)
     let client = try TestClient(server)

@@ -37,7 +37,8 @@ import Testing
     arguments.host = Array(name.utf8)
     for _ in 0..<2 {
       let log = try peer.run(PROXY_SYNC.self, arguments)
-      (arguments.epoch, arguments.position) = (log.epoch, log.position)
+      arguments.epoch = log.epoch
+      arguments.position = log.position
     }
     return (peer, registration)
   }

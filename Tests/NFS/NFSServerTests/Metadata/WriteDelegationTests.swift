@@ -145,7 +145,10 @@ import Testing
     // From here on, neither the server nor the writer has permission to reopen the file.
     try writer.write(file, held, stable: .UNSTABLE4)
     server.tree.isSquashed.store(true, ordering: .relaxed)
-    server.tree.change(file) { ($0.mode, $0.uid) = (0, 0) }
+    server.tree.change(file) {
+      $0.mode = 0
+      $0.uid = 0
+    }
     try writer.write(file, held, stable: .UNSTABLE4)
     #expect(server.tree[file]?.isDirty == true)
     try writer.run(COMMIT.self, arguments, on: file)

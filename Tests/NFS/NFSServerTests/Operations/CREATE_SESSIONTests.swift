@@ -59,7 +59,8 @@ import Testing
     #expect(status { _ = try client.flags() } == .NFS4_OK)
     #expect(try client.compound { $0.append(PUTROOTFH.self, Void4()) }.status != .NFS4_OK)
     var arguments = CREATE_SESSION4args.test(client.clientid, sequence: 2)
-    (arguments.foreChanAttrs.maxrequestsize, arguments.foreChanAttrs.maxoperations) = (88, 1)
+    arguments.foreChanAttrs.maxrequestsize = 88
+    arguments.foreChanAttrs.maxoperations = 1
     #expect(status { try client.alone(CREATE_SESSION.self, arguments) } == .NFS4_OK)
   }
 

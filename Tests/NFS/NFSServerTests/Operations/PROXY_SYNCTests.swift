@@ -38,7 +38,8 @@ import Testing
     func sync(_ state: PROXY_SYNC4args.State = .accepting) throws -> PROXY_SYNC4resok {
       request.state = state
       let reply = try peer.run(PROXY_SYNC.self, request)
-      (request.epoch, request.position) = (reply.epoch, reply.position)
+      request.epoch = reply.epoch
+      request.position = reply.position
       return reply
     }
 

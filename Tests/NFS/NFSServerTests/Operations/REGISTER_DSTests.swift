@@ -66,7 +66,8 @@ import XDR
     let peer = try TestClient(server)
     server.prove(peer.connection)
     var arguments = REGISTER_DS4args.test(addresses: ["10.0.0.1.8.1"])
-    (arguments.zone, arguments.node) = (Array("b".utf8), Array("n".utf8))
+    arguments.zone = Array("b".utf8)
+    arguments.node = Array("n".utf8)
     let answer = try peer.run(REGISTER_DS.self, arguments)
     let place = [answer.zone, answer.rack, answer.node].map { String(decoding: $0, as: UTF8.self) }
     #expect(place == ["a", "1", "n"])

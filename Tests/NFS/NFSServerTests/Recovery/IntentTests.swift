@@ -46,7 +46,11 @@ import XDR
   init() throws {
     tree.change(try tree.root()) { $0.mode = 0o777 }
     file = tree.add("old")
-    tree.change(file) { ($0.uid, $0.mode, $0.extended) = (1000, 0o666, [Array("old".utf8): []]) }
+    tree.change(file) {
+      $0.uid = 1000
+      $0.mode = 0o666
+      $0.extended = [Array("old".utf8): []]
+    }
     client = try TestClient(TestServer(tree: tree, intents: store))
   }
 

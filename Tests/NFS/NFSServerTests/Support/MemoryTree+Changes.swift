@@ -98,7 +98,10 @@ extension MemoryTree {
     let umask = attributes.modeUmask.map { $0.mode & ~$0.umask }
     var node = Node(
       type: type, parent: directory.id, mode: attributes.mode ?? umask ?? 0o600)
-    if case .sys(let uid, let gid, _) = caller.principal { (node.uid, node.gid) = (uid, gid) }
+    if case .sys(let uid, let gid, _) = caller.principal {
+      node.uid = uid
+      node.gid = gid
+    }
     if let size = attributes.size {
       node.content = Array(repeating: 0, count: Int(size))
     }
@@ -334,7 +337,10 @@ extension MemoryTree {
   /// Simulates evicting a file from the page cache, which also discards any pending writeback
   /// error.
   func forget(_ object: Object) {
-    change(object) { ($0.isDirty, $0.isDoomed) = (false, false) }
+    change(object) {
+      $0.isDirty = false
+      $0.isDoomed = false
+    }
   }
 
   var dataLossCount: UInt32 { losses.load(ordering: .relaxed) }

@@ -153,7 +153,10 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
 
   /// Makes two objects aliases of the same file.
   func makeOne(_ first: Object, _ second: Object) {
-    twins.withLock { ($0[first.handle], $0[second.handle]) = (second.handle, first.handle) }
+    twins.withLock {
+      $0[first.handle] = second.handle
+      $0[second.handle] = first.handle
+    }
   }
 
   func hasExports(for address: HostAddress) -> Bool { refusedAddress.withLock { $0 } != address }

@@ -46,8 +46,10 @@ final class TestClient {
     raw = try RawSession(parameters) {
       try #require(server.reply($0, caller: caller, connection: connection))
     }
-    (self.connection, self.caller) = (connection, caller)
-    (clientid, session) = (raw.clientid, raw.id)
+    self.connection = connection
+    self.caller = caller
+    clientid = raw.clientid
+    session = raw.id
     guard isThrough, server.operations.recovery.standing.graceLeft == .zero else { return }
     let clientid = clientid
     _ = server.sessions.withTable {

@@ -59,7 +59,9 @@ import Testing
   func sequential() async throws {
     try await Pair.with { pair in
       var read = Self.read(.direct)
-      (read.access, read.connectionCount, read.slotCount) = (.sequential, 1, 1)
+      read.access = .sequential
+      read.connectionCount = 1
+      read.slotCount = 1
       _ = try await Self.run(read, at: pair, turnLimit: 74)
       let offsets = pair.mds.seen.withLock { $0.reads.map { Int($0.offset) } }
       #expect(offsets == (0..<74).map { $0 % 73 * 4096 })
@@ -70,7 +72,8 @@ import Testing
   func longReplies() async throws {
     try await Pair.with { pair in
       var read = Self.read()
-      (read.readBytes, read.access) = (128 << 10, .sequential)
+      read.readBytes = 128 << 10
+      read.access = .sequential
       let result = try await Self.run(read, at: pair, checkInterval: 3)
       #expect(result.allTurns == 100)
       #expect(result.allBytes == 100 * 128 << 10)

@@ -16,7 +16,8 @@ func counts(
     report.counts.sentBytes = value(sent, place)
     report.counts.duplicateBytes = value(duplicates, place)
     var buckets = Array(repeating: 0, count: 18)
-    (buckets[3], buckets[12]) = (read[place] >> 20, slow)
+    buckets[3] = read[place] >> 20
+    buckets[12] = slow
     report.latencies = ["ram": Latencies(counts: buckets)]
     return CountsDocument.Peer(
       report, id: UInt64(place + 1), isUnresponsive: silent.contains(place))

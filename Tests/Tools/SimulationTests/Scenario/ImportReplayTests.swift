@@ -12,7 +12,9 @@ import Testing
     trace.files = ["big": 8 << 20, "unused/file": 100]
     func add(_ operation: ImportTrace.Step.Operation, _ path: String) {
       var step = ImportTrace.Step(operation, path)
-      (step.offset, step.count, step.thinkMicroseconds) = (0, 16 << 10, 1000)
+      step.offset = 0
+      step.count = 16 << 10
+      step.thinkMicroseconds = 1000
       trace.steps.append(step)
     }
     for directory in ["a", "b"] {

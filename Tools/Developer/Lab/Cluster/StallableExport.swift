@@ -13,7 +13,9 @@ public struct StallableExport: Sendable {
   /// - Throws: if a directory cannot be created.
   public init(for mds: Cluster.Server<MDSConfiguration>) throws {
     let directory = mds.node.network.directory
-    (source, path, pidFile) = (directory + "/source", directory + "/fuse", directory + "/fuse.pid")
+    source = directory + "/source"
+    path = directory + "/fuse"
+    pidFile = directory + "/fuse.pid"
     for folder in [source, path] {
       try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     }

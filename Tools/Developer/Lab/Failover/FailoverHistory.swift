@@ -47,8 +47,13 @@ public struct FailoverHistory: Sendable {
       _ worker: String, _ kind: Kind, _ file: String, from start: Double, to end: Double,
       value: Int = 0, error: Int32 = 0
     ) {
-      (self.worker, self.kind, self.file) = (worker, kind, file)
-      (self.start, self.end, self.value, self.error) = (start, end, value, error)
+      self.worker = worker
+      self.kind = kind
+      self.file = file
+      self.start = start
+      self.end = end
+      self.value = value
+      self.error = error
     }
 
     public var description: String {

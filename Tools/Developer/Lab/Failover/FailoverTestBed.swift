@@ -58,8 +58,10 @@ public final class FailoverTestBed {
     let candidates = hosts.map { host in
       let mds = cluster.makeMDS(host.name, on: host)
       var configuration = mds.configuration
-      (configuration.listen, configuration.gossip.listen) = ("0.0.0.0:2049", "0.0.0.0:7946")
-      (configuration.advertise, configuration.leaseSeconds) = (service, leaseSeconds)
+      configuration.listen = "0.0.0.0:2049"
+      configuration.gossip.listen = "0.0.0.0:7946"
+      configuration.advertise = service
+      configuration.leaseSeconds = leaseSeconds
       configuration.locality.node = host.name
       configuration.exports = [
         Export(path: root, isWritable: true, squash: .none),

@@ -145,7 +145,8 @@ public struct TraceReplay {
   private mutating func open(_ path: String) async throws -> PnfsClient.OpenFile {
     let (directory, name) = try await parent(of: path)
     let file = try await client.open(name, in: directory, wantsLayout: usesLayouts)
-    (files[path], handles[path]) = ((file, true), file.handle)
+    files[path] = (file, true)
+    handles[path] = file.handle
     return file
   }
 

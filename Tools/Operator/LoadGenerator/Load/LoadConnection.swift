@@ -60,7 +60,8 @@ final class LoadConnection {
     socket: PlainSocket, sessionid: Sessionid4, slotCount: Int, sequenceid: UInt32, firstTurn: Int,
     recordBytes: Int, kerberos: GSSClient? = nil
   ) {
-    (self.socket, self.kerberos) = (socket, kerberos)
+    self.socket = socket
+    self.kerberos = kerberos
     self.sessionid = sessionid
     slots = (0..<slotCount).map {
       Slot(sequenceid: $0 == 0 ? sequenceid : 0, turn: firstTurn + $0)

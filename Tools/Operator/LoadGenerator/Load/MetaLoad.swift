@@ -181,7 +181,8 @@ extension PlainSession {
         !ofFiles || (try? FileAttributes(decoding: entry.attrs))?.type == .NF4REG
       }.map(\.name)
       guard !reply.eof, let last = reply.entries.last else { break }
-      (cookie, verifier) = (last.cookie, reply.cookieverf)
+      cookie = last.cookie
+      verifier = reply.cookieverf
     }
     return Array(names.prefix(limit))
   }

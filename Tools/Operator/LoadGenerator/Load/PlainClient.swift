@@ -44,7 +44,8 @@ public final class PlainClient {
     parameters.backChannel.maxrequests = 1
     if createSequence == nil {
       let client = try channel.call(EXCHANGE_ID.self, parameters.exchangeId, as: identity.machine)
-      (clientid, createSequence) = (client.clientid, client.sequenceid)
+      clientid = client.clientid
+      createSequence = client.sequenceid
     }
     let sequence = createSequence ?? 0
     let made = try channel.call(

@@ -12,7 +12,9 @@ public final class PlainSession {
     public let size: UInt64
 
     public init(handle: NfsFh4, stateid: Stateid4, size: UInt64) {
-      (self.handle, self.stateid, self.size) = (handle, stateid, size)
+      self.handle = handle
+      self.stateid = stateid
+      self.size = size
     }
   }
 

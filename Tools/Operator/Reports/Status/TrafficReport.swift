@@ -21,7 +21,9 @@ public struct TrafficReport: Encodable, Sendable {
     init(_ now: TrafficDocument.Operation, since before: TrafficDocument.Operation?, _ span: Double)
     {
       let latencies = (now.latencies ?? Latencies()) - (before?.latencies ?? Latencies())
-      (name, total, totalErrors) = (now.name, now.count, now.errors)
+      name = now.name
+      total = now.count
+      totalErrors = now.errors
       operationsPerSecond = growth(now.count, before?.count) / span
       errorsPerSecond = growth(now.errors, before?.errors) / span
       meanSeconds = latencies.count > 0 ? latencies.sumSeconds / Double(latencies.count) : nil
@@ -52,7 +54,8 @@ public struct TrafficReport: Encodable, Sendable {
     ) {
       let requests = growth(now.requests, before?.requests)
       let seconds: Double = max(0, now.seconds - (before?.seconds ?? 0))
-      (self.name, total) = (name, now)
+      self.name = name
+      total = now
       requestsPerSecond = requests / span
       readBytesPerSecond = growth(now.readBytes, before?.readBytes) / span
       writtenBytesPerSecond = growth(now.writtenBytes, before?.writtenBytes) / span

@@ -63,7 +63,10 @@ final class CoherenceClient: CoherenceParty {
   }
 
   func start() {
-    (opens, delegations, layouts, mustReclaim) = ([:], [:], [:], [:])
+    opens = [:]
+    delegations = [:]
+    layouts = [:]
+    mustReclaim = [:]
     signedLayouts = [:]
     writable = nil
     session.restart()
@@ -105,7 +108,9 @@ final class CoherenceClient: CoherenceParty {
     // Reclaim the opens and their delegations. All other state is lost.
     mustReclaim = opens.reduce(into: [:]) { $0[$1.key] = delegations[$1.key] != nil }
     let cached = delegations
-    (opens, delegations, layouts) = ([:], [:], [:])
+    opens = [:]
+    delegations = [:]
+    layouts = [:]
     reclaim(cached)
   }
 
@@ -467,7 +472,10 @@ final class CoherenceClient: CoherenceParty {
     attributes.size =
       UInt64.random(in: 0..<4, using: &world.random)
       * UInt64(CoherenceTree.blockBytes)
-    if world.chance(1, in: 3) { (attributes.size, attributes.mode) = (nil, 0o644) }
+    if world.chance(1, in: 3) {
+      attributes.size = nil
+      attributes.mode = 0o644
+    }
     let wanted = Fattr4(attributes)
     session.call(
       { builder in

@@ -94,7 +94,9 @@ public struct CoherenceHistory {
       // Break the reference cycles.
       world.end()
       for session in cast.sessions { session.end() }
-      (cast.server, cast.peers, cast.clients) = (nil, [], [])
+      cast.server = nil
+      cast.peers = []
+      cast.clients = []
     }
     cast.startServer()
     let server = { [weak cast] in cast?.server }
@@ -171,7 +173,8 @@ public struct CoherenceHistory {
       let number = Int.random(in: 0..<cast.peers.count, using: &world.random)
       for host in [cast.peers[number].host, cast.clients[number].host] {
         world.note("\(host.name) is cut off until \(until.sinceOrigin.inSeconds - 1000)")
-        (host.sendingCutUntil, host.receivingCutUntil) = (until, until)
+        host.sendingCutUntil = until
+        host.receivingCutUntil = until
       }
     case 11:
       world.note("the server's disk fails until \(until.sinceOrigin.inSeconds - 1000)")

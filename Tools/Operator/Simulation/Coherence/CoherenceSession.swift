@@ -125,7 +125,8 @@ final class CoherenceSession {
 
   /// Replaces the connection and retransmits all outstanding requests.
   func reconnect(to route: Route = .current) {
-    (self.route, heldUntil) = (route, .zero)
+    self.route = route
+    heldUntil = .zero
     let previous = connection
     connection = world.newConnection()
     isConnected = false

@@ -32,7 +32,8 @@ extension CoherenceTree: NamespaceMutation {
   func scan(_ directory: UInt64, isStable: (Object) -> Bool) -> DirectoryObject {
     func described(_ id: UInt64) -> Fattr4 {
       var attributes = FileAttributes()
-      (attributes.fileid, attributes.change) = (id, changeAttribute(of: id))
+      attributes.fileid = id
+      attributes.change = changeAttribute(of: id)
       return Fattr4(attributes)
     }
     let entries = listing(of: directory).sorted { $0.key.lexicographicallyPrecedes($1.key) }

@@ -240,8 +240,9 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
   func attributes(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
     let version = try version(of: object)
     var attributes = FileAttributes()
-    (attributes.type, attributes.change, attributes.size) =
-      (object.type, version.change, version.size)
+    attributes.type = object.type
+    attributes.change = version.change
+    attributes.size = version.size
     attributes.fileid = object.id
     return attributes
   }

@@ -185,7 +185,9 @@ final class CoherenceWorld: @unchecked Sendable {
     note("all faults have ended")
     isCalm = true
     for host in hosts {
-      (host.stoppedUntil, host.sendingCutUntil, host.receivingCutUntil) = (.zero, .zero, .zero)
+      host.stoppedUntil = .zero
+      host.sendingCutUntil = .zero
+      host.receivingCutUntil = .zero
     }
   }
 

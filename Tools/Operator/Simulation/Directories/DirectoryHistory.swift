@@ -134,7 +134,9 @@ public struct DirectoryHistory {
       // Break the reference cycles.
       world.end()
       for session in cast.sessions { session.end() }
-      (cast.origin, cast.peers, cast.writers) = (nil, [], [])
+      cast.origin = nil
+      cast.peers = []
+      cast.writers = []
     }
     cast.startServer(servesMetadata: true)
     let origin = { [weak cast] in cast?.origin }

@@ -10,7 +10,10 @@ final class DirectoryOracle {
   private let tree: CoherenceTree
   private var contents: [ObjectName: DirectoryObject] = [:]
 
-  init(_ world: CoherenceWorld, _ tree: CoherenceTree) { (self.world, self.tree) = (world, tree) }
+  init(_ world: CoherenceWorld, _ tree: CoherenceTree) {
+    self.world = world
+    self.tree = tree
+  }
 
   func count(_ event: DirectoryHistory.Event) { outcome.counts[event, default: 0] += 1 }
 

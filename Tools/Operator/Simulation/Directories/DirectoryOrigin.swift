@@ -16,7 +16,10 @@ final class DirectoryOrigin {
 
   init(_ server: CoherenceServer, _ oracle: DirectoryOracle, flaw: DirectoryFlaw?) {
     let world = server.world
-    (self.server, self.world, self.oracle, self.flaw) = (server, world, oracle, flaw)
+    self.server = server
+    self.world = world
+    self.oracle = oracle
+    self.flaw = flaw
     // Limits this low make the MDS evict objects and the log overflow.
     objectLimit = world.chance(1, in: 4) ? 2 : .max
     let log = DirectoryLog(

@@ -32,7 +32,9 @@ final class DirectoryPeer: CoherenceParty {
     _ world: CoherenceWorld, number: UInt8, _ oracle: DirectoryOracle, flaw: DirectoryFlaw?,
     others: @escaping () -> [DirectoryPeer], origin: @escaping () -> DirectoryOrigin?
   ) {
-    (self.world, self.oracle, self.flaw) = (world, oracle, flaw)
+    self.world = world
+    self.oracle = oracle
+    self.flaw = flaw
     self.others = others
     clockRate = flaw == .slowClock ? 0.5 : .random(in: 0.996...1.004, using: &world.random)
     host = CoherenceHost("peer \(number)")
@@ -49,7 +51,8 @@ final class DirectoryPeer: CoherenceParty {
     follower = DirectoryFollower()
     // The smaller cache holds two directories.
     cache = DirectoryCache(entryLimit: world.chance(1, in: 3) ? 14 : 64)
-    (isSyncing, isSyncWanted) = (false, false)
+    isSyncing = false
+    isSyncWanted = false
     session.restart()
     scheduleRenewal()
     scheduleCall()
@@ -82,7 +85,8 @@ final class DirectoryPeer: CoherenceParty {
   private func requestSync() {
     isSyncWanted = true
     guard !isSyncing, session.isConnected else { return }
-    (isSyncing, isSyncWanted) = (true, false)
+    isSyncing = true
+    isSyncWanted = false
     requestCount += 1
     let (request, sentAt, resets) = (requestCount, now, follower.resets)
     let (epoch, position) = follower.acknowledged

@@ -23,7 +23,9 @@ final class DirectoryWriter: CoherenceParty {
     _ world: CoherenceWorld, _ tree: CoherenceTree, number: UInt8, _ oracle: DirectoryOracle,
     server: @escaping () -> CoherenceServer?
   ) {
-    (self.world, self.tree, self.oracle) = (world, tree, oracle)
+    self.world = world
+    self.tree = tree
+    self.oracle = oracle
     let host = CoherenceHost("writer \(number)")
     session = CoherenceSession(
       world, name: host.name,

@@ -250,7 +250,8 @@ public struct Cluster<Node: SimulatedNode> {
         _ = network.notices.take(event.a)
         return
       }
-      (node, peer) = (Int(connection.source), Int(connection.destination))
+      node = Int(connection.source)
+      peer = Int(connection.destination)
     }
     guard !hold(event, node) else { return }
     _ = network.notices.take(event.a)

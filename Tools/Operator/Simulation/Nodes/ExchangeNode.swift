@@ -272,7 +272,8 @@ public struct ExchangeNode: SimulatedNode {
       apply(exchange?.statusReplied(by: member, isQueued: isQueued, now: now), &context)
     case .load(let load):
       if load.slowDownloader == Self.id(of: node) {
-        (isReportedSlow, reportedReceived) = (true, -1)
+        isReportedSlow = true
+        reportedReceived = -1
       }
       setLoad(load, of: member)
     case .nfsReply:

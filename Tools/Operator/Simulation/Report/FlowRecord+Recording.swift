@@ -101,7 +101,8 @@ extension FlowRecord {
     var (mds, peers) = (0.0, 0.0)
     return [Sample(seconds: 0, mdsBytes: 0, peerBytes: 0)]
       + sent.enumerated().map { index, bytes in
-        (mds, peers) = (mds + bytes.mds, peers + bytes.peers)
+        mds = mds + bytes.mds
+        peers = peers + bytes.peers
         return Sample(
           seconds: Double(index + 1) * step, mdsBytes: Int(mds.rounded()),
           peerBytes: Int(peers.rounded()))

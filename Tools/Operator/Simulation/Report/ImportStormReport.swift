@@ -55,7 +55,8 @@ public struct ImportStormReport: Hashable, Sendable, Codable {
     let together = run(scenario, part: part)
     fileCount = replay.readFileCount
     thinkSeconds = replay.thinkTime / .seconds(1)
-    (self.alone, self.together) = (alone, together)
+    self.alone = alone
+    self.together = together
     if alone.storm.isComplete, together.storm.isComplete, let one = alone.slowestSeconds, one > 0 {
       slowestOverAlone = together.slowestSeconds.map { $0 / one }
     }

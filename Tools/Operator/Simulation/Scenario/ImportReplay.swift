@@ -80,7 +80,9 @@ private struct ColdPeer {
   var thinkNanoseconds: Int64 = 0
 
   init(_ trace: ImportTrace, blockBytes: Int, compressionRatio: Double) {
-    (self.trace, self.blockBytes, self.compressionRatio) = (trace, blockBytes, compressionRatio)
+    self.trace = trace
+    self.blockBytes = blockBytes
+    self.compressionRatio = compressionRatio
     readAhead = ReadAhead(blockBytes: blockBytes)
     let paths = trace.directories + Array(trace.files.keys) + Array(trace.links.keys)
     entries = Dictionary(grouping: paths.sorted(), by: Self.parent)
@@ -187,7 +189,8 @@ private struct ColdPeer {
     if let known = blocks[name] { return known }
     let new = blockCount..<blockCount + (bytes + blockBytes - 1) / blockBytes
     files.append(FileSet.File(name: name, bytes: bytes, compressionRatio: compressionRatio))
-    (blocks[name], blockCount) = (new, new.upperBound)
+    blocks[name] = new
+    blockCount = new.upperBound
     return new
   }
 }

@@ -31,7 +31,8 @@ public struct CacheSimulation {
 
   /// - Parameter cacheBytes: the size of each node's cache, at least 1 MiB.
   public init(files: FileSet, cacheBytes: [Int], seed: UInt64 = 1) {
-    (self.files, random) = (files, SeededGenerator(seed: seed))
+    self.files = files
+    random = SeededGenerator(seed: seed)
     caches = cacheBytes.map { SimulatedCache(quotaBytes: $0) }
     fetchers = Array(repeating: 0, count: files.blockCount)
     arrange()
@@ -50,7 +51,8 @@ public struct CacheSimulation {
   @discardableResult
   public mutating func runEpoch(of read: Range<Int>) -> Counts {
     let start = Instant(sinceOrigin: .seconds(60 * epochCount))
-    (counts, epochCount) = (Counts(), epochCount + 1)
+    counts = Counts()
+    epochCount = epochCount + 1
     let nodes = caches.indices.filter { caches[$0] != nil }
     for (position, file) in read.shuffled(using: &random).enumerated() {
       let now = start + .seconds(60) * position / read.count

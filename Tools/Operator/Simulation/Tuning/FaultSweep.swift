@@ -67,7 +67,9 @@ public struct FaultSweep: Sendable {
     guard undisturbed.isComplete, let length = undisturbed.makespanSeconds,
       let start = counters.peers.map(\.startSeconds).min()
     else { return nil }
-    (self.scenario, self.policy, self.seed) = (scenario, policy, seed)
+    self.scenario = scenario
+    self.policy = policy
+    self.seed = seed
     milliseconds = Int(1000 * (start + 0.05 * length))...Int(1000 * (start + 0.9 * length))
   }
 

@@ -33,8 +33,10 @@ extension Workload {
   ) -> (cluster: Cluster<ExchangeNode>, counters: StormCounters) {
     var (peer, origin) = (Exchange.Settings(), OriginExchange.Settings())
     policy.apply(to: &peer)
-    (peer.tracker.chunkBlocks, origin.tracker.chunkBlocks) = (chunkBlocks, chunkBlocks)
-    (peer.tracker.disabled, peer.uploads.disabled) = (disabled, disabled)
+    peer.tracker.chunkBlocks = chunkBlocks
+    origin.tracker.chunkBlocks = chunkBlocks
+    peer.tracker.disabled = disabled
+    peer.uploads.disabled = disabled
     origin.uploads.disabled.formUnion(disabled)
     policy.apply(to: &origin)
     return runWithExchange(
