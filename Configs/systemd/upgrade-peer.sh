@@ -5,6 +5,7 @@ unit=p2pnfs-peer.service
 systemctl is-active --quiet $unit &&
   timeout 5 cmp -s /run/p2pnfs/unit /usr/lib/systemd/system/$unit &&
   supervisor=$(systemctl show --value -p MainPID $unit) &&
+  [ "$supervisor" -gt 0 ] &&
   old=$(pgrep -n -P "$supervisor") &&
   kill -USR2 "$supervisor" || exit 1
 
