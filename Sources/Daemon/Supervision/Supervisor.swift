@@ -17,7 +17,8 @@ import Synchronization
 /// SIGUSR2 upgrades a peer in place. The supervisor executes the installed program while the old
 /// child still serves, and then replaces that child, so mounts wait for only one process to start.
 public struct Supervisor {
-  /// The environment variable that carries the child's PID and the sockets through an upgrade.
+  /// The environment variable that carries the child's PID, its heartbeat pipe and the sockets
+  /// through an upgrade.
   private static let upgradeVariable = "P2PNFSD_UPGRADE"
 
   /// It is resolved at the start, because /proc/self/exe keeps naming a file that was replaced.
@@ -80,11 +81,13 @@ public struct Supervisor {
     let inherited = (ProcessInfo.processInfo.environment[Self.upgradeVariable] ?? "")
       .split(separator: " ").compactMap { Int32($0) }
     unsetenv(Self.upgradeVariable)
-    let sockets = try Sockets(
-      kept: keptSockets + inherited.dropFirst().filter { fcntl($0, F_SETFD, FD_CLOEXEC) == 0 })
+    for descriptor in inherited.dropFirst() { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
+    let sockets = try Sockets(kept: keptSockets + inherited.dropFirst(2))
+    let heartbeat = PipeEnd(inherited.dropFirst().first ?? -1)
     _ = supervision.handle(.keepsSocket(!sockets.kept.isEmpty))
     let previous = inherited.first.flatMap { $0 > 0 && waitpid($0, nil, WNOHANG) == 0 ? $0 : nil }
-    var child = try previous.map { Child(pid: $0, heartbeat: PipeEnd(-1)) } ?? start(sockets)
+    if previous == nil { heartbeat.close() }
+    var child = try previous.map { Child(pid: $0, heartbeat: heartbeat) } ?? start(sockets)
     defer { child.heartbeat.close() }
     var firstEvents: [SupervisorState.Event]? = previous == nil ? nil : [.adopted]
     while true {
@@ -125,9 +128,10 @@ public struct Supervisor {
   /// Replaces this process's program. It returns only if that fails.
   private func execute(keeping child: Child, _ sockets: Sockets) {
     logger.notice("upgrading in place", metadata: ["program": "\(installedProgram)"])
-    let numbers = ([child.pid] + sockets.kept).map(String.init)
+    let descriptors = [child.heartbeat.descriptor] + sockets.kept
+    let numbers = ([child.pid] + descriptors).map(String.init)
     setenv(Self.upgradeVariable, numbers.joined(separator: " "), 1)
-    for socket in sockets.kept { _ = fcntl(socket, F_SETFD, 0) }
+    for descriptor in descriptors { _ = fcntl(descriptor, F_SETFD, 0) }
     // The new program inherits this thread's signal mask, and has no handlers at first.
     var none = sigset_t()
     pthread_sigmask(SIG_SETMASK, &none, nil)

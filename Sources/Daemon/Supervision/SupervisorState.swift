@@ -51,7 +51,7 @@ struct SupervisorState {
   static let stableBeats = 60
   /// The maximum restart delay, in checks. It is at most one while mounts may be waiting.
   static let longestDelay = 32
-  /// The number of checks that an adopted child has to end. It exceeds the limits of a shutdown.
+  /// The number of checks that an adopted child has to end after it has closed its heartbeat pipe.
   static let replacementLimit = 30
 
   private enum Phase {
@@ -112,7 +112,8 @@ struct SupervisorState {
       return [.start]
     case .running where isReplacing:
       missedChecks += 1
-      return missedChecks == Self.replacementLimit ? [.kill] : []
+      return missedChecks == (isShuttingDown ? Self.replacementLimit : Self.checkLimit)
+        ? [.kill] : []
     case .running:
       // There is no timeout before the first heartbeat, because opening a large cache is slow.
       guard beats > 0, !isShuttingDown else { return [] }

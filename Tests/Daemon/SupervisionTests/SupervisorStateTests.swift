@@ -44,7 +44,10 @@ import Testing
   func upgraded() {
     var supervision = SupervisorState()
     #expect(supervision.handle(.adopted) == [.forward(SIGINT)])
-    #expect(checks(SupervisorState.replacementLimit, &supervision) == [.kill])
+    #expect(checks(SupervisorState.checkLimit, &supervision) == [.kill])
+    supervision = after(.adopted, .shuttingDown)
+    #expect(checks(SupervisorState.replacementLimit - 1, &supervision).isEmpty)
+    #expect(supervision.handle(.check) == [.kill])
     #expect(supervision.handle(.ended(.signal(SIGKILL))).last == .start)
     #expect(supervision.handle(.ended(.code(0))) == [.finish(0)])
     supervision = after(.adopted, .signal(SIGTERM))
