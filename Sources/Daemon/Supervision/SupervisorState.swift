@@ -63,6 +63,7 @@ struct SupervisorState {
   private var beats = 0
   private var missedChecks = 0
   private var isShuttingDown = false
+  private var isReloadPending = false
   private(set) var isStopping = false
   private(set) var isReplacing = false
   private var nextDelay = 0
@@ -81,7 +82,7 @@ struct SupervisorState {
       beats += 1
       missedChecks = 0
       if beats == Self.stableBeats { nextDelay = 0 }
-      return []
+      return exchange(&isReloadPending, with: false) ? [.forward(SIGHUP)] : []
     case .check: return check()
     case .shuttingDown:
       isShuttingDown = true
@@ -93,6 +94,10 @@ struct SupervisorState {
     case .adopted:
       isReplacing = true
       return [.forward(SIGINT)]
+    // A child that is starting has no handler yet, so the signal would kill it.
+    case .signal(SIGHUP) where beats == 0:
+      isReloadPending = true
+      return []
     // The supervisor of an MDS holds its place in the election, which a new program would lose.
     case .signal(SIGUSR2): return isStopping || restartStatus != nil ? [] : [.execute]
     case .signal(let signal):

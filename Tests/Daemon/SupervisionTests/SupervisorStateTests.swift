@@ -55,6 +55,14 @@ import Testing
     #expect(supervision.handle(.ended(.code(0))) == [.finish(0)])
   }
 
+  @Test("a reload waits until the child has started")
+  func earlyReload() {
+    var supervision = SupervisorState()
+    #expect(supervision.handle(.signal(SIGHUP)).isEmpty)
+    #expect(supervision.handle(.beat) == [.forward(SIGHUP)])
+    #expect(supervision.handle(.beat).isEmpty)
+  }
+
   @Test("each heartbeat resets the timeout")
   func beating() {
     var supervision = SupervisorState()
