@@ -1,4 +1,5 @@
 # docs/guides/kubernetes.md explains the installation. "clients" and "exports" are required.
+# "p2pnfs config example mds --all" describes every key of mds.yml; use "peer" for peer.yml.
 
 image:
   # Where you pushed the release's image, such as registry.example.org/p2pnfs.
