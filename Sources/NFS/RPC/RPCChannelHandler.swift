@@ -78,10 +78,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Whether part of a record has arrived and the rest is being read.
   private var isIncomplete = false
   private var recordCount = 0
-  private var wakingBytes = WakingBytes()
-  /// The socket's current SO_RCVLOWAT.
-  private var setWakingBytes = 1
-  private var isChoosingWakingBytes = false
   /// Small replies batched for the next flush; nil if there are none.
   private var gathered: ByteBuffer?
   private(set) var writtenBytes = 0
@@ -223,7 +219,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
         "closing connection: received data is not valid RPC", metadata: ["error": "\(error)"])
       return context.close(promise: nil)
     }
-    if isEncrypted { chooseWakingBytesSoon(context) } else { chooseWakingBytes(context) }
     countRequest(context)
   }
 
@@ -287,31 +282,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       }
       account.setCalls(callsInFlight)
     }
-  }
-
-  /// Chooses the watermark once for all that has arrived, which TLS delivers in many steps.
-  private func chooseWakingBytesSoon(_ context: ChannelHandlerContext) {
-    guard !isChoosingWakingBytes, isIncomplete || setWakingBytes > 1 else { return }
-    isChoosingWakingBytes = true
-    context.eventLoop.assumeIsolated().execute {
-      self.isChoosingWakingBytes = false
-      self.context.map(self.chooseWakingBytes)
-    }
-  }
-
-  /// Raises SO_RCVLOWAT while much of a record is outstanding, to avoid a wakeup per packet.
-  private func chooseWakingBytes(_ context: ChannelHandlerContext) {
-    // Some of the missing bytes may already be here, in an incomplete TLS record.
-    let undecrypted = isEncrypted ? TLSRecord.limitBytes : 0
-    let missing = isIncomplete ? max(0, assembler.missingBytes - undecrypted) : 0
-    guard missing > 0 || setWakingBytes > 1 else { return }
-    let bytes = wakingBytes.next(missingBytes: missing, now: context.eventLoop.now)
-    guard bytes != setWakingBytes else { return }
-    setWakingBytes = bytes
-    let lowWater = ChannelOptions.Types.SocketOption(
-      level: .socket, name: NIOBSDSocket.Option(rawValue: SO_RCVLOWAT))
-    // A failure only causes more wakeups.
-    try? context.channel.syncOptions?.setOption(lowWater, value: .init(bytes))
   }
 
   // MARK: Backpressure
