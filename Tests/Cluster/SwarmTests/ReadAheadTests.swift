@@ -163,15 +163,6 @@ private struct ReadingClient {
     #expect(client.fetchedOverAsked < 1.2)
   }
 
-  @Test("a sparsely read block is loaded once its reader proves to be dense")
-  func dense() {
-    var client = ReadingClient()
-    let first = client.read(500 * mib, 4096)
-    client.scan(from: 100 * mib, 4 * mib)
-    #expect(first.pageBytes != nil)
-    #expect(client.held[0]?.contains(2000) == true)
-  }
-
   @Test("a small file is loaded whole")
   func smallFile() {
     var client = ReadingClient()

@@ -244,13 +244,6 @@ public struct ReadAhead: Sendable {
         chosen.append(UInt32(index))
       }
       run.prefetchEnd = max(run.prefetchEnd, min(size, end * blockBytes))
-      // The client now reads most of what is loaded. Another node may read other pages of these
-      // blocks, so load them in full, or it would have to ask the MDS.
-      if 6 * (reader.wastedBytes(run) + blockBytes) <= reader.askedBytes,
-        let index = reader.skipped.popLast(), load(Int(index))
-      {
-        chosen.append(index)
-      }
       return chosen
     }
   }
