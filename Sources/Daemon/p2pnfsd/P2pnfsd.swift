@@ -137,6 +137,8 @@ struct P2pnfsd: AsyncParsableCommand {
     watch: ConfigurationWatch?
   ) async throws {
     signal(SIGPIPE, SIG_IGN)
+    // Only a peer's supervisor upgrades in place, but pkill signals every process.
+    signal(SIGUSR2, SIG_IGN)
     // Blocks and RPC records are below these thresholds and are allocated and freed constantly.
     clinux_keep_freed_memory(4 << 20, 16 << 20)
     switch settings {
