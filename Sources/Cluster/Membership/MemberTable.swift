@@ -164,7 +164,7 @@ struct MemberTable: Sendable {
     }
   }
 
-  /// A lower bound on the time of the oldest death in the table.
+  /// A lower bound on the earliest time at which a member of the table was declared dead.
   var oldestDeath: Instant? { deaths.first?.at }
 
   /// Returns a random member that failed rather than left, or nil if a few attempts find none.

@@ -230,6 +230,7 @@ extension Problem.Kind {
     remedy: "stop the node if it was revoked; otherwise check both hosts' certificates and clocks")
   static let certificateExpiring = Problem.Kind(
     "certificate_expiring", summary: "a certificate has expired or expires soon",
-    remedy: "replace a site certificate and send SIGHUP, or check the clock and the path to the MDS"
+    remedy: "replace a certificate of your own CA and send SIGHUP, or check the clock and the "
+      + "network to the MDS"
   )
 }

@@ -63,6 +63,7 @@ struct DirectoryView: Sendable {
   }
 
   /// Returns an entry if it is not being changed, and clients have not seen another version of it.
+  /// - Throws: a `Detour` otherwise.
   mutating func usable(_ file: ListedFile, now: Instant) throws(Detour) -> ListedFile {
     let currentAt = cache[revalidationOf: file.source]?.currentAt
     guard file.flags.contains(.stable),

@@ -171,7 +171,7 @@ final class MountStore: Sendable {
   {
     if file.descriptor >= 0 { close(file.descriptor) }
     file = File()
-    // A file that already exists could belong to another user.
+    // Remove any leftover file, because another user could own it.
     unlink(path + ".new")
     guard !all.isEmpty else { return unlink(path) == 0 || errno == ENOENT }
     file.descriptor = open(path + ".new", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
