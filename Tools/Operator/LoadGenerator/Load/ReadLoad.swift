@@ -58,7 +58,18 @@ public struct ReadLoad: Sendable {
     var reader = client
     var handle = file.handle
     if route == .layout {
-      let location = try opener.layout(of: file)
+      let location: (server: ServerAddress, handle: NfsFh4)
+      do {
+        location = try opener.layout(of: file)
+      } catch ClientError.status(.NFS4ERR_BADLAYOUT, _) {
+        // An idle MDS serves a large file itself until a second client wants it.
+        var other = identity
+        other.owner.ownerid += " (second)".utf8
+        defer { try? PlainClient.forget(other, at: server) }
+        let session = try PlainClient(server, as: other).session(slotCount: 1)
+        _ = try session.layout(of: session.open(name, in: directory))
+        location = try opener.layout(of: file)
+      }
       reader = PlainClient(location.server, as: identity, role: .data)
       handle = location.handle
     }
