@@ -42,6 +42,9 @@ extension ProcessTests {
       let peer = try await cluster.peer.start { $0.advertise = [wrong, local] }
       try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
       #expect(try await selected(cluster) == ["\(local).8.1"])
+      try await waitUntil("the probe of the other address has ended") {
+        try await !mds.problems("address_unreachable", cause: "advertises").isEmpty
+      }
       #expect(
         try await mds.problems("address_unreachable", cause: "advertises").map(\.subject) == [
           "\(wrong):2049"
@@ -125,7 +128,7 @@ extension ProcessTests {
       try await waitUntil("the wrong key is listed") {
         try await mds.problems("wrong_cluster_key").map(\.subject) == [bad]
       }
-      #expect(mds.logTail.contains("wrong_cluster_key"))
+      try await waitUntil("it is logged") { mds.logTail.contains("wrong_cluster_key") }
       #expect(try await command(["status"], cluster).contains("the same cluster key"))
 
       let copy = try await cluster.strangerPeer.start { $0.advertise = [good] }
@@ -203,6 +206,9 @@ extension ProcessTests {
       let second = try await cluster.peer.start()
       try await waitUntil("the peer knows the MDS at its public address") {
         second.log.dropFirst(logged).contains("gossip=\(outer):7946")
+      }
+      try await waitUntil("the MDS has probed the peer") {
+        try await mds.status().peers.allSatisfy { $0.state != "probing" }
       }
       #expect(try await mds.status().peers.map(\.state) == ["registered"])
       #expect(try await second.problems("address_unreachable", cause: "announces").isEmpty)

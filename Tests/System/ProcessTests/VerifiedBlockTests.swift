@@ -65,6 +65,8 @@ extension ProcessTests {
       for record in try records(cluster) { try forge(record, from: previous) }
       compromised = try await cluster.peer.start()
 
+      // On a busy host, the victim would otherwise give up on the other peer and ask the MDS.
+      cluster.strangerPeer.configuration.merge("placement.hedge_after: 60s")
       // A peer skips a sender after its first wrong block, until it is restarted.
       for kind in Forgery.allCases {
         let victim = try await cluster.strangerPeer.start()
@@ -81,9 +83,11 @@ extension ProcessTests {
         try await eventually("the victim has rejected the \(kind) block") {
           try await victim.metric("corrupt_peer_blocks_total") > 0
         }
+        try await eventually("the MDS has received a report") {
+          try await mds.metric("corruption_reports_total") > 0
+        }
         await victim.kill()
       }
-      #expect(try await mds.metric("corruption_reports_total") > 0)
     }
 
     private func forge(_ record: Record, from genuine: [Record]) throws {
