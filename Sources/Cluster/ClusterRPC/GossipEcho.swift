@@ -1,8 +1,8 @@
 import GossipCipher
 import NIOCore
 import NIOPosix
-import Synchronization
 import Support
+import Synchronization
 
 /// Tests UDP to a gossip port with an authenticated round trip, without joining the cluster.
 public enum GossipEcho {

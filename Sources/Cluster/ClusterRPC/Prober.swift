@@ -1,10 +1,10 @@
-import Support
 import ClusterWire
 import Logging
 import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
+import Support
 
 /// Tests the network by connecting to members, without joining the cluster. Each test uses a
 /// connection of its own and ends within seconds.

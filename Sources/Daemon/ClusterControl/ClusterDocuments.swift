@@ -1,13 +1,13 @@
-import Origin
 import AdminAPI
 import AdminServer
 import Dispatch
 import Logging
+import Origin
 import Placement
 import PosixVFS
+import Support
 import Synchronization
 import Telemetry
-import Support
 
 extension Problem.Kind {
   static let jobsNotSaved = Self(

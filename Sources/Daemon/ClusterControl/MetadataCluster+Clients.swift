@@ -3,8 +3,8 @@ import AdminServer
 import NFSServer
 import NFSState
 import Settings
-import Telemetry
 import Support
+import Telemetry
 
 /// Lists clients with their state, and evicts them.
 extension MetadataCluster {

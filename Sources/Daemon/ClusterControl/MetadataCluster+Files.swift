@@ -1,13 +1,13 @@
-import Origin
-import Coherence
 import AdminAPI
 import AdminServer
 import Availability
 import ClusterWire
+import Coherence
 import NFSServer
 import NFSState
 import NFSv4
 import ONCRPC
+import Origin
 import Placement
 import PosixVFS
 import Settings

@@ -1,8 +1,8 @@
 import AdminAPI
 import AdminServer
 import Placement
-import Telemetry
 import Support
+import Telemetry
 
 /// The queries of the tuning tools, and trials of placement policies.
 extension MetadataCluster {

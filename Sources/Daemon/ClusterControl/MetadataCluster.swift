@@ -1,4 +1,3 @@
-import PosixVFS
 import AdminAPI
 import AdminServer
 import Dispatch
@@ -7,6 +6,7 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
+import PosixVFS
 import Settings
 import Support
 import Swarm

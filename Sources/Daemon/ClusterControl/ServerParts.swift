@@ -1,7 +1,7 @@
-import Origin
 import Logging
 import NFSServer
 import NFSSessions
+import Origin
 import PosixVFS
 import RPC
 import Support

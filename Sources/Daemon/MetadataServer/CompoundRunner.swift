@@ -1,5 +1,4 @@
 import ClusterControl
-import Origin
 import ClusterWire
 import Dispatch
 import NFSServer
@@ -7,6 +6,7 @@ import NFSSessions
 import NFSv4
 import NIOCore
 import ONCRPC
+import Origin
 import PosixVFS
 import RPC
 import Support

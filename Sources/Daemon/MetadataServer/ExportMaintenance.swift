@@ -1,8 +1,8 @@
-import Origin
-import PosixVFS
 import CLinux
 import NFSServer
 import NFSSessions
+import Origin
+import PosixVFS
 import Support
 import Synchronization
 

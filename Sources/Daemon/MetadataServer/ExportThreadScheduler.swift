@@ -1,6 +1,6 @@
-import Origin
 import NFSServer
 import NIOCore
+import Origin
 
 /// Runs the NFS server's blocking work on `ExportThreads`.
 struct ExportThreadScheduler: ExportScheduler {

@@ -1,13 +1,13 @@
-import Origin
+import Availability
 import ClusterNode
 import ClusterRPC
-import Availability
 import GossipCipher
 import Logging
 import Membership
 import NFSServer
 import NFSv4
 import NIOCore
+import Origin
 import RPC
 import Settings
 import Support

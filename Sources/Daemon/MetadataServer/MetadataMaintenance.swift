@@ -1,5 +1,4 @@
 import ClusterControl
-import Origin
 import Dispatch
 import Logging
 import NFSServer
@@ -7,6 +6,7 @@ import NFSSessions
 import NFSState
 import NFSv4
 import NIOPosix
+import Origin
 import PosixVFS
 import RPC
 import Settings

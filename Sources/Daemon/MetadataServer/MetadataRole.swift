@@ -1,7 +1,5 @@
-import ClusterControl
-import StateStorage
-import Origin
 import AdminServer
+import ClusterControl
 import ClusterRPC
 import Glibc
 import Kerberos
@@ -13,10 +11,12 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity
+import Origin
 import PosixVFS
 import RPC
 import ServiceLifecycle
 import Settings
+import StateStorage
 import Support
 import Synchronization
 import Telemetry

@@ -1,6 +1,4 @@
 import ClusterControl
-import StateStorage
-import Origin
 import ClusterNode
 import ClusterRPC
 import ClusterWire
@@ -14,10 +12,12 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
+import Origin
 import Placement
 import PosixVFS
 import RPC
 import Settings
+import StateStorage
 import Support
 import Synchronization
 import Telemetry

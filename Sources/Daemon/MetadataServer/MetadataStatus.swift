@@ -1,12 +1,12 @@
-import ClusterControl
-import StateStorage
 import AdminAPI
 import AdminServer
+import ClusterControl
 import NFSServer
 import NFSState
 import NodeIdentity
 import Placement
 import Settings
+import StateStorage
 import Support
 import Telemetry
 

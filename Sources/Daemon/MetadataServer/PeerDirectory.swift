@@ -1,8 +1,8 @@
 import ClusterControl
-import Origin
 import ClusterRPC
 import NFSServer
 import NFSv4
+import Origin
 import PosixVFS
 import RPC
 import Support

@@ -1,9 +1,9 @@
-import StateStorage
-import Origin
-import PosixVFS
 import Logging
 import NFSServer
 import NFSv4
+import Origin
+import PosixVFS
+import StateStorage
 import Synchronization
 
 /// The periodic work of recovery: it ends the grace period, polls for local changes and flushes

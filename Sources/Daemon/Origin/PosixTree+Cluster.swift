@@ -1,8 +1,8 @@
-import Support
 import ClusterNode
 import ClusterWire
 import Crypto
 import PosixVFS
+import Support
 
 /// Values that the MDS derives from the exported tree to describe itself to clients and peers.
 extension PosixTree {

@@ -1,6 +1,6 @@
-import PeerNFS
-import PeerCache
 import Dispatch
+import PeerCache
+import PeerNFS
 import Synchronization
 import Telemetry
 

@@ -1,6 +1,6 @@
-import Supervision
 import BlockStore
 import Glibc
+import Supervision
 import Telemetry
 
 /// Opens the disk cache of a starting peer. If that fails or takes long, the peer starts without

@@ -1,14 +1,14 @@
-import PeerNFS
-import PeerCache
 import AdminAPI
 import ClusterNode
 import ClusterRPC
+import Dispatch
 import Glibc
 import GossipCipher
-import Dispatch
 import Membership
 import NFSv4
 import NIOCore
+import PeerCache
+import PeerNFS
 import RPC
 import Settings
 import Support

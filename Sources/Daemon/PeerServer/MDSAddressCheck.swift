@@ -1,9 +1,9 @@
-import PeerNFS
-import Support
 import ClusterRPC
 import Logging
 import NIOCore
+import PeerNFS
 import Settings
+import Support
 import Synchronization
 import Telemetry
 

@@ -1,12 +1,9 @@
-import PeerNFS
-import PeerCache
-import Supervision
-import Coherence
 import AdminServer
 import BlockStore
 import ClusterNode
 import ClusterRPC
 import ClusterWire
+import Coherence
 import Logging
 import NFSSessions
 import NFSv4
@@ -14,9 +11,12 @@ import NIOCore
 import NIOPosix
 import NodeIdentity
 import ONCRPC
+import PeerCache
+import PeerNFS
 import RPC
 import ServiceLifecycle
 import Settings
+import Supervision
 import Support
 import Swarm
 import Synchronization

@@ -1,4 +1,3 @@
-import PeerCache
 import AdminAPI
 import ClusterRPC
 import ClusterWire
@@ -6,6 +5,7 @@ import FoundationEssentials
 import Logging
 import NFSv4
 import NIOCore
+import PeerCache
 import Placement
 import Settings
 import Support

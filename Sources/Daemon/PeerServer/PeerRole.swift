@@ -1,5 +1,3 @@
-import PeerCache
-import Supervision
 import AdminServer
 import BlockStore
 import Glibc
@@ -7,9 +5,11 @@ import Logging
 import NIOCore
 import NIOPosix
 import NodeIdentity
+import PeerCache
 import RPC
 import ServiceLifecycle
 import Settings
+import Supervision
 import Support
 import Synchronization
 import Telemetry

@@ -1,13 +1,13 @@
-import PeerNFS
-import PeerCache
-import Coherence
 import AdminAPI
 import AdminServer
 import BlockStore
 import ClusterNode
+import Coherence
 import Glibc
 import NFSSessions
 import NodeIdentity
+import PeerCache
+import PeerNFS
 import RPC
 import Settings
 import Support

@@ -1,9 +1,9 @@
-import PeerNFS
-import PeerCache
-import Supervision
 import AdminAPI
 import ClusterNode
 import Glibc
+import PeerCache
+import PeerNFS
+import Supervision
 import Synchronization
 
 /// The operator's control over whether clients and other peers are directed to this peer.

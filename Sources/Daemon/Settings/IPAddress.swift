@@ -1,5 +1,5 @@
-import Support
 import Glibc
+import Support
 
 /// An IPv4 or IPv6 address. An IPv4-mapped IPv6 address (`::ffff:a.b.c.d`) is converted to IPv4, so
 /// that a client has the same address on a dual-stack socket as on an IPv4 socket.

@@ -1,6 +1,3 @@
-import PeerCache
-import Supervision
-import StateStorage
 import AdminServer
 import ArgumentParser
 import CLinux
@@ -11,9 +8,12 @@ import Logging
 import MetadataServer
 import NodeIdentity
 import ONCRPC
+import PeerCache
 import PeerServer
 import ServiceLifecycle
 import Settings
+import StateStorage
+import Supervision
 import Support
 import Synchronization
 import Telemetry

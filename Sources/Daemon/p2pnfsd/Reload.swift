@@ -1,9 +1,9 @@
-import Supervision
 import AdminServer
 import Dispatch
 import Glibc
 import Logging
 import Settings
+import Supervision
 
 /// Reloads the configuration on SIGHUP. The cluster keys and the settings that can change at run
 /// time are applied immediately; other changes are logged as requiring a restart. If the

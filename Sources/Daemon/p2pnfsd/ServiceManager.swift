@@ -1,5 +1,5 @@
-import Supervision
 import Glibc
+import Supervision
 
 /// The service manager's notification socket (sd_notify(3)).
 enum ServiceManager {

@@ -1,5 +1,5 @@
-import Synchronization
 import Support
+import Synchronization
 
 /// Tracks how long a data server may serve without hearing from the MDS. The lease runs from the
 /// time the last request with a successful SEQUENCE was *sent*, minus `margin`. The MDS starts the

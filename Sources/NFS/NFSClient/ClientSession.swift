@@ -2,9 +2,9 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
+import Support
 import Synchronization
 import XDR
-import Support
 
 /// The owner of a ``ClientSession``, which decides when to connect, renew and recover.
 ///

@@ -3,8 +3,8 @@ import NFSSessions
 import NFSState
 import NFSv4
 import NIOCore
-import Support
 import Placement
+import Support
 import VFS
 import XDR
 

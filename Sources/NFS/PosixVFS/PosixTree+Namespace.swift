@@ -182,7 +182,6 @@ extension PosixTree: AttributeReading {
 
 /// What the exports' definitions and the files' permissions allow.
 extension PosixTree {
-
   public func peersAllowed(
     for object: PosixObject
   ) -> (@Sendable (_ address: HostAddress) -> Bool)? {

@@ -1,5 +1,5 @@
-import Support
 import NIOCore
+import Support
 import XDR
 
 /// Requests consecutive blocks of one chunk from a peer or the MDS. Block `index + i` gets its own

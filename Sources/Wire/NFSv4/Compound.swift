@@ -271,7 +271,6 @@ public typealias CompoundResults = CompoundResultsOf<NfsOpnum4>
 public typealias CbCompoundResults = CompoundResultsOf<NfsCbOpnum4>
 
 extension CompoundResultsOf where Opnum == NfsOpnum4 {
-
   /// Decodes the result of the next operation.
   /// - Throws: `status` if the operation failed or the server did not reach it.
   public mutating func next<Op: NfsOperation>(

@@ -1,8 +1,8 @@
 import Logging
+import Support
 import Synchronization
 import Telemetry
 import Testing
-import Support
 
 private final class Environment: Sendable {
   let now = Mutex(Instant.zero)

@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import BlockCache
-import Support
 
 @Suite struct BlockDirectoryTests {
   @Test(

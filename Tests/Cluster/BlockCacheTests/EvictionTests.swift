@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import BlockCache
-import Support
 
 /// The trade-off between S3-FIFO and SIEVE.
 @Suite struct EvictionTests {

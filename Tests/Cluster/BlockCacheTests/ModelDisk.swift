@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import BlockCache
-import Support
 
 /// An index over a simulated disk. It performs every step, checks after each that the files fit the
 /// quota, and tracks each block's location.

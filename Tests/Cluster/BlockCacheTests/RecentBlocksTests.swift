@@ -1,8 +1,8 @@
 import NIOCore
+import Support
 import Testing
 
 @testable import BlockCache
-import Support
 
 @Suite struct RecentBlocksTests {
   private func key(_ index: UInt32) -> BlockKey {

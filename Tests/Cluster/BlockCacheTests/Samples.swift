@@ -1,7 +1,7 @@
 import NIOCore
+import Support
 
 @testable import BlockCache
-import Support
 
 /// A key of file number `file`, version `change`, block `index`.
 func key(_ file: UInt64, _ index: UInt32 = 0, change: UInt64 = 1) -> BlockKey {

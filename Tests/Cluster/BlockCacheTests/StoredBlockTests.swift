@@ -1,8 +1,8 @@
 import NIOCore
+import Support
 import Testing
 
 @testable import BlockCache
-import Support
 
 @Suite struct StoredBlockTests {
   @Test("XXH3-128 matches the reference vectors")

@@ -1,5 +1,5 @@
-import Support
 import NIOCore
+import Support
 import Testing
 
 @testable import ClusterRPC

@@ -1,6 +1,6 @@
 import Membership
-import Testing
 import Support
+import Testing
 
 private func isDelivered(_ event: SwimDirective) -> Bool {
   if case .delivered = event { true } else { false }

@@ -1,8 +1,8 @@
+import Support
 import Testing
 
 @testable import GossipCipher
 @testable import Membership
-import Support
 
 /// Checks the bytes in `docs/reference/gossip-protocol.md`, which other implementations use as test
 /// vectors.

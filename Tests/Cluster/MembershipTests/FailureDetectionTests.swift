@@ -1,7 +1,7 @@
 import Membership
+import Support
 import TestSupport
 import Testing
-import Support
 
 @Suite struct FailureDetectionTests {
   @Test(

@@ -1,8 +1,8 @@
+import Support
 import Testing
 
 @testable import GossipCipher
 @testable import Membership
-import Support
 
 /// A member's paths on a network where each transport works or does not.
 private struct PathBench {

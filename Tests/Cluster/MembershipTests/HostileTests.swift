@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import Membership
-import Support
 
 /// Builds a datagram from a real or invented node.
 private func datagram(

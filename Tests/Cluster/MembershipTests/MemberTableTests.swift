@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import Membership
-import Support
 
 @Suite struct MemberTableTests {
   private func table(limit: Int = 100) -> MemberTable { MemberTable(limit: limit, pool: nil) }

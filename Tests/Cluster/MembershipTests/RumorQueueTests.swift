@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import Membership
-import Support
 
 /// A queue whose items are 20 bytes long.
 private final class TestQueue {

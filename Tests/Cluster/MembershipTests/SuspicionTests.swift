@@ -1,7 +1,7 @@
+import Support
 import Testing
 
 @testable import Membership
-import Support
 
 @Suite struct SuspicionTests {
   private func suspicion(memberCount: Int, settings: SwimSettings = .lan) -> Suspicion {

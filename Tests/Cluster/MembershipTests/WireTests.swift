@@ -1,8 +1,8 @@
+import Support
 import Testing
 
 @testable import GossipCipher
 @testable import Membership
-import Support
 
 private func decodeRecord(_ bytes: [UInt8]) throws(GossipError) -> MemberRecord {
   try MemberRecord(decoding: GossipReader(bytes))

@@ -1,7 +1,7 @@
 import Availability
-
 import Placement
 import Support
+
 @testable import Swarm
 
 /// The block size in these tests.

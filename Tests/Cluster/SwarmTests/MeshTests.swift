@@ -1,7 +1,7 @@
-import Testing
-
 import Placement
 import Support
+import Testing
+
 @testable import Swarm
 
 /// Several peers and the MDS exchanging messages on a virtual clock.

@@ -1,7 +1,7 @@
 import Foundation
+import Placement
 import Testing
 
-import Placement
 @testable import Swarm
 
 @Suite struct PolicyTests {

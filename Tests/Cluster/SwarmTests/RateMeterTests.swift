@@ -1,6 +1,6 @@
+import Support
 import Swarm
 import Testing
-import Support
 
 @Suite struct RateMeterTests {
   /// A meter with its cumulative counts, sampled every half second.

@@ -1,7 +1,7 @@
-import Testing
-
 import Placement
 import Support
+import Testing
+
 @testable import Swarm
 
 @Suite struct RendezvousTests {

@@ -1,6 +1,6 @@
+import Placement
 import Testing
 
-import Placement
 @testable import Swarm
 
 @Suite struct SlowDownloadersTests {

@@ -1,4 +1,3 @@
-@testable import ClusterControl
 import FoundationEssentials
 import NIOCore
 import Synchronization
@@ -7,6 +6,7 @@ import Testing
 
 @testable import AdminAPI
 @testable import AdminServer
+@testable import ClusterControl
 
 /// A fake MDS with one file and one job.
 private final class Cluster: ClusterSource {

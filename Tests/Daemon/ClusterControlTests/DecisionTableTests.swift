@@ -1,8 +1,8 @@
-@testable import ClusterControl
 import Support
 import Testing
 
 @testable import AdminAPI
+@testable import ClusterControl
 
 @Suite struct DecisionTableTests {
   private func decision(ago: Double = 1) -> DecisionDocument {

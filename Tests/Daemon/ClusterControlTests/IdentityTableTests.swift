@@ -1,8 +1,9 @@
-@testable import ClusterControl
 import ClusterRPC
 import ClusterWire
 import Support
 import Testing
+
+@testable import ClusterControl
 
 @Suite struct IdentityTableTests {
   private static let keys = JoinKeys([[1]])

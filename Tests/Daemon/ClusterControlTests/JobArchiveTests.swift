@@ -1,10 +1,11 @@
-@testable import ClusterControl
 import AdminAPI
 import Foundation
 import PosixVFS
 import Support
 import TestSupport
 import Testing
+
+@testable import ClusterControl
 
 @Suite final class JobArchiveTests {
   private static let files = (0..<600).map { JobFile(handle: "\($0)", change: .max, size: 10) }

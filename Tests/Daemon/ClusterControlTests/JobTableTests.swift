@@ -1,7 +1,8 @@
-@testable import ClusterControl
-import Support
 import AdminAPI
+import Support
 import Testing
+
+@testable import ClusterControl
 
 @Suite struct JobTableTests {
   private static let files = (0..<1250).map { JobFile(handle: "\($0)", change: 1, size: 10) }

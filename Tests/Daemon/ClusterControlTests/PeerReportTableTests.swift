@@ -1,9 +1,10 @@
-@testable import ClusterControl
 import AdminAPI
 import Support
 import Telemetry
 import TestReports
 import Testing
+
+@testable import ClusterControl
 
 @Suite struct PeerReportTableTests {
   private func table(_ reports: [(PeerReport, MemberID, Double)]) -> PeerReportTable {

@@ -1,10 +1,10 @@
-@testable import ClusterControl
 import Placement
 import Support
 import TestReports
 import Testing
 
 @testable import AdminAPI
+@testable import ClusterControl
 
 @Suite struct PolicyRolloutTests {
   private let chains = Self.policy { $0.fanoutCost = 40 }

@@ -1,6 +1,7 @@
-@testable import ClusterControl
-import Testing
 import Support
+import Testing
+
+@testable import ClusterControl
 
 @Suite struct ProbeScheduleTests {
   @Test("the number of concurrent probes is bounded")

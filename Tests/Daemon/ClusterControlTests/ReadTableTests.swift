@@ -1,7 +1,7 @@
-@testable import ClusterControl
 import Testing
 
 @testable import AdminAPI
+@testable import ClusterControl
 
 @Suite struct ReadTableTests {
   private func report(_ runs: [ReadReport.Run], size: UInt64 = 1 << 20) -> ReadReport {

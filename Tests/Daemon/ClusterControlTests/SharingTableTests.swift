@@ -1,7 +1,8 @@
-@testable import ClusterControl
 import AdminAPI
 import Support
 import Testing
+
+@testable import ClusterControl
 
 @Suite struct SharingTableTests {
   private let exports = [SharingTable.Export(id: 1, path: "/home")]

@@ -1,8 +1,9 @@
-@testable import ClusterControl
 import NFSv4
 import NIOCore
 import Support
 import Testing
+
+@testable import ClusterControl
 
 @Suite struct UnsharedPathsTests {
   private var paths = UnsharedPaths()

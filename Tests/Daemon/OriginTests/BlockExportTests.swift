@@ -1,4 +1,3 @@
-@testable import Origin
 import BlockCache
 import ClusterNode
 import ClusterWire
@@ -13,6 +12,7 @@ import Telemetry
 import Testing
 import VFS
 
+@testable import Origin
 @testable import PosixVFS
 @testable import TestTree
 

@@ -1,7 +1,6 @@
-@testable import Origin
+import Availability
 import ClusterRPC
 import ClusterWire
-import Availability
 import Glibc
 import Logging
 import NFSServer
@@ -17,6 +16,7 @@ import TestPKI
 import TestSupport
 import Testing
 
+@testable import Origin
 @testable import PosixVFS
 @testable import TestMember
 @testable import TestTree

@@ -1,8 +1,7 @@
-@testable import Origin
-import Coherence
 import BlockCache
 import ClusterNode
 import ClusterWire
+import Coherence
 import Foundation
 import Logging
 import NFSServer
@@ -17,6 +16,7 @@ import Telemetry
 import Testing
 import VFS
 
+@testable import Origin
 @testable import PosixVFS
 @testable import TestTree
 

@@ -1,7 +1,7 @@
-@testable import Origin
 import Support
 import Testing
 
+@testable import Origin
 @testable import PosixVFS
 
 @Suite struct ExcludedNamesTests {

@@ -1,9 +1,10 @@
-@testable import Origin
 import Dispatch
 import NIOPosix
+import Support
 import Synchronization
 import Testing
-import Support
+
+@testable import Origin
 
 @Suite(.timeLimit(.minutes(1))) struct ExportThreadsTests {
   private final class Clock: Sendable {

@@ -1,7 +1,8 @@
-@testable import Origin
 import PosixVFS
 import Support
 import Testing
+
+@testable import Origin
 
 @Suite struct LendersTests {
   private var lenders = Lenders()

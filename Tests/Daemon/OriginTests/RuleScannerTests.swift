@@ -1,4 +1,3 @@
-@testable import Origin
 import Dispatch
 import Glibc
 import Logging
@@ -7,6 +6,7 @@ import Support
 import TestSupport
 import Testing
 
+@testable import Origin
 @testable import PosixVFS
 @testable import TestTree
 

@@ -1,12 +1,12 @@
-@testable import Origin
-import Synchronization
 import Dispatch
 import Glibc
 import NFSv4
 import Support
+import Synchronization
 import Testing
 import VFS
 
+@testable import Origin
 @testable import PosixVFS
 @testable import TestTree
 

@@ -1,7 +1,8 @@
-@testable import PeerCache
 import NFSv4
 import NIOCore
 import Testing
+
+@testable import PeerCache
 
 @Suite struct FileUsesTests {
   private func file(_ number: Int) -> NfsFh4 { NfsFh4(ByteBuffer(integer: number)) }

@@ -1,9 +1,10 @@
-@testable import PeerNFS
-@testable import PeerCache
 import Coherence
 import NFSv4
 import NIOCore
 import Testing
+
+@testable import PeerCache
+@testable import PeerNFS
 
 @Suite struct ObjectReadTests {
   private static let blockBytes = 10

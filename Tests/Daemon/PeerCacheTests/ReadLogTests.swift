@@ -1,7 +1,8 @@
-@testable import PeerCache
 import AdminAPI
 import Support
 import Testing
+
+@testable import PeerCache
 
 @Suite struct ReadLogTests {
   private func add(

@@ -1,6 +1,7 @@
-@testable import PeerCache
 import Support
 import Testing
+
+@testable import PeerCache
 
 @Suite struct UndeliveredBytesTests {
   private func block(_ index: UInt32 = 0) -> BlockKey {

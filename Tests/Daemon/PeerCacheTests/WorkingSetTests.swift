@@ -1,6 +1,7 @@
-@testable import PeerCache
 import Support
 import Testing
+
+@testable import PeerCache
 
 @Suite struct WorkingSetTests {
   @Test("unused blocks stop the prefetch until a client reads them or they expire")

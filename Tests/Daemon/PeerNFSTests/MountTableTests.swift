@@ -1,6 +1,5 @@
-@testable import PeerNFS
-import Coherence
 import ClusterWire
+import Coherence
 import Foundation
 import NFSv4
 import NIOCore
@@ -9,6 +8,8 @@ import Telemetry
 import TestSupport
 import Testing
 import VFS
+
+@testable import PeerNFS
 
 @Suite struct MountTableTests {
   private static let handle = NfsFh4(ByteBuffer(string: "file"))

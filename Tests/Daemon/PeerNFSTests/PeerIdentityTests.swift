@@ -1,10 +1,11 @@
-@testable import PeerNFS
 import Foundation
 import Logging
 import NodeIdentity
 import Support
 import TestSupport
 import Testing
+
+@testable import PeerNFS
 
 @Suite struct PeerIdentityTests {
   private func number(_ directory: String, machine: String) -> String {

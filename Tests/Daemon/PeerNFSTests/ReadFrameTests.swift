@@ -1,9 +1,10 @@
-@testable import PeerNFS
 import NFSv4
 import NIOCore
 import ONCRPC
 import Testing
 import XDR
+
+@testable import PeerNFS
 
 @Suite struct ReadFrameTests {
   private static let read = READ4args(

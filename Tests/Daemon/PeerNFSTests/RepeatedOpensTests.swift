@@ -1,6 +1,7 @@
-@testable import PeerNFS
 import Support
 import Testing
+
+@testable import PeerNFS
 
 @Suite struct RepeatedOpensTests {
   @Test("a program that starts on each of 128 cores opens only a few of its files at the MDS")

@@ -1,5 +1,5 @@
-import Support
 import Settings
+import Support
 import Testing
 
 @Suite struct ExportSettingsTests {

@@ -1,8 +1,8 @@
-@testable import StateStorage
 import Support
 import Testing
 
 @testable import MetadataServer
+@testable import StateStorage
 
 /// Three servers and a model of etcd. Each request and each reply is a separate step, and a server
 /// can stall between any two.

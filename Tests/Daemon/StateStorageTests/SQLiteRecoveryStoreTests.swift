@@ -1,4 +1,3 @@
-@testable import StateStorage
 import Foundation
 import GRDB
 import Glibc
@@ -9,6 +8,8 @@ import NFSState
 import Synchronization
 import TestSupport
 import Testing
+
+@testable import StateStorage
 
 extension TemporaryDirectory {
   fileprivate var database: String { path + "/" + SQLiteRecoveryStore.fileName }

@@ -1,6 +1,7 @@
-@testable import Supervision
 import Glibc
 import Testing
+
+@testable import Supervision
 
 @Suite struct SupervisorStateTests {
   private func after(_ events: SupervisorState.Event...) -> SupervisorState {

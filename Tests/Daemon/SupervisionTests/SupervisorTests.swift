@@ -1,9 +1,10 @@
-@testable import Supervision
 import Foundation
 import Glibc
 import Logging
 import TestSupport
 import Testing
+
+@testable import Supervision
 
 /// The tests run serially because signal handlers are process-wide.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct SupervisorTests {

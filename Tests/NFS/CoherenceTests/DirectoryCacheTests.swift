@@ -1,4 +1,3 @@
-@testable import Coherence
 import ClusterWire
 import NFSv4
 import NIOCore
@@ -6,6 +5,8 @@ import Support
 import Testing
 import VFS
 import XDR
+
+@testable import Coherence
 
 @Suite struct DirectoryCacheTests {
   private var cache = DirectoryCache(entryLimit: 100)

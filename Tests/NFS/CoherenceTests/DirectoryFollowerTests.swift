@@ -1,7 +1,8 @@
-@testable import Coherence
 import NFSv4
-import Testing
 import Support
+import Testing
+
+@testable import Coherence
 
 @Suite struct DirectoryFollowerTests {
   private var follower = DirectoryFollower()

@@ -1,8 +1,9 @@
-@testable import Coherence
 import NFSv4
 import Support
 import TestSupport
 import Testing
+
+@testable import Coherence
 
 /// A peer's copy of the log.
 private struct Follower {

@@ -1,7 +1,8 @@
-@testable import Coherence
 import NFSv4
 import NIOCore
 import Testing
+
+@testable import Coherence
 
 @Suite struct GrantStoreTests {
   private let previous = GrantKey(

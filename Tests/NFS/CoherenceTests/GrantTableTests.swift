@@ -1,7 +1,8 @@
-@testable import Coherence
 import NFSv4
 import NIOCore
 import Testing
+
+@testable import Coherence
 
 @Suite struct GrantTableTests {
   static func file(_ name: String, change: UInt64 = 1) -> BlockFile {

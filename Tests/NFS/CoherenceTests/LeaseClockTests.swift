@@ -1,6 +1,7 @@
-@testable import Coherence
-import Testing
 import Support
+import Testing
+
+@testable import Coherence
 
 @Suite struct LeaseClockTests {
   @Test("the lease is counted from when the renewing request was sent")

@@ -1,9 +1,10 @@
-@testable import Coherence
 import ClusterWire
 import NFSv4
 import NIOCore
 import Support
 import Testing
+
+@testable import Coherence
 
 /// Simulates jobs that start within a second, each on its own node. A job creates a log in a
 /// directory that is already distributed, and then looks up files there for a second.

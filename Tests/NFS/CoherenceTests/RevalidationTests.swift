@@ -1,6 +1,7 @@
-@testable import Coherence
 import Support
 import Testing
+
+@testable import Coherence
 
 @Suite struct RevalidationTests {
   /// Returns the verdict on an object that was checked at second 10.

@@ -1,8 +1,8 @@
 import NFSSessions
 import NFSv4
+import Support
 import TestSessions
 import Testing
-import Support
 
 @Suite struct SessionTableTests {
   @Test("a lease expires only after a full lease period without requests")

@@ -3,10 +3,10 @@ import NFSSessions
 import NFSState
 import NFSv4
 import NIOCore
+import Support
 import TestSessions
 import TestSupport
 import Testing
-import Support
 
 /// Allows a test a minute of its thread's CPU time. A limit on the wall clock would also count the
 /// time for which the test waits behind all others.

@@ -76,7 +76,6 @@ extension Trait where Self == ConditionTrait {
 }
 
 extension TreeFixture {
-
   /// Builds an image of files with equal sizes and times, each containing its own name, writes it
   /// over the file `image`, and mounts it.
   func mountImage(_ format: ImageFormat, of names: [String], at path: String) throws {

@@ -4,11 +4,11 @@ import Logging
 import NFSv4
 import NIOCore
 import NIOPosix
+import Support
 import Synchronization
 import Telemetry
 import TestSupport
 import Testing
-import Support
 
 @testable import PosixVFS
 

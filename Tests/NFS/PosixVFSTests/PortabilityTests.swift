@@ -118,5 +118,4 @@ extension TreeFixture {
     try SharedDirectory(fixture).remove(FilehandleKey.document)
     #expect(throws: PosixTreeError.self) { _ = try fixture.leader() }
   }
-
 }

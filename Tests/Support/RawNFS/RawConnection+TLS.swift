@@ -36,7 +36,6 @@ extension RawConnection {
     configuration.applicationProtocols = ["sunrpc"]
     return try NIOSSLContext(configuration: configuration)
   }
-
 }
 
 /// Runs TLS between a TCP socket and a local socket pair, so that blocking code can use it.

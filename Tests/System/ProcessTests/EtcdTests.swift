@@ -1,5 +1,3 @@
-@testable import ClusterControl
-@testable import StateStorage
 import Etcd
 import Foundation
 import Lab
@@ -9,6 +7,9 @@ import NFSSessions
 import NFSState
 import PosixVFS
 import Testing
+
+@testable import ClusterControl
+@testable import StateStorage
 
 private let timeout = Duration.seconds(30)
 private let quiet = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }

@@ -1,9 +1,10 @@
-@testable import ClusterControl
 import AdminAPI
 import Reports
 import Telemetry
 import TestReports
 import Testing
+
+@testable import ClusterControl
 
 @Suite struct ClusterReportTests {
   private func document() -> ClusterDocument {

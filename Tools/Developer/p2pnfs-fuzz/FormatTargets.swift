@@ -1,7 +1,7 @@
-import Coherence
 import Availability
 import BlockCache
 import ClusterWire
+import Coherence
 import GossipCipher
 import Membership
 import NFSState

@@ -1,8 +1,8 @@
-import Support
 import ClusterRPC
 import NIOCore
 import NIOPosix
 import Settings
+import Support
 
 /// Tests a node's connectivity on the real network: its key, TCP and UDP to other members, and its
 /// own addresses as other members see them. It works whether or not the daemon is running.

@@ -1,12 +1,12 @@
 import ArgumentParser
-import Terminal
-
-import struct Benchmarks.FlowPage
 import Commands
 import Foundation
 import Placement
 import Settings
 import Simulation
+import Terminal
+
+import struct Benchmarks.FlowPage
 
 /// Renders simulated and recorded runs as a web page with charts.
 struct ReportCommand: AsyncParsableCommand {

@@ -1,6 +1,6 @@
+import Availability
 import ClusterRPC
 import ClusterWire
-import Availability
 import GossipCipher
 import Logging
 import Membership

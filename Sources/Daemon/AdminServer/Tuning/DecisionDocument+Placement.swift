@@ -1,8 +1,8 @@
 import AdminAPI
 import FoundationEssentials
 import Placement
-import Swarm
 import Support
+import Swarm
 
 extension DecisionDocument {
   /// Converts a decision to the form used in peer reports: the time is an age in seconds, peers are

@@ -1,9 +1,9 @@
-import Origin
 import AdminAPI
 import AdminServer
 import NFSServer
 import NFSState
 import NFSv4
+import Origin
 import Placement
 import PosixVFS
 import Settings

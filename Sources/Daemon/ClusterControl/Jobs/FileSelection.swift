@@ -1,9 +1,9 @@
-import Origin
 import AdminAPI
 import AdminServer
 import ClusterWire
 import FoundationEssentials
 import NFSv4
+import Origin
 import PosixVFS
 import VFS
 

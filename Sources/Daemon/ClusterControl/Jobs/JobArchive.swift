@@ -1,7 +1,7 @@
 import AdminAPI
 import PosixVFS
-import Telemetry
 import Support
+import Telemetry
 
 /// The stored form of the `JobTable`. All methods block.
 ///

@@ -46,5 +46,4 @@ struct Refresh {
       "a peer does not respond, and may serve old data until its lease ends; see 'p2pnfs peers'"
     )
   }
-
 }

@@ -1,4 +1,3 @@
-import XDR
 import NFSServer
 import NFSSessions
 import NFSState
@@ -11,6 +10,7 @@ import Support
 import Synchronization
 import Telemetry
 import VFS
+import XDR
 
 extension Problem.Kind {
   static let clientWithoutLayouts = Self(

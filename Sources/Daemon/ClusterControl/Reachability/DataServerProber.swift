@@ -1,4 +1,3 @@
-import PosixVFS
 import ClusterRPC
 import ClusterWire
 import Logging
@@ -6,6 +5,7 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
+import PosixVFS
 import RPC
 import Settings
 import Support

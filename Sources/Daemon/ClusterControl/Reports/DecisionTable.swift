@@ -1,5 +1,5 @@
-import Support
 import AdminAPI
+import Support
 
 /// The MDS's table of recent tracker decisions from all nodes.
 struct DecisionTable: Sendable {

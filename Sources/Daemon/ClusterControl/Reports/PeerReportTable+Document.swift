@@ -1,5 +1,5 @@
-import Support
 import AdminAPI
+import Support
 import Telemetry
 
 extension Problem.Kind {

@@ -1,5 +1,5 @@
-import NFSv4
 import AdminAPI
+import NFSv4
 import Support
 import Telemetry
 

@@ -1,6 +1,5 @@
-import ClusterControl
-import StateStorage
 import AdminServer
+import ClusterControl
 import Etcd
 import Glibc
 import Logging
@@ -10,6 +9,7 @@ import NIOPosix
 import PosixVFS
 import ServiceLifecycle
 import Settings
+import StateStorage
 import Support
 import Telemetry
 

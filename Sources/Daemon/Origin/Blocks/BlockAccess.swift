@@ -5,9 +5,9 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
+import Placement
 import PosixVFS
 import Support
-import Placement
 import Swarm
 import Synchronization
 import Telemetry

@@ -1,4 +1,3 @@
-import PosixVFS
 import BlockCache
 import ClusterNode
 import ClusterWire
@@ -7,6 +6,7 @@ import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
+import PosixVFS
 import Support
 import Swarm
 import Synchronization

@@ -1,7 +1,7 @@
+import Availability
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import Availability
 import Logging
 import NFSServer
 import NFSState

@@ -1,6 +1,6 @@
-import RPC
 import BlockCache
 import Dispatch
+import RPC
 import Support
 import Synchronization
 

@@ -1,6 +1,6 @@
-import Coherence
 import ClusterNode
 import ClusterWire
+import Coherence
 import Dispatch
 import NFSServer
 import NFSv4

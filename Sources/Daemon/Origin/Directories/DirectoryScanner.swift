@@ -1,5 +1,5 @@
-import Coherence
 import ClusterWire
+import Coherence
 import Crypto
 import NFSServer
 import NFSv4

@@ -1,8 +1,8 @@
-import PosixVFS
 import Dispatch
 import Glibc
 import NFSv4
 import NIOCore
+import PosixVFS
 import Support
 import Synchronization
 import Telemetry

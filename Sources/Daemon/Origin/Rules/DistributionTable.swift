@@ -1,5 +1,5 @@
-import PosixVFS
 import NFSv4
+import PosixVFS
 import Support
 import XDR
 

@@ -1,9 +1,9 @@
-import PosixVFS
-import ONCRPC
-import VFS
 import NFSv4
+import ONCRPC
+import PosixVFS
 import Support
 import Synchronization
+import VFS
 
 /// The peers that may have a file, a directory object or a bundle.
 public enum Audience: Hashable, Sendable {
@@ -145,7 +145,6 @@ public final class ServeRules: Sendable {
     let file = FileID(hashing: object.handle.bytes)
     excludedNames.withLock { $0.insert(file) }
   }
-
 }
 
 extension ServeRules: TreeObserver {

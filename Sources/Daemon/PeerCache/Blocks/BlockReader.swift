@@ -1,7 +1,7 @@
-import Coherence
 import BlockCache
 import BlockStore
 import ClusterWire
+import Coherence
 import NIOCore
 import NIOPosix
 import RPC

@@ -1,7 +1,7 @@
-import Coherence
 import Availability
 import ClusterNode
 import ClusterWire
+import Coherence
 import NFSv4
 import NIOCore
 import NIOPosix

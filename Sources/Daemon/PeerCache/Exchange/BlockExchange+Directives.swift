@@ -1,8 +1,8 @@
-import Coherence
 import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
+import Coherence
 import Logging
 import NFSv4
 import NIOCore

@@ -1,8 +1,8 @@
+import Availability
 import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import Availability
 import NFSv4
 import NIOCore
 import RPC

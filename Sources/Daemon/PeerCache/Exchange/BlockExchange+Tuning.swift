@@ -1,5 +1,5 @@
-import AdminServer
 import AdminAPI
+import AdminServer
 import Placement
 import Support
 

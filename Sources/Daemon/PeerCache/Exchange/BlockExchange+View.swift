@@ -1,5 +1,5 @@
-import ClusterNode
 import Availability
+import ClusterNode
 import Dispatch
 import Membership
 import ONCRPC

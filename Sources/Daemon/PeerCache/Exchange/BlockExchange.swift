@@ -1,9 +1,9 @@
-import Coherence
+import Availability
 import BlockCache
 import BlockStore
 import ClusterNode
 import ClusterRPC
-import Availability
+import Coherence
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,5 +1,5 @@
-import Coherence
 import AdminAPI
+import Coherence
 import FoundationEssentials
 import Logging
 import NFSv4

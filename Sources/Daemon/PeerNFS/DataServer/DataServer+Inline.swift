@@ -1,10 +1,10 @@
-import PeerCache
 import ClusterWire
-import NFSSessions
 import Coherence
+import NFSSessions
 import NFSv4
 import NIOCore
 import ONCRPC
+import PeerCache
 import RPC
 import Support
 

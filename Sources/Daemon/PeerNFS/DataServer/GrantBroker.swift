@@ -1,9 +1,9 @@
-import PeerCache
-import Coherence
 import ClusterRPC
+import Coherence
 import NFSClient
 import NFSv4
 import NIOCore
+import PeerCache
 import Support
 import Synchronization
 

@@ -3,8 +3,8 @@ import NIOCore
 import NIOPosix
 import RPC
 import Settings
-import Telemetry
 import Support
+import Telemetry
 
 extension Problem.Kind {
   static let mdsEpochOutdated = Self(

@@ -1,15 +1,15 @@
-import Supervision
 import ClusterWire
+import Coherence
 import Logging
 import NFSClient
-import Coherence
 import NFSv4
 import NIOCore
 import RPC
 import Settings
+import Supervision
+import Support
 import Synchronization
 import Telemetry
-import Support
 
 /// Follows the leader among several metadata servers.
 extension MetadataClient {

@@ -1,6 +1,6 @@
-import Coherence
 import ClusterRPC
 import ClusterWire
+import Coherence
 import Logging
 import NFSClient
 import NFSv4
@@ -8,9 +8,9 @@ import NIOCore
 import ONCRPC
 import RPC
 import Settings
+import Support
 import Synchronization
 import Telemetry
-import Support
 
 /// The peer's NFS client for the MDS. It maintains one NFSv4.2 session with a backchannel,
 /// reconnects after failures, and registers the peer as a data server within that session.

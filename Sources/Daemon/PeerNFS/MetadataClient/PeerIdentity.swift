@@ -1,4 +1,3 @@
-import Supervision
 import ClusterRPC
 import Crypto
 import Foundation
@@ -6,6 +5,7 @@ import Glibc
 import Logging
 import NFSv4
 import NodeIdentity
+import Supervision
 import Support
 import Synchronization
 

@@ -1,10 +1,10 @@
-import PeerCache
-import Coherence
 import ClusterWire
+import Coherence
 import NFSSessions
 import NFSv4
 import NIOCore
 import ONCRPC
+import PeerCache
 import Support
 import VFS
 import XDR

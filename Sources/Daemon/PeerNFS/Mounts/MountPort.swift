@@ -1,9 +1,9 @@
-import Supervision
 import Glibc
 import NFSv4
 import NIOCore
 import RPC
 import Settings
+import Supervision
 import Support
 import Synchronization
 import Telemetry

@@ -1,7 +1,5 @@
-import PeerCache
-import Supervision
-import Coherence
 import ClusterWire
+import Coherence
 import Glibc
 import Logging
 import NFSSessions
@@ -9,7 +7,9 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
+import PeerCache
 import RPC
+import Supervision
 import Support
 import Synchronization
 import Telemetry

@@ -1,5 +1,5 @@
-import NFSClient
 import Coherence
+import NFSClient
 import NFSv4
 import NIOCore
 import Support

@@ -1,6 +1,6 @@
 import ClusterWire
-import NFSSessions
 import Coherence
+import NFSSessions
 import NFSv4
 import NIOCore
 import Support

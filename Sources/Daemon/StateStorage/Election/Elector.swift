@@ -2,8 +2,8 @@ import Dispatch
 import Etcd
 import Glibc
 import Logging
-import Telemetry
 import Support
+import Telemetry
 
 /// Runs an `Election` against etcd. It blocks a thread of its own, so that a busy server does not
 /// delay the renewal of its lease.

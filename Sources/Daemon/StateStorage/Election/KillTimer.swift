@@ -1,6 +1,6 @@
-import Settings
 import CLinux
 import Glibc
+import Settings
 import Support
 
 /// A kernel timer that sends SIGKILL to this process (timer_create(2)). It fires even if the

@@ -1,5 +1,5 @@
-import Settings
 import Glibc
+import Settings
 
 /// Prevents two metadata servers from sharing a state directory, where each would delete the
 /// other's client records.

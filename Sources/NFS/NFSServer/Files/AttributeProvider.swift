@@ -1,5 +1,5 @@
-import NFSSessions
 import ClusterWire
+import NFSSessions
 import NFSState
 import NFSv4
 import Support

@@ -2,9 +2,9 @@ import ClusterWire
 import NFSSessions
 import NFSState
 import NFSv4
+import Support
 import VFS
 import XDR
-import Support
 
 extension MetadataOperations {
   /// Runs LOCK. NFS4ERR_DENIED is followed by the conflicting lock.

@@ -1,6 +1,6 @@
+import NFSv4
 import Support
 import VFS
-import NFSv4
 
 extension MetadataOperations {
   /// RENAME (RFC 8881 §18.26) from the saved directory to the current one. It counts as a change of

@@ -1,6 +1,6 @@
-import Support
 import NFSv4
 import ONCRPC
+import Support
 import VFS
 
 extension SessionTable {

@@ -1,6 +1,6 @@
 import NFSv4
-import VFS
 import Support
+import VFS
 
 /// The byte-range locks held on one file, and the requests waiting for one (RFC 8881 §9.1 to §9.6).
 /// Locks are advisory and do not block reads or writes.

@@ -1,6 +1,6 @@
 import NFSv4
-import VFS
 import Support
+import VFS
 
 /// The part of a client's record that `LockTable` maintains.
 struct ClientLocks: Sendable {

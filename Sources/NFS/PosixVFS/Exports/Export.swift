@@ -1,7 +1,7 @@
-import Support
 import Glibc
 import NFSv4
 import ONCRPC
+import Support
 import Synchronization
 import VFS
 

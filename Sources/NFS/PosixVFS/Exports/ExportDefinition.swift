@@ -1,5 +1,5 @@
-import Support
 import Crypto
+import Support
 import VFS
 
 /// The configuration of one exported directory.

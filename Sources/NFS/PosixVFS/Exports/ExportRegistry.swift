@@ -1,8 +1,8 @@
-import Support
 import CLinux
 import Glibc
 import Logging
 import NFSv4
+import Support
 import Synchronization
 import Telemetry
 

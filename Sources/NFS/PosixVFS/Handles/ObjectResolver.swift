@@ -1,6 +1,6 @@
-import Synchronization
 import CLinux
 import NFSv4
+import Synchronization
 import VFS
 
 /// Turns filehandles, newly opened descriptors and pseudo file system nodes into cached objects.

@@ -1,7 +1,7 @@
 import Glibc
+import NFSv4
 import Support
 import Synchronization
-import NFSv4
 
 /// Opens exported objects and reads their status, reporting failures as NFS status codes.
 ///

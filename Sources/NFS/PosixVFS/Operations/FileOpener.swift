@@ -1,6 +1,6 @@
-import Synchronization
 import Glibc
 import NFSv4
+import Synchronization
 import VFS
 
 /// Opens regular files, and pins their objects in the cache while they are open.

@@ -1,6 +1,6 @@
 import CLinux
-import Glibc
 import Dispatch
+import Glibc
 import NFSv4
 import Synchronization
 

@@ -1,8 +1,7 @@
-@testable import PeerCache
-import Coherence
 import AdminAPI
 import ClusterNode
 import ClusterWire
+import Coherence
 import NFSv4
 import NIOCore
 import NIOPosix
@@ -14,6 +13,7 @@ import Testing
 import VFS
 
 @testable import BlockStore
+@testable import PeerCache
 
 /// The sources to which a peer attributes the bytes that it sends to clients.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct ByteSourceTests {

@@ -1,9 +1,9 @@
-@testable import PeerCache
 import ClusterWire
 import Support
 import TestSupport
 import Testing
 
+@testable import PeerCache
 @testable import TestBlocks
 
 @Suite(.timeLimit(.minutes(1))) struct CacheRulesTests {

@@ -1,9 +1,8 @@
-@testable import PeerCache
-import Coherence
 import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
+import Coherence
 import NFSServer
 import NIOCore
 import NIOPosix
@@ -15,6 +14,7 @@ import TestPKI
 import TestSupport
 import Testing
 
+@testable import PeerCache
 @testable import PeerServer
 @testable import TestMember
 

@@ -1,7 +1,6 @@
-@testable import PeerCache
-import Coherence
-import ClusterWire
 import Availability
+import ClusterWire
+import Coherence
 import NFSServer
 import NIOCore
 import NIOPosix
@@ -15,6 +14,7 @@ import Testing
 
 @testable import BlockStore
 @testable import ClusterRPC
+@testable import PeerCache
 @testable import TestMember
 
 /// A running exchange for member 1, with its cache and a scripted MDS.

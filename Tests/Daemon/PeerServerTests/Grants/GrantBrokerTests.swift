@@ -1,7 +1,5 @@
-@testable import PeerNFS
-@testable import PeerCache
-import Coherence
 import ClusterRPC
+import Coherence
 import NFSServer
 import NFSv4
 import NIOCore
@@ -9,12 +7,14 @@ import NIOPosix
 import NodeIdentity
 import ONCRPC
 import Settings
+import Support
 import Synchronization
 import TestSupport
 import Testing
-import Support
 
 @testable import NFSClient
+@testable import PeerCache
+@testable import PeerNFS
 
 @Suite struct GrantBrokerTests {
   @Test("no READ error makes the Linux client sleep, fail or send every READ twice")

@@ -1,9 +1,7 @@
-@testable import PeerNFS
-@testable import PeerCache
-import Coherence
 import AdminAPI
 import ClusterNode
 import ClusterRPC
+import Coherence
 import Foundation
 import NFSServer
 import NFSv4
@@ -16,6 +14,8 @@ import TestSupport
 import Testing
 
 @testable import BlockStore
+@testable import PeerCache
+@testable import PeerNFS
 @testable import PeerServer
 @testable import TestBlocks
 

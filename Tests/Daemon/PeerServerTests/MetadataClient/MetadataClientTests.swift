@@ -1,4 +1,3 @@
-@testable import PeerNFS
 import Coherence
 import Logging
 import NFSv4
@@ -11,6 +10,8 @@ import Synchronization
 import TestPKI
 import TestSupport
 import Testing
+
+@testable import PeerNFS
 
 @Suite(.timeLimit(.minutes(1))) struct MetadataClientTests {
   @Test(

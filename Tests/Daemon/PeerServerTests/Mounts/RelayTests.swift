@@ -1,4 +1,3 @@
-@testable import PeerNFS
 import Foundation
 import InProcessCluster
 import NFSv4
@@ -7,6 +6,8 @@ import ONCRPC
 import RawNFS
 import TestSupport
 import Testing
+
+@testable import PeerNFS
 
 /// Calls of a mount that the peer passes to the MDS. The export /rw is writable.
 @Suite struct RelayTests {

@@ -1,4 +1,3 @@
-@testable import PeerNFS
 import Logging
 import NFSv4
 import NIOCore
@@ -9,6 +8,7 @@ import Testing
 
 @testable import ClusterRPC
 @testable import NFSClient
+@testable import PeerNFS
 
 @Suite(.serialized, .timeLimit(.minutes(1))) struct PeerRoleTests {
   private static let routed = ScriptedMetadataServer.routedHandle

@@ -1,8 +1,8 @@
 import Placement
+import Support
 import Testing
 
 @testable import NFSServer
-import Support
 
 @Suite struct RankingCacheTests {
   private func question(_ last: UInt8, exportID: UInt32 = 1) -> RankingCache.Question {

@@ -1,5 +1,4 @@
 import NFSServer
-import NFSServer
 import NFSv4
 import Support
 import Testing

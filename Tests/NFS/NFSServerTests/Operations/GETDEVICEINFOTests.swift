@@ -1,7 +1,7 @@
-import Support
 import NFSServer
 import NFSv4
 import NIOCore
+import Support
 import Testing
 
 @Suite struct GETDEVICEINFOTests {

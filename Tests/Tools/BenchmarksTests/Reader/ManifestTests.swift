@@ -1,10 +1,10 @@
 import Foundation
 import NIOCore
+import Support
 import Testing
 
 @testable import Benchmarks
 @testable import ScriptedPNFS
-import Support
 
 @Suite struct ManifestTests {
   @Test("every piece, including the last, has the digest of its content")

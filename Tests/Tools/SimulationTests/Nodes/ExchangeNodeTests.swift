@@ -1,6 +1,6 @@
 import Simulation
-import Testing
 import Support
+import Testing
 
 /// Complete boot storms with the daemons' real block exchange, based on the example scenarios.
 @Suite struct ExchangeNodeTests {

@@ -1,6 +1,6 @@
 import Simulation
-import Testing
 import Support
+import Testing
 
 @Suite struct WorkloadTests {
   private func workload(_ rest: String, seed: UInt64 = 1) throws -> Workload {

@@ -4,8 +4,8 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
-import Synchronization
 import Support
+import Synchronization
 
 /// The role in which the client uses a server.
 public enum ServerRole: Sendable {

@@ -4,8 +4,8 @@ import NFSState
 import NFSv4
 import NIOCore
 import ONCRPC
-import VFS
 import Support
+import VFS
 
 /// A simulated client that behaves like a stock one. It opens a file, requests a layout, and reads
 /// from the layout's data server or else from the MDS. It caches files under delegations and

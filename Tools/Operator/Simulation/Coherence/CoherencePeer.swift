@@ -1,5 +1,5 @@
-import Coherence
 import BlockCache
+import Coherence
 import NFSServer
 import NFSState
 import NFSv4

@@ -1,5 +1,5 @@
-import Coherence
 import ClusterWire
+import Coherence
 import NFSv4
 import Support
 

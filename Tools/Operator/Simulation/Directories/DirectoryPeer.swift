@@ -1,10 +1,10 @@
-import Coherence
 import ClusterWire
+import Coherence
 import NFSClient
 import NFSState
 import NFSv4
-import VFS
 import Support
+import VFS
 
 /// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
 /// cache, and mirrors the steps of `DirectoryLease` and `DirectoryView`.

@@ -1,7 +1,7 @@
 import Availability
 import Membership
-import Support
 import Placement
+import Support
 import Swarm
 
 /// A peer or the MDS in a storm. It runs the daemons' `Exchange` or `OriginExchange` over simulated

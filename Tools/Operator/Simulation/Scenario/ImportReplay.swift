@@ -1,5 +1,5 @@
-import Coherence
 import ClusterWire
+import Coherence
 import LoadGenerator
 import Swarm
 
