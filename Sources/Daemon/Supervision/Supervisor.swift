@@ -78,18 +78,12 @@ public struct Supervisor {
     let signals = try SignalPipe()
     defer { signals.end() }
     var supervision = SupervisorState(restartStatus: restartStatus)
-    let inherited = (ProcessInfo.processInfo.environment[Self.upgradeVariable] ?? "")
-      .split(separator: " ").compactMap { Int32($0) }
-    unsetenv(Self.upgradeVariable)
-    for descriptor in inherited.dropFirst() { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
-    let sockets = try Sockets(kept: keptSockets + inherited.dropFirst(2))
-    let heartbeat = PipeEnd(inherited.dropFirst().first ?? -1)
+    let inherited = Self.takeInheritance()
+    let sockets = try Sockets(kept: keptSockets + inherited.sockets)
     _ = supervision.handle(.keepsSocket(!sockets.kept.isEmpty))
-    let previous = inherited.first.flatMap { $0 > 0 && waitpid($0, nil, WNOHANG) == 0 ? $0 : nil }
-    if previous == nil { heartbeat.close() }
-    var child = try previous.map { Child(pid: $0, heartbeat: heartbeat) } ?? start(sockets)
+    var child = try inherited.child ?? start(sockets)
     defer { child.heartbeat.close() }
-    var firstEvents: [SupervisorState.Event]? = previous == nil ? nil : [.adopted]
+    var firstEvents: [SupervisorState.Event]? = inherited.child == nil ? nil : [.adopted]
     while true {
       onCheck()
       for var event in firstEvents.take() ?? wait(for: child, signals, sockets) {
@@ -145,6 +139,19 @@ public struct Supervisor {
     for pointer in argv { free(pointer) }
     for (number, handler) in handlers { signal(number, handler) }
     unsetenv(Self.upgradeVariable)
+  }
+
+  /// Returns what `execute` passed on in an upgrade. The child is nil unless it still runs.
+  private static func takeInheritance() -> (child: Child?, sockets: [Int32]) {
+    let numbers = (ProcessInfo.processInfo.environment[upgradeVariable] ?? "")
+      .split(separator: " ").compactMap { Int32($0) }
+    unsetenv(upgradeVariable)
+    guard numbers.count >= 2 else { return (nil, []) }
+    for descriptor in numbers[1...] { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
+    let child = Child(pid: numbers[0], heartbeat: PipeEnd(numbers[1]))
+    let isRunning = child.pid > 0 && waitpid(child.pid, nil, WNOHANG) == 0
+    if !isRunning { child.heartbeat.close() }
+    return (isRunning ? child : nil, Array(numbers[2...]))
   }
 
   // MARK: The child
