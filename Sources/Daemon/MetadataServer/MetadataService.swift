@@ -90,7 +90,7 @@ final class MetadataService: RPCService, ServerParts {
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: serveRules, policy: policy, identity: identity,
+      fileSystem: tree, servePolicy: serveRules, policy: policy, identity: identity,
       sessionLimits: sessionLimits,
       recovery: Recovery(
         ledger: ReclaimLedger(

@@ -49,7 +49,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The optional parts of the file system.
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
   /// The export rules for peers and delegations.
-  let exportPolicy: any ExportPolicy<FileSystem.Object>
+  let servePolicy: any ServePolicy<FileSystem.Object>
   let cluster: any ClusterQueries
   /// Nil without failover.
   let intents: IntentJournal<FileSystem>?
@@ -69,7 +69,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   ///     blocks on the file system.
   ///   - now: a monotonic clock.
   public init(
-    fileSystem: FileSystem, exportPolicy: any ExportPolicy<FileSystem.Object>,
+    fileSystem: FileSystem, servePolicy: any ServePolicy<FileSystem.Object>,
     policy: MetadataPolicy,
     identity: ServerIdentity,
     sessionLimits: SessionLimits = SessionLimits(), recovery: Recovery,
@@ -79,10 +79,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     self.fileSystem = fileSystem
     self.policy = policy
     self.recovery = recovery
-    self.exportPolicy = exportPolicy
+    self.servePolicy = servePolicy
     self.cluster = cluster
     serverState = ServerState(
-      fileSystem: fileSystem, exportPolicy: exportPolicy, policy: policy,
+      fileSystem: fileSystem, servePolicy: servePolicy, policy: policy,
       instance: identity.instance,
       scheduler: scheduler, now: now)
     directories = DirectoryLeases(serverState: serverState, leaseSeconds: identity.leaseSeconds)

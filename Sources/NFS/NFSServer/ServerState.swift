@@ -17,7 +17,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
 
   let fileSystem: FileSystem
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
-  let exportPolicy: any ExportPolicy<FileSystem.Object>
+  let servePolicy: any ServePolicy<FileSystem.Object>
   let scheduler: any ExportScheduler
   let now: @Sendable () -> Instant
   let rangeLocks = RangeLockTable()
@@ -26,14 +26,14 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   private let receiver = Mutex(Receiver())
 
   init(
-    fileSystem: FileSystem, exportPolicy: any ExportPolicy<FileSystem.Object>,
+    fileSystem: FileSystem, servePolicy: any ServePolicy<FileSystem.Object>,
     policy: MetadataPolicy,
     instance: UInt32, scheduler: any ExportScheduler,
     now: @escaping @Sendable () -> Instant
   ) {
     self.fileSystem = fileSystem
     self.capabilities = fileSystem.capabilities
-    self.exportPolicy = exportPolicy
+    self.servePolicy = servePolicy
     self.scheduler = scheduler
     self.now = now
     self.instance = instance

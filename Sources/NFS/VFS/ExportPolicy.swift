@@ -1,22 +1,8 @@
 import Support
 
-/// The export rules that decide what peers may cache and what clients may be delegated.
-///
-/// These rules are configuration rather than file system behavior, so the server receives them
-/// separately from its ``VirtualFileSystem``.
+/// The options of a file system's exports: who may use them and how, and what may be delegated.
 public protocol ExportPolicy<Object>: Sendable {
-  /// The object type of the file system to which the rules apply.
   associatedtype Object: FileObject
-
-  /// Whether the object's export allows peers to cache and serve it.
-  func mayBeServedByPeers(_ object: Object) -> Bool
-
-  /// Whether peers may serve a file only because its export has `serve.private`.
-  func isServedPrivately(_ object: Object) -> Bool
-
-  /// Returns a predicate for the peer addresses that may cache and serve files of the object's
-  /// export; nil if all may.
-  func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)?
 
   /// Whether every user may read a settled version of a regular file: its owner, its group and
   /// others have read permission, and no ACL withholds it. If the file no longer has that version,
@@ -50,13 +36,7 @@ public protocol ExportPolicy<Object>: Sendable {
 
 /// The defaults admit every host and grant write delegations only on request.
 extension ExportPolicy {
-  public func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)? {
-    nil
-  }
-
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
-
-  public func isServedPrivately(_ object: Object) -> Bool { false }
 
   public func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
     [.sys]
@@ -71,11 +51,4 @@ extension ExportPolicy {
   public func hasWriters(_ export: UInt32) -> Bool { true }
 
   public func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? { nil }
-}
-
-extension ExportPolicy {
-  /// Whether the export allows the peer at an address to cache and serve an object.
-  public func mayBeServed(_ object: Object, byPeerAt address: HostAddress) -> Bool {
-    mayBeServedByPeers(object) && peersAllowed(for: object)?(address) != false
-  }
 }

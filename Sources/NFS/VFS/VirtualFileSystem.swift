@@ -13,7 +13,7 @@ import NFSv4
 /// Event loops must not block, so they use `cachedObject`, `cachedLookup` and `readCached`. These
 /// return nil if they would block, and the server then repeats the operation on a worker thread.
 public protocol VirtualFileSystem<Object, OpenFile>: NamespaceReading, AttributeReading,
-  FileReading, LocalWriterDetection, DescriptorManagement
+  FileReading, LocalWriterDetection, DescriptorManagement, ExportPolicy
 {
   /// The implementations of the optional protocols. The server reads this once. By default they are
   /// the conformances of the file system itself.

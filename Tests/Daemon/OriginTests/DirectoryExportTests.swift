@@ -73,7 +73,7 @@ import VFS
     serveRules = ServeRules(tree)
     let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: serveRules,
+      fileSystem: tree, servePolicy: serveRules,
       policy: policy,
       identity: ServerIdentity(
         owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [2], roles: .USE_PNFS_MDS,

@@ -9,7 +9,7 @@ import VFS
 
 /// The server's operations over a file system that has none of the optional capabilities.
 @Suite final class ReadOnlyFileSystemTests {
-  private struct NoPeers: ExportPolicy {
+  private struct NoPeers: ServePolicy {
     func mayBeServedByPeers(_ object: ReadOnlyFileSystem.Object) -> Bool { false }
   }
 
@@ -25,7 +25,7 @@ import VFS
     let host = TestServer.Host()
     let ledger = ReclaimLedger(history: ReclaimHistory(), leaseSeconds: 0, now: .zero)
     operations = MetadataOperations(
-      fileSystem: ReadOnlyFileSystem(["a": "first", "b": "second"]), exportPolicy: NoPeers(),
+      fileSystem: ReadOnlyFileSystem(["a": "first", "b": "second"]), servePolicy: NoPeers(),
       policy: MetadataPolicy(leaseSeconds: TestServer.leaseSeconds) { _ in Locality() },
       identity: .test(), recovery: Recovery(ledger: ledger, now: { .zero }, store: TestPast()),
       cluster: host, scheduler: host, now: { .zero })

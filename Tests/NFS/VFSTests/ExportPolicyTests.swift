@@ -11,7 +11,7 @@ import VFS
     var exportID: UInt32 { 1 }
   }
 
-  private struct Rules: ExportPolicy {
+  private struct Rules: ExportPolicy, ServePolicy {
     typealias Object = File
 
     var isServed = true

@@ -178,7 +178,7 @@ extension ServeRules: TreeObserver {
   package func written(_ object: PosixObject) { _ = isSelected(object) }
 }
 
-extension ServeRules: ExportPolicy {
+extension ServeRules: ServePolicy {
   public func isServedPrivately(_ object: PosixObject) -> Bool {
     object.servesPrivateFiles && !isPublic(object)
   }
@@ -186,24 +186,4 @@ extension ServeRules: ExportPolicy {
   public func peersAllowed(for object: PosixObject) -> (@Sendable (HostAddress) -> Bool)? {
     tree.peersAllowed(for: object)
   }
-
-  public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
-    tree.isWorldReadable(object, change: change)
-  }
-
-  public func flavors(of object: PosixObject, entry: [UInt8]?, for caller: Caller)
-    -> [SecurityFlavor]
-  { tree.flavors(of: object, entry: entry, for: caller) }
-
-  public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
-    tree.metadataExports(forPeerAt: address)
-  }
-
-  public func referralPaths(of object: PosixObject, foundIn directory: PosixObject)
-    -> ReferralPaths?
-  { tree.referralPaths(of: object, foundIn: directory) }
-
-  public func hasExports(for address: HostAddress) -> Bool { tree.hasExports(for: address) }
-  public func hasWriters(_ export: UInt32) -> Bool { tree.hasWriters(export) }
-  public func delegatesWriting(_ object: PosixObject) -> Bool { tree.delegatesWriting(object) }
 }

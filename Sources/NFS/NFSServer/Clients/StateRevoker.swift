@@ -9,13 +9,13 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
   public let serverState: ServerState<FileSystem>
   private let fileSystem: FileSystem
   private let sessions: SessionService
-  private let exportPolicy: any ExportPolicy<FileSystem.Object>
+  private let servePolicy: any ServePolicy<FileSystem.Object>
 
   init(serverState: ServerState<FileSystem>, sessions: SessionService) {
     self.serverState = serverState
     self.fileSystem = serverState.fileSystem
     self.sessions = sessions
-    self.exportPolicy = serverState.exportPolicy
+    self.servePolicy = serverState.servePolicy
   }
 
   /// Applies changed export rules: which hosts have access, how users are squashed, and which files
@@ -45,9 +45,9 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
         do throws(Nfsstat4) {
           let object = try fileSystem.object(file, for: caller)
           if exports?.contains(object.exportID) != false { touched.insert(file) }
-          let isAllowed = exportPolicy.peersAllowed(for: object)
+          let isAllowed = servePolicy.peersAllowed(for: object)
           isServed =
-            exportPolicy.mayBeServedByPeers(object)
+            servePolicy.mayBeServedByPeers(object)
             && servers.allSatisfy { isAllowed?(addresses[$0] ?? .unknown) != false }
         } catch {
           refused.append((file, reader))

@@ -13,7 +13,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   private let policy: MetadataPolicy
   private let cluster: any ClusterQueries
   private let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
-  private let exportPolicy: any ExportPolicy<FileSystem.Object>
+  private let servePolicy: any ServePolicy<FileSystem.Object>
   private let firstReads = TableLock(FirstReads())
 
   init(serverState: ServerState<FileSystem>, policy: MetadataPolicy, cluster: any ClusterQueries) {
@@ -22,7 +22,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     self.policy = policy
     self.cluster = cluster
     self.capabilities = serverState.capabilities
-    self.exportPolicy = serverState.exportPolicy
+    self.servePolicy = serverState.servePolicy
   }
 
   /// Returns an object's attributes as they may be reported to a client.
@@ -197,7 +197,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     var readBytes = policy.minFileBytes
     if policy.grantsLayouts, !context.isRelayed,
       let size = attributes.size, size > 0, size >= readBytes, size <= policy.firstReadBytes,
-      let change = attributes.change, exportPolicy.mayBeServedByPeers(object),
+      let change = attributes.change, servePolicy.mayBeServedByPeers(object),
       firstReads.withLock({ $0.isLikelyOnly(object.handle, change: change) }),
       !cluster.isHeldByPeers(object.handle, change: change)
     {

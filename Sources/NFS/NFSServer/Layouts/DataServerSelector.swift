@@ -11,7 +11,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   private let fileSystem: FileSystem
   private let policy: MetadataPolicy
   private let sessions: SessionService
-  private let exportPolicy: any ExportPolicy<FileSystem.Object>
+  private let servePolicy: any ServePolicy<FileSystem.Object>
   private let rankings = TableLock(RankingCache())
 
   init(serverState: ServerState<FileSystem>, policy: MetadataPolicy, sessions: SessionService) {
@@ -19,7 +19,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     self.fileSystem = serverState.fileSystem
     self.policy = policy
     self.sessions = sessions
-    self.exportPolicy = serverState.exportPolicy
+    self.servePolicy = serverState.servePolicy
   }
 
   /// Ranks the data servers that may serve an object to a client, best first.
@@ -39,7 +39,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
       return (all, $0.devices.clientHysteresis, $0.devices.choiceGeneration)
     }
     // Read the rules after the generation, because a reload changes the rules first.
-    let isAllowed = exportPolicy.peersAllowed(for: object)
+    let isAllowed = servePolicy.peersAllowed(for: object)
     let allowed = isAllowed.map { isAllowed in
       all.filter { isAllowed($0.addresses.first ?? []) }
     }
@@ -80,7 +80,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     return withState { state in near.compactMap { state.devices.servers[$0.id] } }
       .compactMap { server in
         guard server.isSelectable, let origin = server.origin,
-          exportPolicy.metadataExports(forPeerAt: origin).contains(root.exportID)
+          fileSystem.metadataExports(forPeerAt: origin).contains(root.exportID)
         else { return nil }
         let hosts = zip(server.addresses, server.addressStates).filter(\.1.isUsable)
           .compactMap { Uaddr($0.0) }.map(\.host)

@@ -39,7 +39,7 @@ extension MetadataOperations {
       throw .NFS4ERR_BADLAYOUT
     }
     let stateid = try context.resolve(arguments.stateid)
-    guard exportPolicy.mayBeServedByPeers(object) else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
+    guard servePolicy.mayBeServedByPeers(object) else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try admission.admitLayout()
     if context.caller.usesKerberos {
       // The layout entitles a peer to the file, and the stateid may be that of another user.
@@ -146,7 +146,7 @@ extension MetadataOperations {
     // A signed grant names no principal, so it would be valid without Kerberos too.
     guard !context.caller.usesKerberos else { return nil }
     guard SignedGrant.prefixBytes + file.bytes.readableBytes <= NFS4.FHSIZE, version.hasName,
-      exportPolicy.isWorldReadable(object, change: version.change)
+      fileSystem.isWorldReadable(object, change: version.change)
     else { return nil }
     let (server, opened, isWatched) = withState { state in
       // Require PROXY_OPEN for the first grant: it proves that the client can reach the data
@@ -159,7 +159,7 @@ extension MetadataOperations {
       )
     }
     guard let server, let origin = server.origin,
-      exportPolicy.peersAllowed(for: object)?(origin) != false,
+      servePolicy.peersAllowed(for: object)?(origin) != false,
       sessions.withTable({ $0.hasBackchannel(server.clientid) })
     else { return nil }
     try admission.admitDataServer(server.clientid, context)
@@ -188,7 +188,7 @@ extension MetadataOperations {
       return nil
     }
     _ = try self.object(file, for: context.caller, context)
-    guard exportPolicy.mayBeServed(object, byPeerAt: origin) else { return nil }
+    guard servePolicy.mayBeServed(object, byPeerAt: origin) else { return nil }
     // If the export accepted this caller from an unreserved port, READs may use any port.
     let signed = SignedGrant(
       file: file, proxyStateid: grant.stateid.other, clientid: reader, change: version.change,

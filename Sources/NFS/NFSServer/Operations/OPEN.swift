@@ -359,16 +359,16 @@ extension MetadataOperations {
     throws(Nfsstat4) -> Bool
   {
     let object = found.object
-    guard request.mayOnlyRead, !found.isTruncated, !exportPolicy.delegatesWriting(object),
+    guard request.mayOnlyRead, !found.isTruncated, !fileSystem.delegatesWriting(object),
       hasPeers(for: object), try capabilities.writing().canWriteLater(object),
       withState({ !$0.index.files.isDelegatedForWriting(object.handle) }),
-      exportPolicy.mayBeServedByPeers(object), fileSystem.otherHandles(of: object).isEmpty
+      servePolicy.mayBeServedByPeers(object), fileSystem.otherHandles(of: object).isEmpty
     else { return false }
     return try admission.admitIdleOpen(context)
   }
 
   private func hasPeers(for object: FileSystem.Object) -> Bool {
-    guard let isAllowed = exportPolicy.peersAllowed(for: object) else {
+    guard let isAllowed = servePolicy.peersAllowed(for: object) else {
       return directories.isTracking || withState { !$0.devices.servers.isEmpty }
     }
     return withState { $0.devices.servers }.values.contains { $0.origin.map(isAllowed) ?? true }
@@ -472,7 +472,7 @@ extension MetadataOperations {
     var preference = DelegationRequest(arguments.shareAccess, isRequired: false)
     // No write delegation for a file with aliases: their users would not see the cached writes.
     preference.isWriter = isWriter && others.isEmpty
-    preference.isUnaskedWriter = isWriter && exportPolicy.delegatesWriting(found.object)
+    preference.isUnaskedWriter = isWriter && fileSystem.delegatesWriting(found.object)
     preference.mayHave = mayDelegate
     // After a restart, readers must wait for the holder of a write delegation.
     if mayDelegate, preference.wantsWriting {

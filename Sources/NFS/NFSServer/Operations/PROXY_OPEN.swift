@@ -34,7 +34,7 @@ extension MetadataOperations {
     kerberosReaders.recordArrival(of: caller.principal, on: reader, file: handle)
     let object = try object(handle, for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
-    guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
+    guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
     let isRemote = fileSystem.revalidateTime(of: object) != nil
@@ -50,7 +50,7 @@ extension MetadataOperations {
     // A data server sends PROXY_OPEN on a client's first READ, so this counts as a read.
     try updateAccessTime(of: openFile, context)
     let others = fileSystem.otherHandles(of: object)
-    let isPrivate = exportPolicy.isServedPrivately(object)
+    let isPrivate = servePolicy.isServedPrivately(object)
     let (grant, delegation, isToBeKept) = try withState { state throws(Nfsstat4) in
       guard !others.contains(where: state.index.files.isClosedToPeers) else {
         throw .NFS4ERR_PNFS_NO_LAYOUT
@@ -71,7 +71,7 @@ extension MetadataOperations {
     if isToBeKept { serverState.retainDelegated(object) }
     // Check again, because the file or the export rules may have changed before the grant.
     _ = try self.object(file, for: caller, context)
-    guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
+    guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
     let again = try fileSystem.version(of: openFile)

@@ -12,7 +12,7 @@ extension MetadataOperations {
       throw .NFS4ERR_PERM
     }
     let (clientid, address) = (context.clientid, context.caller.address)
-    let exports = exportPolicy.metadataExports(forPeerAt: address)
+    let exports = fileSystem.metadataExports(forPeerAt: address)
     // A peer that may no longer serve any export must still acknowledge the log.
     guard !exports.isEmpty else {
       var reply = directories.sync(arguments, from: clientid, as: nil)
@@ -28,7 +28,7 @@ extension MetadataOperations {
     let wanted = Dictionary(grouping: arguments.leases, by: \.export)
     let leases = exports.flatMap { export -> [PROXY_SYNC4resok.Lease] in
       guard mayLease, let regions = wanted[export] else { return [] }
-      if exportPolicy.hasWriters(export) { return regions.map { .init($0, seconds: short) } }
+      if fileSystem.hasWriters(export) { return regions.map { .init($0, seconds: short) } }
       // With no writer to delay, one lease may as well cover the whole export.
       return Set(regions.map(\.covering)).map { .init($0, seconds: long) }
     }
@@ -40,7 +40,7 @@ extension MetadataOperations {
     }
     // Read the exports again, so that the list is at least as recent as the reply's epoch.
     reply.exports = Array(
-      exportPolicy.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))
+      fileSystem.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))
     reply.mountAddress = referrer.mountAddress
     return reply
   }

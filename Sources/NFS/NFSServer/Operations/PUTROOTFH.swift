@@ -11,7 +11,7 @@ extension MetadataOperations {
       return try putfh(PUTFH4args(object: root.handle), &context)
     }
     context.set(root)
-    let flavors = exportPolicy.flavors(of: root, entry: nil, for: context.caller)
+    let flavors = fileSystem.flavors(of: root, entry: nil, for: context.caller)
     context.hasWrongFlavor = root.exportID != 0 && !flavors.contains(context.caller.flavor)
     return Void4()
   }

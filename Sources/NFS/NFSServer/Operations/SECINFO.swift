@@ -31,7 +31,7 @@ extension MetadataOperations {
     context.currentStateid = nil
     context.hasWrongFlavor = false
     guard !context.isRelayed else { return SECINFO4resok([.sys]) }
-    let flavors = exportPolicy.flavors(of: object, entry: entry, for: context.caller)
+    let flavors = fileSystem.flavors(of: object, entry: entry, for: context.caller)
     // A client that is set up for Kerberos uses it for its client ID, whatever it mounts.
     if !flavors.contains(.sys), !context.caller.usesKerberos,
       sessions.withTable({ $0.client(context.clientid)?.usesKerberos }) == false

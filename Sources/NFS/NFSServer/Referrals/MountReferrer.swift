@@ -86,7 +86,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     let host = owner?.prefix { $0 != UInt8(ascii: "(") }.split { " /".utf8.contains($0) }.last
     let isLocal =
       hosts(at: client).contains { !$0.isEmpty && (owner == nil || $0[...] == host) }
-      && serverState.exportPolicy.metadataExports(forPeerAt: client).contains(object.exportID)
+      && serverState.fileSystem.metadataExports(forPeerAt: client).contains(object.exportID)
     let registered = selector.referralTargets(for: object, client: client).first {
       directories.acceptsMounts($0.clientid)
     }
@@ -103,7 +103,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     let (address, now) = (context.caller.address, now())
     let key = Key(clientid: context.clientid, export: root.exportID)
     let previous = mounts.withLock { $0[key] }
-    guard let paths = serverState.exportPolicy.referralPaths(of: root, foundIn: directory) else {
+    guard let paths = serverState.fileSystem.referralPaths(of: root, foundIn: directory) else {
       // A client that comes to "/.direct" right after a referral is trying the last location.
       if case .referred(let time, let path) = previous, now - time < Self.absentLimit {
         set(key, .unreferred(UnreferredMount(client: address, path: path, reason: .peerNotReached)))
@@ -160,7 +160,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
   private func mountedPeer(of client: ClientRecord, for root: FileSystem.Object) -> HostAddress? {
     guard let relayed = sessions.withTable({ $0.relayedClient(owner: client.owner) }),
       let relay = relayed.relay, !relay.mounted.isEmpty, !relayed.isCourtesy,
-      serverState.exportPolicy.metadataExports(forPeerAt: relay.address).contains(root.exportID),
+      serverState.fileSystem.metadataExports(forPeerAt: relay.address).contains(root.exportID),
       // Every peer that has served a layout to the client knows its owner, and could imitate it.
       relayed.address == client.address
         || selector.isOnNode(client.address, of: relay.member, at: relay.address)
@@ -186,7 +186,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
       }
     }
     if local.isEmpty { return .noPeer }
-    local.removeAll { !serverState.exportPolicy.metadataExports(forPeerAt: $0).contains(export) }
+    local.removeAll { !serverState.fileSystem.metadataExports(forPeerAt: $0).contains(export) }
     if local.isEmpty { return .peerNotAllowed }
     return local.allSatisfy { hosts(at: $0).isEmpty } ? .peerAbsent : .peerNotAccepting
   }

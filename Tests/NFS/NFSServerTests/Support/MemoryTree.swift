@@ -7,7 +7,7 @@ import VFS
 
 /// An exported tree in memory.
 final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, ServerSideCopy,
-  ExtendedAttributeWriting, ByteRangeLocking, ExportPolicy
+  ExtendedAttributeWriting, ByteRangeLocking, ServePolicy
 {
   struct Object: FileObject {
     let id: UInt64

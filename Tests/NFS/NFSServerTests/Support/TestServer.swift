@@ -35,7 +35,7 @@ final class TestServer: MetadataEvents {
     self.tree = tree
     let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: tree, policy: policy, identity: .test(instance: instance),
+      fileSystem: tree, servePolicy: tree, policy: policy, identity: .test(instance: instance),
       sessionLimits: limits,
       recovery: Recovery(
         ledger: ReclaimLedger(history: past.history, leaseSeconds: Self.leaseSeconds, now: now()),

@@ -61,7 +61,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
     // With a limit this low, delegations are refused all the time.
     if world.chance(1, in: 4) { policy.delegatedFiles = 1 }
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity,
+      fileSystem: tree, servePolicy: tree, policy: policy, identity: identity,
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: store.history, leaseSeconds: leaseSeconds, now: world.now,

@@ -10,7 +10,7 @@ import VFS
 ///
 /// Change attributes come from a wall clock that can jump and is as coarse as a kernel's. A change
 /// through the server always gets a new value, but a direct change may repeat the previous one.
-final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
+final class CoherenceTree: VirtualFileSystem, FileWriting, ServePolicy {
   struct Object: FileObject {
     let id: UInt64
     var handle: NfsFh4 { NfsFh4(ByteBuffer(integer: id)) }

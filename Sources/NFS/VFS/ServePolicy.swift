@@ -1,0 +1,33 @@
+import Support
+
+/// The rules that decide which files peers may cache.
+///
+/// These rules are configuration rather than file system behavior, so the server receives them
+/// separately from its ``VirtualFileSystem``.
+public protocol ServePolicy<Object>: Sendable {
+  /// The object type of the file system to which the rules apply.
+  associatedtype Object: FileObject
+
+  /// Whether the object's export allows peers to cache and serve it.
+  func mayBeServedByPeers(_ object: Object) -> Bool
+
+  /// Whether peers may serve a file only because its export has `serve.private`.
+  func isServedPrivately(_ object: Object) -> Bool
+
+  /// Returns a predicate for the peer addresses that may cache and serve files of the object's
+  /// export; nil if all may.
+  func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)?
+}
+
+extension ServePolicy {
+  public func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)? {
+    nil
+  }
+
+  public func isServedPrivately(_ object: Object) -> Bool { false }
+
+  /// Whether the export allows the peer at an address to cache and serve an object.
+  public func mayBeServed(_ object: Object, byPeerAt address: HostAddress) -> Bool {
+    mayBeServedByPeers(object) && peersAllowed(for: object)?(address) != false
+  }
+}
