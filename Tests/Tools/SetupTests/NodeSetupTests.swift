@@ -29,7 +29,7 @@ import Testing
     ).settings()
     guard case .mds(let server) = settings else { throw SetupError("not a metadata server") }
     let lines = TreeSample(of: server.exports[0], timeLimit: .seconds(600)).lines
-    let expected = servesPrivate ? "all 2 sampled" : "50% of the files, 75% of the bytes"
+    let expected = servesPrivate ? "all sampled files (2)" : "50% of the files, 75% of the bytes"
     #expect(lines.map { $0.contains(expected) } == [true])
   }
 

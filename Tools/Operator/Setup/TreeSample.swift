@@ -107,7 +107,7 @@ struct TreeSample {
           + "unencrypted on the nodes' cache disks."),
       refusal(excluded, "serve.include, serve.exclude or serve.max_size excludes them."),
       all.files > 0 && closed.files + excluded.files == 0
-        ? "Peers can serve all \(all.files) sampled files." : nil,
+        ? "Peers can serve all sampled files (\(all.files))." : nil,
       export.serve.metadata
         ? nil
         : "Every lookup and open goes to this server. --metadata (serve.metadata) changes that.",

@@ -41,7 +41,8 @@ public struct FileMapReport: Sendable {
     let rows = map.holders.map { [$0.name, $0.address, $0.rack, Quantity.bytes($0.bytes ?? 0)] }
     let covered = Quantity.bytes(tree.coveredBytes)
     let summary = [
-      "\(heading) in \(tree.isComplete ? "" : "its first ")\(tree.fileCount) files",
+      "\(heading) in \(tree.isComplete ? "" : "its first ")\(tree.fileCount) "
+        + (tree.fileCount == 1 ? "file" : "files"),
       rows.isEmpty
         ? "not cached by any peer"
         : "peers hold \(covered) (\(share)), with \(copies) copies on average\n",
