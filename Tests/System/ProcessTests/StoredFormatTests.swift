@@ -55,6 +55,31 @@ extension ServiceTests {
       #expect(output.text.contains("blocks=2 corrupt=0"))
     }
 
+    @Test("a leader reads the policy and the connections of the first format", .needs("etcd"))
+    func failoverDocuments() async throws {
+      let documents = [
+        "policy.json": #"{"fanout_cost": 7, "hedge_after": "450ms"}"#,
+        "connections.json": #"{"192.0.2.1:2049": ["192.0.2.2:700", "[2001:db8::2]:701"]}"#,
+      ]
+      let cluster = try await Cluster.create()
+      let etcd = try await cluster.prepareFailover().etcd
+      for (name, text) in documents {
+        // The head of a document without chunks begins with its version and a length of zero.
+        try await cluster.stranger.run([
+          "sh", "-c", #"{ head -c 16 /dev/zero; printf %s "$0"; } | etcdctl "$@""#, text,
+          "--endpoints=\(etcd.endpoints[0])", "--cacert=\(etcd.caFile)", "--cert=\(etcd.certFile)",
+          "--key=\(etcd.keyFile)", "put", "/p2pnfs/test/state/" + name,
+        ])
+      }
+      let mds = try await cluster.mds.start()
+      try await waitUntil("the leader has loaded the connections") {
+        let metrics = (try? await mds.text("/metrics")) ?? ""
+        return metrics.contains(#"table="inherited_connections"} 2"#)
+      }
+      let status = try await cluster.mds.command("status")
+      #expect(status.contains("fanout_cost 7") && status.contains("hedge_after 450ms"), "\(status)")
+    }
+
     @Test("a peer's identity and the cluster's CA keep their format")
     func identity() throws {
       let files = try Self.samples(in: "keys").mapValues { String(decoding: $0, as: UTF8.self) }
