@@ -103,8 +103,8 @@ struct TreeSample {
       unlistedCount > 0 ? unlisted : nil,
       refusal(
         closed,
-        "not every user may read them. With --private (serve.private) they can, and store them "
-          + "unencrypted on the nodes' cache disks."),
+        "not every user may read them. With --private (serve.private) peers serve them, and "
+          + "store them unencrypted on the nodes' cache disks."),
       refusal(excluded, "serve.include, serve.exclude or serve.max_size excludes them."),
       all.files > 0 && closed.files + excluded.files == 0
         ? "Peers can serve all sampled files (\(all.files))." : nil,
