@@ -6,7 +6,7 @@ groups:
     rules:
       # The excluded kinds are expected after a restart, or have a rule of their own below.
       - alert: P2pnfsProblem
-        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_not_shared|export_unresponsive|recovery_store_failing|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable"})
+        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_not_shared|export_unresponsive|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable"})
         labels: {severity: warning}
         annotations:
           summary: "On {{ $labels.node }}: {{ $labels.summary }} ({{ $labels.subject }})."

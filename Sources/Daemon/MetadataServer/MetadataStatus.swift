@@ -12,9 +12,7 @@ import Telemetry
 
 extension Problem.Kind {
   static let recoveryStoreFailing = Self(
-    "recovery_store_failing", summary: "clients' recovery state cannot be recorded",
-    remedy: "check the free space and I/O errors of the disk that holds state_dir, or with "
-      + "failover the health and alarms of etcd")
+    .stateNotSaved, summary: "clients' recovery state cannot be recorded")
   static let gracePeriod = Self(
     "grace_period", summary: "the MDS is in the grace period after a restart",
     remedy: "wait: it ends when all clients have reclaimed their state")

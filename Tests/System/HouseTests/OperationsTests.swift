@@ -64,7 +64,6 @@ import Yams
     let rules = try Repository.text("Configs/grafana/alerts.yml")
     let ownAlerts: [Substring: String] = [
       "export_unresponsive": "P2pnfsExportSilent",
-      "recovery_store_failing": "P2pnfsRecoveryNotRecorded",
       "cache_disk_failing": "P2pnfsCachePassThrough", "not_registered": "P2pnfsPeerNotRegistered",
       "no_leader": "P2pnfsNoLeader", "no_standby": "P2pnfsNoStandby",
       "etcd_unreachable": "P2pnfsEtcdUnreachable", "export_not_shared": "P2pnfsExportNotShared",
