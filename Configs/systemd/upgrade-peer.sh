@@ -3,7 +3,8 @@
 # in which systemd builds the sandbox again. Fails if the peer needs a restart instead.
 unit=p2pnfs-peer.service
 systemctl is-active --quiet $unit &&
-  timeout 5 cmp -s /run/p2pnfs/unit /usr/lib/systemd/system/$unit &&
+  cat /usr/lib/systemd/system/$unit /etc/systemd/system/$unit.d/*.conf 2>/dev/null |
+  timeout 5 cmp -s /run/p2pnfs/unit - &&
   supervisor=$(systemctl show --value -p MainPID $unit) &&
   [ "$supervisor" -gt 0 ] &&
   old=$(pgrep -n -P "$supervisor") &&
