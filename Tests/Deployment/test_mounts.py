@@ -158,16 +158,17 @@ def test_an_nfsv3_client_reads_through_the_gateways_peer(network, server, node):
     client.power_off()
 
 
-def test_an_upgrade_restarts_the_peer_without_unmounting(server, node, deb):
+def test_an_upgrade_replaces_the_peer_without_unmounting(server, node, deb):
     def invocations():
         units = "p2pnfs-peer mnt-data.mount mnt-env.mount opt-env.mount autofs"
         return node.output(f"systemctl show --value -p InvocationID {units}").split()
 
     node.run("ls /opt/env/")
+    child = "pgrep -nx p2pnfsd"
     before = invocations()
+    old = node.output(child)
     node.install(deb)
-    after = invocations()
-    assert after[0] != before[0] and after[1:] == before[1:]
+    assert node.output(child) != old and invocations() == before
     server.assert_readable(node, "/mnt/data", "data")
     server.assert_readable(node, "/mnt/env", "env")
     assert mounted_address(node, "/mnt/env") == PEER
