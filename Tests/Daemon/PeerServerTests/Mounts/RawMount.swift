@@ -164,6 +164,10 @@ final class RawMount: HistoryClient {
       if try nfsStatus(of: { try results.next(SEQUENCE.self) }) != .NFS4ERR_DELAY {
         unanswered = nil
       }
+      // Linux ignores the failure of the operations that follow an OPEN, and does not open again.
+      if (try? results.next(PUTFH.self)) != nil, (try? results.next(OPEN.self)) != nil {
+        return true
+      }
       return ![.NFS4ERR_DELAY, .NFS4ERR_GRACE, .NFS4ERR_RETRY_UNCACHED_REP].contains(results.status)
     }
     var results = try CompoundResults(reply)
@@ -269,6 +273,13 @@ final class RawMount: HistoryClient {
     if state.count == 0 { states.append(state) }
     state.stateid = stateid
     state.count = state.count + 1
+    // The MDS withholds a new version's attributes while a peer may still serve the old one.
+    if results.status == .NFS4ERR_DELAY {
+      results = try send(on: handle) {
+        $0.append(ACCESS.self, Self.access)
+        $0.append(GETATTR.self, Self.getattr)
+      }
+    }
     let access = try results.next(ACCESS.self).access
     return (state, access, try FileAttributes(decoding: results.next(GETATTR.self).objAttributes))
   }
