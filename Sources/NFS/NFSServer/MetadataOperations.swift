@@ -48,7 +48,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let kerberosReaders = KerberosReaders()
   /// The optional parts of the file system.
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
-  /// The export rules for peers and delegations.
+  /// Decides which files peers may cache.
   let servePolicy: any ServePolicy<FileSystem.Object>
   let cluster: any ClusterQueries
   /// Nil without failover.

@@ -1,9 +1,6 @@
 import Support
 
 /// The rules that decide which files peers may cache.
-///
-/// These rules are configuration rather than file system behavior, so the server receives them
-/// separately from its ``VirtualFileSystem``.
 public protocol ServePolicy<Object>: Sendable {
   /// The object type of the file system to which the rules apply.
   associatedtype Object: FileObject

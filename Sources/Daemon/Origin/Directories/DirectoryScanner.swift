@@ -318,7 +318,7 @@ package struct DirectoryScanner {
       && serveRules.isSelected(object)
   }
 
-  /// Returns the tags of the files in a page, or in a small directory, that a pack could have now.
+  /// Returns the tags of the files in a page, or in a small directory, that qualify for a pack.
   /// - Parameter id: the permission class of the pack, or 0 if it is public.
   mutating func packableFiles(from start: UInt64?, in id: UInt64) throws(Failure) -> Set<UInt32> {
     var tags: Set<UInt32> = []

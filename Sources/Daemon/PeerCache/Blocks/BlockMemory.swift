@@ -38,7 +38,7 @@ public final class BlockMemory: Sendable {
     shards = (0..<count).map { _ in TableLock(MemoryTier(limitBytes: bytes / count)) }
   }
 
-  /// Evicts as much as the pool is over its limit. Call it whenever a block has entered memory.
+  /// Evicts blocks until the pool is within its limit. Call it whenever a block has entered memory.
   func shed() {
     guard case let excess = BufferPool.excessBytes, excess > 0 else { return }
     let start = Int.random(in: shards.indices)
