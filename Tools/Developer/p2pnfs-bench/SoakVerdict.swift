@@ -11,6 +11,8 @@ struct SoakSample: Sendable {
   private static let tablePrefix = "p2pnfs_table_entries{table=\""
 
   var descriptors: Int
+  /// Those of them that belong to a disk cache, which keeps its files open.
+  var cacheDescriptors: Int
   var residentBytes: Int
   var cpuSeconds: Double
   /// The number of entries, by the name of the table.
@@ -21,7 +23,11 @@ struct SoakSample: Sendable {
 
   init(of daemon: Daemon) async throws {
     let pid = daemon.pid
-    descriptors = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
+    let files = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").map {
+      try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(pid)/fd/\($0)")
+    }
+    descriptors = files.count
+    cacheDescriptors = files.count { $0?.hasSuffix(".segment") == true }
     residentBytes = ServerProcess(pid: pid).residentBytes
     cpuSeconds = ServerProcess(pid: pid).cpuSeconds
     for line in try await daemon.get("/metrics").split(separator: UInt8(ascii: "\n"))
@@ -141,7 +147,7 @@ struct SoakVerdict: Sendable {
   ///   files of its cache open and their index in memory.
   func fallback(_ idle: SoakSample, initial: SoakSample?) -> [SoakCheck] {
     let limit =
-      initial.map { $0.descriptors + Self.slack.descriptors }
+      initial.map { $0.descriptors + second.end.cacheDescriptors + Self.slack.descriptors }
       ?? (isShort ? nil : Self.allowed(second.end.descriptors))
     let state = SoakSample.stateGauges.reduce(0) { $0 + (idle.tables[$1] ?? 0) }
     return [

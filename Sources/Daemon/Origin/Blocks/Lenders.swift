@@ -9,7 +9,8 @@ import Support
 /// manifest, so a wrong entry costs only a round trip.
 struct Lenders: Sendable {
   /// Enough for 64 GiB in large files, or for 262,144 small ones.
-  private var members = BoundedCache<UInt64, (member: MemberID, name: Int)>(capacity: 1 << 18)
+  private var members = BoundedCache<UInt64, (member: MemberID, name: Int)>(
+    capacity: FileTableLimit.entries(usually: 1 << 18))
 
   var count: Int { members.count }
 

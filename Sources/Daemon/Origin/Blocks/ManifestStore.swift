@@ -11,8 +11,8 @@ import Support
 /// They are kept in a disk cache like a peer's, which bounds the space and survives a crash. This
 /// type is thread-safe, and its methods may block on disk I/O.
 package struct ManifestStore: Sendable {
-  /// The size on disk. It holds the digests of 200 GiB in large files, or of 200,000 small ones.
-  static let quotaBytes = 64 << 20
+  /// 64 MiB on disk hold the digests of 200 GiB in large files, or of 200,000 small ones.
+  static let quotaBytes = 256 * FileTableLimit.entries(usually: 1 << 18)
 
   private let store: BlockStore
   /// Makes the manifests of an earlier signing key unreachable.

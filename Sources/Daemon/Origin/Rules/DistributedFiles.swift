@@ -35,7 +35,10 @@ public final class DistributedFiles: Sendable {
   private let store: any StateStore
   private let problems: ProblemTracker
 
-  init(store: any StateStore, problems: ProblemTracker, limit: Int = 1 << 20) {
+  init(
+    store: any StateStore, problems: ProblemTracker,
+    limit: Int = FileTableLimit.entries(usually: 1 << 20)
+  ) {
     table = TableLock(DistributionTable(limit: limit, position: .random(in: 0...(.max))))
     self.store = store
     self.problems = problems
