@@ -78,14 +78,15 @@ public final class Guest: Sendable {
   ///     client and the node's peer on one address, as they do on a real machine.
   ///   - memoryMiB: at least 64.
   ///   - modules: kernel modules to load in addition to the NFS client, such as `loop`.
+  ///   - kernelRoot: a folder of `.build-kernels` to use instead of LAB_KERNEL.
   ///   - limit: how long the boot may take.
   /// - Throws: ``LabError`` with the console's tail if the guest does not come up.
   public static func boot(
     _ name: String, on node: Node, address: String? = nil, userland: Userland = .busybox,
     sharesNodeAddress: Bool = false, memoryMiB: Int = 256, modules: [String] = [],
-    within limit: Duration = .seconds(90)
+    kernelRoot: String? = nil, within limit: Duration = .seconds(90)
   ) async throws -> Guest {
-    let kernel = try await GuestKernel.find(extra: modules)
+    let kernel = try await GuestKernel.find(in: kernelRoot, extra: modules)
     guard running.wrappingAdd(1, ordering: .relaxed).newValue <= Guest.limit else {
       running.wrappingSubtract(1, ordering: .relaxed)
       throw LabError("the limit of \(Guest.limit) running guests is reached")

@@ -11,13 +11,13 @@ struct GuestKernel: Sendable {
 
   private static let wanted = ["nfs_layout_nfsv41_files", "nfs_layout_flexfiles", "nfsv3"]
 
-  /// Finds the kernel and the pNFS client modules, in the directory named by the environment
-  /// variable LAB_KERNEL (`Tools/test --kernel`) or else as installed on the host.
+  /// Finds the kernel and the pNFS client modules, in `root`, in the directory named by the
+  /// environment variable LAB_KERNEL (`Tools/test --kernel`) or else as installed on the host.
   /// - Parameter extra: the names of further modules, such as `loop`. A name that ends in "?" is
   ///   skipped if this kernel has no such module.
   /// - Throws: ``LabError`` that names the Debian package to install.
-  static func find(extra: [String] = []) async throws -> GuestKernel {
-    let root = ProcessInfo.processInfo.environment["LAB_KERNEL"]
+  static func find(in root: String? = nil, extra: [String] = []) async throws -> GuestKernel {
+    let root = root ?? ProcessInfo.processInfo.environment["LAB_KERNEL"]
     guard let program = root.map({ $0 + "/usr/bin/linux.uml" }) ?? Command.locate("linux.uml")
     else {
       throw LabError("linux.uml is not installed: apt-get install user-mode-linux")

@@ -58,16 +58,22 @@ public struct Filer: Sendable {
   public let guest: Guest
 
   /// Boots a server that exports /mnt, a tmpfs, as the root of NFSv4. Root is not squashed there.
-  /// - Parameter delegates: false switches delegations off.
+  /// The environment variable LAB_FILER_KERNEL gives it another kernel than the other guests.
+  /// - Parameters:
+  ///   - delegates: false switches delegations off.
+  ///   - managesGroups: whether it ignores the supplementary groups that clients send
+  ///     (`manage-gids`), and uses those of ``setAccounts(_:)``.
   /// - Throws: ``LabError`` if the guest or a daemon does not start.
   public init(
-    _ name: String = "filer", on node: Node, delegates: Bool = true, modules: [String] = []
+    _ name: String = "filer", on node: Node, delegates: Bool = true, managesGroups: Bool = false,
+    modules: [String] = []
   ) async throws {
     guard Command.locate("rpc.mountd") != nil else {
       throw LabError("rpc.mountd is not installed: apt-get install nfs-kernel-server")
     }
     guest = try await Guest.boot(
-      name, on: node, userland: .whole, memoryMiB: 1024, modules: ["nfsd", "loop"] + modules)
+      name, on: node, userland: .whole, memoryMiB: 1024, modules: ["nfsd", "loop"] + modules,
+      kernelRoot: ProcessInfo.processInfo.environment["LAB_FILER_KERNEL"])
     try await guest.check(
       """
       \(Self.startLockDaemons)
@@ -80,7 +86,7 @@ public struct Filer: Sendable {
       echo 1048576 > /proc/fs/nfsd/max_block_size
       exportfs -i -o rw,fsid=0,no_subtree_check,no_root_squash '*:/mnt'
       nfsdcld
-      rpc.mountd
+      rpc.mountd \(managesGroups ? "--manage-gids" : "")
       rpc.nfsd --grace-time 10 8
       echo Y > /proc/fs/lockd/nlm_end_grace
       """)
@@ -100,11 +106,36 @@ public struct Filer: Sendable {
       """)
   }
 
-  /// Exports the file system at /mnt/`name`, with root squashed.
+  /// Exports the file system at /mnt/`name`, or replaces the options of that export.
+  /// - Parameter options: those of exports(5), which squashes root by default.
   /// - Throws: ``LabError`` if exportfs(8) fails.
-  public func export(_ name: String) async throws {
+  public func export(_ name: String, options: String = "rw") async throws {
     try await guest.check(
-      "exportfs -i -o rw,no_subtree_check,fsid=$(wc -l < /var/lib/nfs/etab) '*:/mnt/\(name)'")
+      "exportfs -i -o \(options),no_subtree_check,fsid=$(stat -c %d /mnt/\(name)) '*:/mnt/\(name)'")
+  }
+
+  /// Replaces the accounts of a server that manages groups, with immediate effect. Other users have
+  /// no supplementary groups there.
+  /// - Throws: ``LabError`` if a command fails.
+  public func setAccounts(_ users: [Guest.User]) async throws {
+    let accounts = users.map { "u\($0.uid):x:\($0.uid):\($0.gid)::/:" }
+    let groups = Set(users.flatMap(\.groups)).map { gid in
+      "g\(gid):x:\(gid):"
+        + users.filter { $0.groups.contains(gid) }.map { "u\($0.uid)" }.joined(separator: ",")
+    }
+    try await guest.check(
+      """
+      set -e
+      replace() {
+        file=$(mktemp)
+        chmod 644 $file
+        printf '%s\\n' $2 > $file
+        busybox mount -o bind $file /etc/$1
+      }
+      replace passwd 'root:x:0:0::/: \(accounts.joined(separator: " "))'
+      replace group 'root:x:0: \(groups.joined(separator: " "))'
+      exportfs -f
+      """)
   }
 
   /// Runs a script with the clock set back by three hours, so that the files it makes are old.

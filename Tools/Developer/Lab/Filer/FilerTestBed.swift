@@ -42,7 +42,8 @@ public final class FilerTestBed: Sendable {
     public var path: String { "/mnt/\(self)" }
     /// The directory on the filer, relative to /mnt.
     public var source: String { "\(disk)/\(self)" }
-    fileprivate var disk: String { isCoarse ? "coarse" : "fine" }
+    /// The name of the filer's export that contains it.
+    public var disk: String { isCoarse ? "coarse" : "fine" }
   }
 
   /// The user who runs jobs. This user's second group owns the initial files.
@@ -60,15 +61,18 @@ public final class FilerTestBed: Sendable {
   public var mds: Guest { host.withLock { $0 } }
 
   /// Boots the guests. The caller can change the configurations before ``start()``.
-  /// - Parameter delegates: false switches the filer's delegations off.
+  /// - Parameters:
+  ///   - delegates: false switches the filer's delegations off.
+  ///   - managesGroups: whether the filer looks up groups itself. It knows only ``user`` at first.
   /// - Throws: ``LabError`` if a guest does not come up.
-  public init(on network: Network, shares: [Share], nodeCount: Int = 1, delegates: Bool = true)
-    async throws
-  {
+  public init(
+    on network: Network, shares: [Share], nodeCount: Int = 1, delegates: Bool = true,
+    managesGroups: Bool = false
+  ) async throws {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
     let site = try await network.node("site")
     let address = try network.reserveAddress()
-    async let filer = Filer(on: site, delegates: delegates)
+    async let filer = Filer(on: site, delegates: delegates, managesGroups: managesGroups)
     async let login = Guest.boot("login", on: site, userland: .whole, memoryMiB: 512)
     async let mds = Self.bootHost(on: cluster.mds.node, address: address)
     clients = try await cluster.bootGuests(
@@ -89,6 +93,7 @@ public final class FilerTestBed: Sendable {
       export.servesPrivate = true
       return export
     }
+    if managesGroups { try await self.filer.setAccounts([Self.user]) }
   }
 
   private static func bootHost(on node: Node, address: String) async throws -> Guest {
