@@ -62,25 +62,31 @@ extension MetadataOperations {
         try? state.locks.find(known.lockStateid, clientid: clientid, file: file).holder
       }
     }
-    let outcome = try rangeLocks.withFile(file) { locks throws(Nfsstat4) in
-      do throws(Nfsstat4) {
-        return try take(
+    var isCurrent = false
+    let outcome = try rangeLocks.withFile(file) { [context] locks throws(Nfsstat4) in
+      func attempt() throws(Nfsstat4) -> LockOutcome {
+        try take(
           request, locker, &locks, clientid: clientid, file: file, isReclaim: arguments.reclaim,
-          now: now)
+          now: now
+        ) {
+          recordConsistencyPoint(context)
+          isCurrent = (try? revalidate(object, context)) != nil
+          return context.isRelayed || arguments.reclaim
+            || endOutdatedGrants(on: object, isCurrent: isCurrent, for: clientid)
+        }
+      }
+      do throws(Nfsstat4) {
+        return try attempt()
       } catch {
         // The lock-owner's previous state was freed concurrently. A request with an open stateid
         // gets a new one.
         guard error == .NFS4ERR_BAD_STATEID, case .openOwner = locker else { throw error }
-        return try take(
-          request, locker, &locks, clientid: clientid, file: file, isReclaim: arguments.reclaim,
-          now: now)
+        return try attempt()
       }
     }
     switch outcome {
     case .locked(let stateid):
       context.currentStateid = stateid
-      recordConsistencyPoint(context)
-      let isCurrent = (try? revalidate(object, context)) != nil
       if context.isRelayed {
         context.lockPoint = lockPoint(of: object, hasWriter: hasWriter || !isCurrent)
       }
@@ -88,7 +94,23 @@ extension MetadataOperations {
     case .denied(let conflict):
       denied = conflict
       throw .NFS4ERR_DENIED
+    case .postponed:
+      context.awaited = file
+      throw .NFS4ERR_DELAY
     }
+  }
+
+  /// Revokes the grants on other versions of a file that has just been locked. A client with
+  /// O_DIRECT reads from its data server without asking for the file's attributes first.
+  /// - Parameter isCurrent: whether the file's attributes can be trusted.
+  /// - Returns: whether no such grant remains.
+  private func endOutdatedGrants(
+    on object: FileSystem.Object, isCurrent: Bool, for clientid: Clientid4
+  ) -> Bool {
+    guard withState({ $0.index.files.hasGrants(object.handle) }) else { return true }
+    let change = isCurrent ? try? fileSystem.version(of: object).change : nil
+    return attributeProvider.reportableChange(change ?? .max, of: object.handle, to: clientid)
+      != nil
   }
 
   /// Finds the changes that programs on the server have made before a lock was granted.
@@ -104,6 +126,8 @@ extension MetadataOperations {
   private enum LockOutcome: Sendable {
     case locked(Stateid4)
     case denied(LOCK4denied)
+    /// The lock is free, but data servers may still serve an earlier version.
+    case postponed
   }
 
   private func resolved(_ locker: Locker4, _ context: Context) throws(Nfsstat4) -> Locker4 {
@@ -118,9 +142,10 @@ extension MetadataOperations {
   }
 
   /// Takes the lock or reports the conflict. The caller must be inside `withFile`.
+  /// - Parameter mayGrant: called once the kernel's lock excludes programs on the server.
   private func take(
     _ request: LockRequest, _ locker: Locker4, _ locks: inout HostLocks,
-    clientid: Clientid4, file: NfsFh4, isReclaim: Bool, now: Instant
+    clientid: Clientid4, file: NfsFh4, isReclaim: Bool, now: Instant, mayGrant: () -> Bool
   ) throws(Nfsstat4) -> LockOutcome {
     let (state, conflict) = try withState { table throws(Nfsstat4) in
       let state = try table.locks.lockState(
@@ -157,6 +182,11 @@ extension MetadataOperations {
         throw .NFS4ERR_RECLAIM_BAD
       }
       guard let conflictingLock else {
+        guard mayGrant() else {
+          locks.release([request.span], of: file, serverState)
+          if state.isNew { withState { $0.locks.remove(other, in: &$0.index) } }
+          return .postponed
+        }
         guard let stateid = withState({ $0.locks.recordLock(request, other, in: &$0.index) }) else {
           // The open was closed concurrently, so release the kernel lock again.
           locks.release([request.span], of: file, serverState)

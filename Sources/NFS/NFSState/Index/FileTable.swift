@@ -112,6 +112,11 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
       || state.changeCount > 0 || state.isChangeAwaited || state.delegations.writer != nil
   }
 
+  /// Whether a data server has a grant on a file, or has yet to acknowledge its revocation.
+  public func hasGrants(_ file: NfsFh4) -> Bool {
+    files[file].map { !$0.grants.ids.isEmpty || !$0.grants.revocations.isEmpty } ?? false
+  }
+
   /// Whether only an idle open has waited for the file, and its recalls are complete.
   public func isClearForIdleOpen(_ file: NfsFh4) -> Bool {
     guard let state = files[file], state.awaited != nil else { return false }
