@@ -145,6 +145,9 @@ final class MetadataMaintenance: Sendable {
       defer { self.isInMaintenance.store(false, ordering: .releasing) }
       guard !self.isStopping.load(ordering: .relaxed) else { return }
       self.operations.fileSystem.localWriters.settle()
+      if self.operations.fileSystem.silentChanges.tick() {
+        self.operations.directories.logging { $0.renewEpoch() }
+      }
       self.checkFileSystems()
       self.origin.access?.expire(now: now)
       self.recovery.tick()

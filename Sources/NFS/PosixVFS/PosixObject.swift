@@ -25,6 +25,8 @@ public final class PosixObject: FileObject {
     let directWrites = Mutex(())
     /// The version to which its cached pages belong. See `FileOpener.dropOutdatedPages`.
     let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
+    /// The version for which `SilentChanges.protect` has last dropped its cached pages.
+    let rereadVersion = Mutex<Changeid4?>(nil)
 
     init(
       descriptor: Descriptor, export: Export, mount: FileSystemMount, identity: FileIdentity

@@ -169,7 +169,7 @@ extension PosixTree: LocalWriterDetection {
 
   public func isBeingWritten(_ file: PosixFile) -> Bool {
     // A remote file system reveals its writers only through its own delegations, if at all.
-    guard file.backing.mount.isLocal, let reading = file.reading else { return false }
+    guard file.backing.mount.showsWriters, let reading = file.reading else { return false }
     return WriterWatch.isBeingWritten(reading)
   }
 
@@ -188,7 +188,7 @@ extension PosixTree: LocalWriterDetection {
   public func trackLocalWriter(of file: PosixFile) {
     let isOwn = cache.objects.withLock { $0.isOpenForWriting(file.object) }
     guard !isOwn, isBeingWritten(file), let reading = file.reading else { return }
-    localWriters.record(file.object.handle, reading)
+    localWriters.record(file.object.handle, reading, on: file.backing.mount)
   }
 }
 

@@ -64,6 +64,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public let removedFiles: RemovedFiles
   /// The files that local processes are writing.
   public let localWriters = LocalWriters()
+  /// The defences against changes that move no ctime.
+  public let silentChanges: SilentChanges
   /// The files that are locked at filers.
   public let remoteLocks: RemoteLocks
   /// The cached users and groups of this host.
@@ -197,6 +199,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     monitor = ExportMonitor(
       mountTracker: mountTracker, registry: registry, fileSystemGenerations: fileSystemGenerations,
       problems: problems)
+    silentChanges = SilentChanges(
+      host: host, registry: registry, generations: fileSystemGenerations, storage: storage,
+      closes: changes.closes, problems: problems)
     scanner = ExportScanner(host: host, cache: cache, codec: codec, mountTracker: mountTracker)
     let indexResolver = IndexResolver(
       host: host, cache: cache, index: index, mountTracker: mountTracker)
@@ -330,7 +335,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     ]
     let parts: [[TableSize]] = [
       permissions.tableSizes, counts, cache.objects.withLock { $0.tableSizes }, names.tableSizes,
-      index.tableSizes,
+      index.tableSizes, silentChanges.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
       accounts.tableSizes, visibility.tableSizes,
       locker.proxies.tableSizes, remoteLocks.tableSizes,

@@ -13,7 +13,7 @@ import Testing
     let tree: PosixTree
     private let fixture: TreeFixture
     private let disk: TestMount
-    private let files: TestMount
+    let files: TestMount
 
     init() throws {
       fixture = try TreeFixture()
@@ -30,6 +30,13 @@ import Testing
     deinit {
       files.unmount()
       disk.unmount()
+    }
+
+    /// Returns the last byte of a file that was filled; 0 if it is missing or unreadable.
+    func lastByte(of file: PosixFile) -> UInt8 {
+      var byte: UInt8 = 0
+      withUnsafeMutableBytes(of: &byte) { _ = try? tree.read(file, at: 40 << 20 - 1, into: $0) }
+      return byte
     }
 
     /// Creates a file with more uncommitted data than the device accepts.
@@ -77,6 +84,34 @@ import Testing
     #expect(status != .NFS4_OK)
     #expect(tree.writer.dataLossCount != before)
     #expect(tree.status { () throws(Nfsstat4) in try tree.writer.commit(file) } != .NFS4_OK)
+  }
+
+  @Test("after a failed COMMIT, a file is read as the disk has it", .needs(.ext4))
+  func failedCommit() throws {
+    let disk = try FailingDisk()
+    let file = try disk.fill("f").file
+    #expect(throws: Nfsstat4.self) { try disk.tree.writer.commit(file) }
+    #expect(disk.lastByte(of: file) != 120)
+  }
+
+  @Test("a loss that only a local program was told of ends the shared version", .needs(.ext4))
+  func seenByOthers() throws {
+    let disk = try FailingDisk()
+    let tree = disk.tree
+    let writer = open(disk.files.path + "/f", O_CREAT | O_WRONLY | O_CLOEXEC, 0o644)
+    #expect(write(writer, [UInt8](repeating: 120, count: 40 << 20), 40 << 20) == 40 << 20)
+    #expect(fsync(writer) != 0)
+    close(writer)
+    let file = try tree.openUnchecked(tree.walk("f"))
+    try tree.silentChanges.protect(file)
+    let shared = try tree.change(of: file.object)
+    #expect(file.backing.mount.flushes.withLock { $0.due } != nil)
+    tree.silentChanges.flush(file.backing.mount, of: file.backing.export)
+    #expect(try tree.change(of: file.object) > shared)
+    #expect(tree.silentChanges.tick() && tree.writer.dataLossCount > 0)
+    #expect(tree.problems.active.contains { $0.kind == "write_back_failed" })
+    try tree.silentChanges.protect(file)
+    #expect(disk.lastByte(of: file) != 120)
   }
 
   @Test(

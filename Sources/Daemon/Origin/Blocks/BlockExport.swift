@@ -167,7 +167,7 @@ package final class BlockExport: Sendable {
       let ends = members.reduce(into: [-offset]) { $0.append($0[$0.count - 1] + Int($1.size)) }
       return try compressAndSign(
         [plain], parts: Manifest1.parts(of: plain, endingAt: ends), from: key,
-        storesManifest: directory == nil)
+        of: members.map(\.handle), storesManifest: directory == nil)
     }
   }
 
@@ -181,7 +181,9 @@ package final class BlockExport: Sendable {
         let object = try find(member.handle, for: caller)
         let file = try open(object)
         let version = try self.version(of: object, change: member.change, for: caller)
-        guard version.size == member.size, !tree.isBeingWritten(file) else { throw .gone }
+        guard version.size == member.size, (try? tree.silentChanges.protect(file)) != nil else {
+          throw .gone
+        }
         let whole = Sized(file: file, size: member.size, blockBytes: Int(member.size))
         try read(0, of: whole, into: &plain)
         try confirm(version, of: file, object)
@@ -216,8 +218,7 @@ package final class BlockExport: Sendable {
     return try prepared.block(key, through: last) { keys throws(Failure) in
       let file = try open(object)
       let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
-      // Check for writers before reading. A writer that starts later changes the version.
-      guard !tree.isBeingWritten(file) else { throw Failure.busy }
+      try attempt { () throws(Nfsstat4) in try tree.silentChanges.protect(file) }
       let ranges = keys.compactMap { sized.range(of: $0.index) }
       if ranges.count > 1 || isRemote {
         // Start all reads together, or each would pay the disk's latency. This also keeps the
@@ -239,7 +240,8 @@ package final class BlockExport: Sendable {
       }
       try confirm(version, of: file, object)
       return try compressAndSign(
-        contents, from: key, storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
+        contents, from: key, of: [handle],
+        storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
     }
   }
 
@@ -294,9 +296,10 @@ package final class BlockExport: Sendable {
   }
 
   /// Compresses consecutive blocks and attaches one manifest to all of them.
+  /// - Parameter files: the files in the blocks. Their versions end if the digests have changed.
   private func compressAndSign(
     _ contents: [ByteBuffer], parts: [Manifest1.Part] = [], from first: BlockKey,
-    storesManifest: Bool
+    of files: [NfsFh4], storesManifest: Bool
   ) throws(Failure) -> [StoredBlock] {
     typealias Hashed = (block: StoredBlock, digest: [UInt8])
     let results = TableLock([Hashed?](repeating: nil, count: contents.count))
@@ -312,7 +315,14 @@ package final class BlockExport: Sendable {
     guard let manifest = signer.sign(all.map { $0.digest }, parts: parts, from: first) else {
       throw .busy
     }
-    if storesManifest, manifests?.insert(manifest, of: first.version) == false { mismatches.add(1) }
+    if storesManifest, manifests?.insert(manifest, of: first.version) == false {
+      mismatches.add(1)
+      for file in files {
+        try? tree.silentChanges.endVersion(of: tree.objectUnchecked(file))
+        directories?.suspect(file: file)
+      }
+      throw .gone
+    }
     return all.map { $0.block.attaching(manifest) }
   }
 

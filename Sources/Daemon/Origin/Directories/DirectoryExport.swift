@@ -128,7 +128,7 @@ package final class DirectoryExport: Sendable {
   private let serveRules: ServeRules
   private let problems: ProblemTracker
   private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
-  private let watch = DirectoryWatch()
+  private let watch = InodeWatch(for: .changesInDirectories)
   private let table = Mutex(Table())
   /// Held while events are on their way from the kernel to `table`.
   private let reading = Mutex(())
@@ -445,8 +445,8 @@ package final class DirectoryExport: Sendable {
     return (scanned, FramedObject.framing(body))
   }
 
-  private func startWatching(_ directory: PosixObject, _ key: UInt64) -> DirectoryWatch.Watch? {
-    do throws(DirectoryWatch.Refusal) {
+  private func startWatching(_ directory: PosixObject, _ key: UInt64) -> InodeWatch.Watch? {
+    do throws(InodeWatch.Refusal) {
       let added = try watch.add(directory, token: key)
       problems.resolve(.directoriesUnwatched, subject: "inotify")
       return added
@@ -601,7 +601,7 @@ package final class DirectoryExport: Sendable {
 
   /// Schedules a check of the objects that list a file, because a peer has an outdated version of
   /// it. May block.
-  func suspect(file: NfsFh4) {
+  package func suspect(file: NfsFh4) {
     let (tree, mask) = (operations.fileSystem, Bitmap4(attributes: [FATTR4.FILEID]))
     guard table.withLock({ !$0.distributed.isEmpty }),
       let fileid = try? tree.attributes(of: tree.objectUnchecked(file), mask: mask).fileid

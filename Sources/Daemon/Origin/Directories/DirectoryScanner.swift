@@ -43,14 +43,14 @@ package struct DirectorySnapshot: Sendable {
   /// For the head of a large directory, the object with the whole index.
   var paged: DirectoryObject?
   /// The watches on the directory and its subdirectories, whose attributes it includes.
-  var watches: [DirectoryWatch.Watch] = []
+  var watches: [InodeWatch.Watch] = []
   /// The `DirectoryObject.fingerprint` of each stable entry.
   var stableNames: [UInt32] = []
   /// If the directory is remote, its path as clients see it and the files that the object
   /// describes.
   var remote: (path: String, fileids: [UInt64])?
 
-  /// Whether events with these names, from `DirectoryWatch.takeChanged`, can outdate the object.
+  /// Whether events with these names, from `InodeWatch.takeChanged`, can outdate the object.
   func isAffected(by names: Set<[UInt8]>) -> Bool {
     names.isEmpty
       || names.contains { $0.isEmpty || stableNames.contains(DirectoryObject.fingerprint(of: $0)) }
@@ -132,7 +132,7 @@ package struct DirectoryScanner {
   private let serveRules: ServeRules
   private var inspector: DirectoryInspector
   /// Starts to watch a directory for changes; nil if the result will not be distributed.
-  private let watch: ((PosixObject) -> DirectoryWatch.Watch?)?
+  private let watch: ((PosixObject) -> InodeWatch.Watch?)?
   /// The number of entries of a large directory that have been listed for its index.
   private(set) var indexedCount = 0
   private var tree: PosixTree { operations.fileSystem }
@@ -145,7 +145,7 @@ package struct DirectoryScanner {
 
   package init(
     _ directory: NfsFh4, operations: MetadataOperations<PosixTree>, serveRules: ServeRules,
-    watch: ((PosixObject) -> DirectoryWatch.Watch?)? = nil
+    watch: ((PosixObject) -> InodeWatch.Watch?)? = nil
   ) throws(Failure) {
     let tree = operations.fileSystem
     inspector = try Self.attempt { () throws(Nfsstat4) in
@@ -363,13 +363,13 @@ package struct DirectoryScanner {
     let member: Member
     /// Its ctime, in seconds.
     let changedAt: Int64
-    var watch: DirectoryWatch.Watch?
+    var watch: InodeWatch.Watch?
   }
 
   /// Reads one entry. It is stable unless its attributes may change unnoticed.
   private mutating func describe(_ name: Name) throws(Failure) -> Described {
     let (inspector, tree, watch) = (inspector, tree, name.bytes.isEmpty ? nil : watch)
-    var added: DirectoryWatch.Watch?
+    var added: InodeWatch.Watch?
     let (object, seen, attributes) = try Self.attempt { () throws(Nfsstat4) in
       let object = try inspector.object(named: name.bytes)
       if object.type == .NF4DIR { added = watch?(object) }

@@ -98,7 +98,13 @@ public struct DirectoryInspector {
   public func observe(_ name: [UInt8]) throws(Nfsstat4) -> Observation {
     try observe { () throws(Nfsstat4) in
       guard !name.isEmpty else { return try tree.host.liveStatus(of: directory, file) }
-      return try status(of: name)
+      let status = try status(of: name)
+      tree.changes.checkWriters(status, file.mount) {
+        // The name may lead to a device by now, which must not be opened.
+        let entry = try? tree.host.open(name, file, as: nil)
+        return entry.flatMap { (try? Linux.status(of: $0))?.type == .NF4REG ? $0 : nil }
+      }
+      return status
     }
   }
 
@@ -178,7 +184,7 @@ public struct DirectoryInspector {
       } catch {
         throw Nfsstat4(error)
       }
-    } else if object.type == .NF4REG, entry.mount.isLocal {
+    } else if object.type == .NF4REG, entry.mount.showsWriters {
       let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
       if WriterWatch.isBeingWritten(reading) { return nil }

@@ -1,4 +1,3 @@
-import CLinux
 import Foundation
 import Glibc
 import Logging
@@ -21,6 +20,7 @@ final class FileSystemGeneration: Sendable {
   /// Whether `handleEpoch` ends with the generation.
   let mayReuseHandles: Bool
   let evidence: MountEvidence
+  let ended: EndedVersions
   private let offset: UInt64
   private let image: Mutex<ImageFile?>
   private let isOverwrittenFlag: Atomic<Bool>
@@ -29,8 +29,9 @@ final class FileSystemGeneration: Sendable {
   ///   point.
   fileprivate init(
     number: UInt64, offset: UInt64, fixedEpoch: UInt64?, _ evidence: MountEvidence,
-    image: ImageFile?, isOverwritten: Bool
+    image: ImageFile?, isOverwritten: Bool, ended: EndedVersions
   ) {
+    self.ended = ended
     self.number = number
     self.offset = offset
     self.evidence = evidence
@@ -50,6 +51,11 @@ final class FileSystemGeneration: Sendable {
     ctime &+ offset &+ (isOverwritten ? 1 : 0)
   }
 
+  /// The same for an object that may be a regular file, whose version can end without a new ctime.
+  func changeAttribute(_ ctime: Changeid4, of status: FileStatus) -> Changeid4 {
+    changeAttribute(ctime) &+ ended.count(of: status)
+  }
+
   /// Updates `isOverwritten`. Blocks on the disk.
   /// - Returns: the image's path if it has been overwritten.
   func checkImage() -> String? {
@@ -63,7 +69,7 @@ final class FileSystemGeneration: Sendable {
 /// Assigns generations to file systems and keeps them in the ``StateStore``.
 ///
 /// A generation continues only if ``MountEvidence`` or `ExportPortability` proves that it may.
-/// Losing the document, or restoring an old copy of it, makes caches cold but never wrong.
+/// Losing the document makes caches cold but never wrong.
 final class FileSystemGenerations: Sendable {
   /// The maximum number of recorded file systems, and of mount points for each. The oldest is
   /// dropped.
@@ -77,6 +83,7 @@ final class FileSystemGenerations: Sendable {
     var places: [String: UInt64] = [:]
     /// Set once the image was written while mounted. Only a new mount ends that condition.
     var isOverwritten: Bool?
+    var ended: EndedVersions.Table?
   }
 
   private struct Stored: Codable, Hashable {
@@ -96,6 +103,8 @@ final class FileSystemGenerations: Sendable {
     var mounted: [String: Mounted] = [:]
     /// By export ID, the generations of the previous leader, until the export is first opened.
     var inherited: [UInt32: UInt64]
+    /// By generation. They outlast an unused mount, because the watches on its files do.
+    var ended: [UInt64: EndedVersions] = [:]
   }
 
   static let document = "generations.json"
@@ -105,6 +114,7 @@ final class FileSystemGenerations: Sendable {
   private let started = FileSystemGenerations.now
   /// Held while the document is written, which is rare and never happens on an event loop.
   private let state: Mutex<State>
+  private let endedCount = Atomic(0)
 
   /// - Parameters:
   ///   - isFirstRun: whether no client can hold anything from this store yet.
@@ -149,10 +159,12 @@ final class FileSystemGenerations: Sendable {
         generation = shared
       } else {
         let record = Self.record(for: evidence, inherited: inherited, in: state.stored)
+        let ended = state.ended[record.number] ?? Self.resume(record.ended, on: probe.type)
+        state.ended[record.number] = ended
         generation = FileSystemGeneration(
           number: record.number, offset: max(record.number, notBefore),
           fixedEpoch: fixedEpoch, record.evidence, image: image,
-          isOverwritten: record.isOverwritten == true)
+          isOverwritten: record.isOverwritten == true, ended: ended)
         state.mounted[device] = Mounted(generation: generation)
         if !before.records.contains(where: { $0.number == record.number }) {
           logger.notice(
@@ -161,8 +173,38 @@ final class FileSystemGenerations: Sendable {
         }
       }
       let since = Self.bind(mountPoint, to: generation, in: &state.stored)
+      let numbers = Set(state.stored.records.map(\.number))
+      state.ended = state.ended.filter { numbers.contains($0.key) }
+      state.ended[generation.number] = generation.ended
       if state.stored != before { write(state.stored) }
       return (generation, max(since, notBefore))
+    }
+  }
+
+  /// Returns the ended versions that a previous run has stored. On tmpfs, all versions that it
+  /// shared end too, because their watches have ended.
+  private static func resume(_ stored: EndedVersions.Table?, on type: FileSystemType)
+    -> EndedVersions
+  {
+    let ended = EndedVersions(stored ?? EndedVersions.Table())
+    if type.isInMemory, stored?.isShared == true { ended.update { $0.end(0...(.max)) } }
+    return ended
+  }
+
+  /// The number of entries in all ``EndedVersions`` at the last attempt to store them.
+  var endedVersionCount: Int { endedCount.load(ordering: .relaxed) }
+
+  /// Stores the ended versions if they have changed.
+  func saveEndedVersions() throws {
+    try state.withLock { state in
+      endedCount.store(state.ended.values.reduce(0) { $0 + $1.table.size }, ordering: .relaxed)
+      let changed = state.ended.filter { !$0.value.isStored }.mapValues(\.table)
+      guard !changed.isEmpty else { return }
+      for (index, record) in state.stored.records.enumerated() {
+        state.stored.records[index].ended = changed[record.number] ?? record.ended
+      }
+      try store.writeJSON(state.stored, to: Self.document)
+      for (number, table) in changed { state.ended[number]?.recordStored(table) }
     }
   }
 
@@ -196,7 +238,7 @@ final class FileSystemGenerations: Sendable {
     }
     return Record(
       number: continued?.number ?? max(now, latest &+ 1), evidence: evidence,
-      isOverwritten: isOverwritten)
+      isOverwritten: isOverwritten, ended: continued?.ended)
   }
 
   /// Records that a mount point is served from a generation, and returns since when it has been.
@@ -219,6 +261,7 @@ final class FileSystemGenerations: Sendable {
       }
       record.places[mountPoint] = since
       record.evidence = generation.evidence
+      if generation.ended.table != EndedVersions.Table() { record.ended = generation.ended.table }
       if generation.isOverwritten { record.isOverwritten = true }
       stored.records[index] = record
     }
@@ -230,12 +273,7 @@ final class FileSystemGenerations: Sendable {
     return since
   }
 
-  private static var now: UInt64 {
-    var time = timespec()
-    clock_gettime(CLOCK_REALTIME, &time)
-    return clinux_time(seconds: Int64(time.tv_sec), nanoseconds: UInt32(time.tv_nsec), reserved: 0)
-      .change
-  }
+  private static var now: UInt64 { HostClock.change() }
 
   private func write(_ stored: Stored) {
     do {

@@ -42,6 +42,9 @@ package final class FileSystemMount: Sendable {
   let hasExtendedAttributes: Bool
   /// Whether inotify reports its changes.
   var reportsChanges: Bool { remote == nil }
+  /// Whether its files can have writers, all of which are processes of this host.
+  var showsWriters: Bool { remote == nil && !type.isImage }
+  let flushes = Mutex(SilentChanges.Flushes())
   var isTmpfs: Bool { type == .tmpfs }
   var isBtrfs: Bool { type == .btrfs }
   /// The block size for CLONE; nil if the file system cannot share blocks.
@@ -89,6 +92,8 @@ package final class FileSystemMount: Sendable {
     // A read-only export is never modified through this server, so skip the probes.
     grain = Atomic(isWritable ? TimeGrain.probe(root) : .fine)
     longest = Atomic(isWritable ? Linux.maxFileBytes(root) : UInt64(Int64.max))
+    // The previous run may have ended before it had flushed what it shared.
+    if generation.ended.table.isShared, !type.isInMemory { flushes.withLock { $0.request() } }
   }
 
   /// The maximum file size in bytes. A client that is told a larger one loses writes beyond this.
@@ -160,6 +165,15 @@ extension FileSystemMount {
   var hasOverlayIndex: Bool {
     info?.superblockOption("index").map { $0 == "on" }
       ?? (MountProbe.line(at: "/sys/module/overlay/parameters/index") == "Y")
+  }
+
+  /// Whether it is an overlay whose upper layer is on tmpfs or ramfs, or cannot be found.
+  var mayHaveUpperLayerInMemory: Bool {
+    guard let path = info?.superblockOption("upperdir") else { return false }
+    guard let upper = try? Linux.open(path: path, flags: Linux.pathFlag | O_CLOEXEC),
+      let magic = try? Linux.fileSystemStatus(of: upper).type
+    else { return true }
+    return FileSystemType(magic: magic, name: nil).isInMemory
   }
 
   /// Why handles of an overlay may not last as long as their objects.

@@ -46,6 +46,9 @@ enum FileSystemType: String, Sendable {
   /// Whether an open object's attributes are in this machine's memory.
   var isLocal: Bool { hasStableBirthTimes || self == .tmpfs }
 
+  /// Whether its pages are never written back.
+  var isInMemory: Bool { self == .tmpfs || self == .ramfs }
+
   /// Whether a birth time, where one is reported, never changes during the object's life.
   var hasStableBirthTimes: Bool { self == .ext4 || self == .xfs || self == .btrfs }
 }

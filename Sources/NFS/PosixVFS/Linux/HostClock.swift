@@ -16,6 +16,20 @@ package enum HostClock {
     return (Int64(time.tv_sec), UInt32(time.tv_nsec))
   }
 
+  /// Returns the current or an earlier time in the format of a change attribute.
+  static func change(secondsAgo: Int64 = 0) -> UInt64 {
+    var time = timespec()
+    clock_gettime(CLOCK_REALTIME, &time)
+    return UInt64(clamping: Int64(time.tv_sec) - secondsAgo) << 30 | UInt64(time.tv_nsec)
+  }
+
+  /// A time just before this host booted, in the format of a change attribute.
+  static var bootChange: UInt64 {
+    var time = timespec()
+    clock_gettime(CLOCK_BOOTTIME, &time)
+    return change(secondsAgo: Int64(time.tv_sec) + 1)
+  }
+
   /// The number of days since 1970.
   package static var day: UInt32 { UInt32(clamping: coarse.seconds / 86_400) }
 

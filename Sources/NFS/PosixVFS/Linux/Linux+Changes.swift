@@ -167,6 +167,15 @@ extension Linux {
     _ = try retrying { clinux_fsync(descriptor.number) }
   }
 
+  /// Writes a file's dirty pages back, without flushing the disk's cache. FIEMAP does that also
+  /// through an overlay, where sync_file_range(2) has no effect.
+  static func writeBack(_ descriptor: borrowing Descriptor) throws(Errno) {
+    let fiemap: UInt = 0xc020_660b  // FS_IOC_FIEMAP
+    // A `struct fiemap` for the first byte, with FIEMAP_FLAG_SYNC and no extents.
+    var request: (UInt64, UInt64, UInt32, UInt32, UInt64) = (0, 1, 1, 0, 0)
+    guard ioctl(descriptor.number, fiemap, &request) == 0 else { throw Errno(errno) }
+  }
+
   /// Flushes the whole file system to stable storage.
   static func synchronizeFileSystem(of descriptor: borrowing Descriptor) throws(Errno) {
     _ = try retrying { clinux_syncfs(descriptor.number) }

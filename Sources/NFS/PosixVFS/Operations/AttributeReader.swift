@@ -163,7 +163,7 @@ final class AttributeReader: Sendable {
     guard let type = status.type else { throw .NFS4ERR_SERVERFAULT }
     var attributes = Self.constant
     attributes.type = type
-    attributes.change = mount.generation.changeAttribute(change)
+    attributes.change = mount.generation.changeAttribute(change, of: status)
     attributes.size = status.size
     attributes.fsid = Fsid4(
       major: UInt64(export.id) << 32 | UInt64(mount.id),

@@ -65,9 +65,8 @@ final class FileOpener: Sendable {
     }
     // Permissions are checked. The descriptor's identity matters only for writes and on remote file
     // systems.
-    if file.mount.isLocal,
-      !access.contains(.write) || access.contains(.later) && mayOpenLater(status)
-    {
+    let isIdle = access.contains(.later) && file.mount.showsWriters && mayOpenLater(status)
+    if access.contains(.write) ? isIdle : file.mount.isLocal {
       return try openShared(object, file, writer: identity, extending: other)
     }
     do throws(Nfsstat4) {
@@ -148,7 +147,7 @@ final class FileOpener: Sendable {
     as identity: CallerIdentity
   ) -> PosixFile {
     var access = access
-    if file.mount.isLocal, !access.contains(.write) {
+    if file.mount.showsWriters, !access.contains(.write) {
       if let reading = try? openShared(object, file, writer: identity, extending: nil) {
         return reading
       }

@@ -49,7 +49,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   }
 
   func canWriteLater(_ object: PosixObject) -> Bool {
-    guard case .file(let file) = object.backing, file.mount.isLocal else { return true }
+    guard case .file(let file) = object.backing, file.mount.showsWriters else { return true }
     return (try? host.status(of: file.descriptor)).map(opener.mayOpenLater) == true
   }
 

@@ -41,7 +41,7 @@ struct RangeLocker: ByteRangeLocking {
     let (first, second) = file.backing.mount.isLocal ? (nil, file.writer) : (file.writer, nil)
     // A write lock needs a writable descriptor, which counts as a writer and so keeps the file from
     // peers. Only a filer gets one in advance, because it may refuse to open the file later.
-    let mayWrite = file.access.contains(.write) || !file.backing.mount.isLocal
+    let mayWrite = file.access.contains(.write) || !file.backing.mount.showsWriters
     let isWatched = WriterWatch.isWatched(file.object.handle)
     let modes =
       mayWrite && file.backing.export.isWritable && !isWatched ? [O_RDWR, O_RDONLY] : [O_RDONLY]

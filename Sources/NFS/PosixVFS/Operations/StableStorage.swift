@@ -57,10 +57,29 @@ final class StableStorage: Sendable {
       case EINVAL: return
       // No flush was attempted, or the file no longer exists.
       case EAGAIN, ESTALE: break
-      default: recordLoss()
+      default: recordLoss(in: descriptor)
       }
       throw Nfsstat4(error)
     }
+  }
+
+  /// Writes a file's dirty pages back, which costs no I/O if it has none.
+  /// - Returns: false if the file system cannot do that without `synchronize`.
+  func writeBack(_ descriptor: Descriptor) throws(Nfsstat4) -> Bool {
+    do throws(Errno) {
+      try Linux.writeBack(descriptor)
+      return true
+    } catch {
+      guard [EIO, ENOSPC, EDQUOT].contains(error.code) else { return false }
+      recordLoss(in: descriptor)
+      throw Nfsstat4(error)
+    }
+  }
+
+  private func recordLoss(in file: Descriptor) {
+    recordLoss()
+    // Linux keeps the pages that it could not write, as if the disk had them.
+    Linux.dropPages(of: file)
   }
 
   /// Flushes the whole file system that a directory is on.

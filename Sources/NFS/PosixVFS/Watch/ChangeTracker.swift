@@ -16,6 +16,7 @@ final class ChangeTracker: Sendable {
   private let host: HostFiles
   private let options: PosixTree.Options
   let inFlight = ChangesInFlight()
+  let closes = CloseWatch()
   private let timeFloor = TimeFloor()
   private let settling = SettlingClock()
 
@@ -32,7 +33,7 @@ final class ChangeTracker: Sendable {
 
   /// The change attribute of an object whose status was just read.
   func change(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
-    mount.generation.changeAttribute(changeTime(status, mount))
+    mount.generation.changeAttribute(changeTime(status, mount), of: status)
   }
 
   /// The change attribute without the generation.
@@ -57,6 +58,7 @@ final class ChangeTracker: Sendable {
   func consistentStatus(
     _ first: FileStatus, _ mount: FileSystemMount, _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> (status: FileStatus, change: Changeid4) {
+    if mount.type.isInMemory { closes.check(first) }
     var status = try settled(first, mount, read)
     var reported = changeTime(status, mount)
     var readings = 0
@@ -113,11 +115,11 @@ final class ChangeTracker: Sendable {
       _ = inFlight.end(key, at: 0, isForced: true)
       throw error
     }
-    let after = complete(key, descriptor, mount).map(mount.generation.changeAttribute) ?? before
+    let after = complete(key, descriptor, mount) ?? before
     return (result, ChangeInfo4(atomic: false, before: before, after: after))
   }
 
-  /// - Returns: nil if the object's status can no longer be read.
+  /// - Returns: the new change attribute; nil if the object's status can no longer be read.
   private func complete(
     _ key: InodeKey, _ descriptor: Descriptor, _ mount: FileSystemMount
   ) -> Changeid4? {
@@ -127,7 +129,7 @@ final class ChangeTracker: Sendable {
       guard let status = try? Linux.status(of: descriptor) else { break }
       let change = status.change(mount.timeGrain)
       guard let highest = inFlight.end(key, at: change, isForced: isForced) else {
-        return inFlight.seen(change, key)
+        return mount.generation.changeAttribute(inFlight.seen(change, key), of: status)
       }
       do throws(Errno) {
         // The clock was set back and too many files have changed since, so waiting is pointless.
@@ -186,16 +188,28 @@ final class ChangeTracker: Sendable {
     _ first: FileStatus, _ mount: FileSystemMount, _ file: Descriptor?,
     _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> ContentVersion {
+    if let file { checkWriters(first, mount) { file } }
     let (status, change) = try consistentStatus(first, mount, read)
     let hasSettled =
       mount.remote != nil
       ? change == status.change
       : isSettled(status, mount) || mount.isLocal && isFinished(status, file)
     return ContentVersion(
-      change: mount.generation.changeAttribute(change), size: status.size,
+      change: mount.generation.changeAttribute(change, of: status), size: status.size,
       isSettled: hasSettled && !mount.generation.isOverwritten,
       hasName: status.nlink > 0,
       changedAt: max(mount.remote == nil ? change : status.change, mount.servedSince))
+  }
+
+  /// Ends the shared version of a file on tmpfs that has a writer. See ``CloseWatch``.
+  func checkWriters(_ status: FileStatus, _ mount: FileSystemMount, _ file: () -> Descriptor?) {
+    guard mount.type.isInMemory else { return }
+    closes.check(status) { file().map(hasNoWriter) != true }
+  }
+
+  private func hasNoWriter(_ file: Descriptor) -> Bool {
+    let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
+    return (try? host.reopen(file, flags: flags, as: nil)).map(WriterWatch.hasNoWriter) == true
   }
 
   /// Whether a large file on a local file system can change only with a new timestamp: the kernel's
@@ -212,9 +226,7 @@ final class ChangeTracker: Sendable {
       return seconds * 1_000_000_000 + Int64(now.nanoseconds) - Int64(status.ctime.nanoseconds)
         >= 10_000_000
     }
-    let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
-    return hasPassed
-      && (try? host.reopen(file, flags: flags, as: nil)).map(WriterWatch.hasNoWriter) == true
+    return hasPassed && hasNoWriter(file)
   }
 
   func isSettled(_ status: FileStatus, _ mount: FileSystemMount) -> Bool {

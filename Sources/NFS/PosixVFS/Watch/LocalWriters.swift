@@ -7,7 +7,7 @@ import Synchronization
 /// The kernel updates a file's times when a write begins and on the first store to a mapped page.
 /// Later stores change no time, so a client that read in between would cache stale data
 /// indefinitely. The server therefore updates the ctime of such a file once its last writer is
-/// gone.
+/// gone. Without permission for that, it uses ``EndedVersions``.
 public final class LocalWriters: Sendable {
   /// The maximum number of tracked files, each of which holds a descriptor. Further ones are
   /// ignored.
@@ -20,7 +20,7 @@ public final class LocalWriters: Sendable {
   }
 
   private let hooks = Mutex(Hooks())
-  private let files = Mutex<[NfsFh4: Descriptor]>([:])
+  private let files = Mutex<[NfsFh4: (reading: Descriptor, ended: EndedVersions)]>([:])
 
   /// Called when a local process waits to write a file that has a read lease. No leases are taken
   /// while it is nil.
@@ -33,16 +33,20 @@ public final class LocalWriters: Sendable {
   var count: Int { files.withLock { $0.count } }
 
   /// - Parameter reading: the file, open for reading only.
-  func record(_ file: NfsFh4, _ reading: Descriptor) {
-    files.withLock { if $0.count < Self.limit { $0[file] = reading } }
+  func record(_ file: NfsFh4, _ reading: Descriptor, on mount: FileSystemMount) {
+    files.withLock { if $0.count < Self.limit { $0[file] = (reading, mount.generation.ended) } }
   }
 
   /// Updates the ctime of files whose writers have finished. May block. Call it about once a
   /// second.
   public func settle() {
-    for (file, reading) in files.withLock({ $0 }) where !WriterWatch.isBeingWritten(reading) {
-      // There is no fallback if the process lacks permission for this.
-      try? Linux.setTimes(of: reading, access: .now, modify: .unchanged)
+    for (file, (reading, ended)) in files.withLock({ $0 })
+    where !WriterWatch.isBeingWritten(reading) {
+      if (try? Linux.setTimes(of: reading, access: .now, modify: .unchanged)) == nil,
+        let status = try? Linux.status(of: reading)
+      {
+        ended.update { $0.end(inode: status.ino, ctime: status.change) }
+      }
       _ = files.withLock { $0.removeValue(forKey: file) }
     }
   }

@@ -95,22 +95,31 @@ public enum WriterWatch {
 
   /// Whether a process has a file open or mapped for writing, or is waiting to open it.
   /// - Parameter descriptor: open for reading only.
-  static func isBeingWritten(_ descriptor: Descriptor) -> Bool {
+  static func isBeingWritten(_ descriptor: Descriptor) -> Bool { hasWriter(descriptor) == true }
+
+  /// Like `isBeingWritten`, but returns nil where leases are unsupported or not permitted.
+  static func hasWriter(_ descriptor: Descriptor) -> Bool? {
     table.withLock { table in
       // The probe takes and releases a lease, which would drop the existing one.
       if table.entries[descriptor.number] != nil {
         return table.awaited.contains(descriptor.number)
       }
-      return clinux_is_open_for_writing(descriptor.number) != 0
+      return probe(descriptor)
     }
   }
 
   /// Whether it is certain that no process has a file open or mapped for writing. It is not where
   /// leases are unsupported or not permitted.
   /// - Parameter descriptor: open for reading only, and without a lease.
-  static func hasNoWriter(_ descriptor: Descriptor) -> Bool {
-    defer { clinux_give_lease_back(descriptor.number) }
-    return fcntl(descriptor.number, Int32(clinux_set_lease), Int32(F_RDLCK)) == 0
+  static func hasNoWriter(_ descriptor: Descriptor) -> Bool { probe(descriptor) == false }
+
+  /// The kernel refuses a read lease while a file has a writer.
+  private static func probe(_ descriptor: Descriptor) -> Bool? {
+    guard fcntl(descriptor.number, Int32(clinux_set_lease), Int32(F_RDLCK)) == 0 else {
+      return errno == EAGAIN ? true : nil
+    }
+    clinux_give_lease_back(descriptor.number)
+    return false
   }
 
   /// Whether any descriptor holds a lease on a file.

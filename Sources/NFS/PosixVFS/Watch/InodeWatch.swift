@@ -2,18 +2,24 @@ import Dispatch
 import Glibc
 import Synchronization
 
-/// Notices changes to directories and to their entries with inotify(7). Thread-safe.
-///
-/// It misses changes through a hard link in another directory, stores to a mapped file until it is
-/// closed, and everything on a network file system.
-public final class DirectoryWatch: Sendable {
-  /// Keeps one directory watched until it is released.
-  public final class Watch: Sendable {
-    private let owner: DirectoryWatch
-    private let number: Int32
-    private let token: UInt64
+/// Watches directories or files with inotify(7), except on a network file system. Thread-safe.
+public final class InodeWatch: Sendable {
+  /// The events of interest. The end of a watched object is always one.
+  public enum Purpose: Sendable {
+    /// Changes to directories and to their entries. This misses changes through a hard link in
+    /// another directory, and stores to a mapped file until it is closed.
+    case changesInDirectories
+    /// The close of a file that was open for writing, under any of its names.
+    case closesOfWriters
+  }
 
-    fileprivate init(owner: DirectoryWatch, number: Int32, token: UInt64) {
+  /// Keeps one object watched until it is released.
+  public final class Watch: Sendable {
+    private let owner: InodeWatch
+    private let number: Int32
+    let token: UInt64
+
+    fileprivate init(owner: InodeWatch, number: Int32, token: UInt64) {
       self.owner = owner
       self.number = number
       self.token = token
@@ -39,10 +45,10 @@ public final class DirectoryWatch: Sendable {
       instance = descriptor
       guard let onEvents else { return }
       let source = DispatchSource.makeReadSource(
-        fileDescriptor: descriptor.number, queue: DispatchQueue(label: "p2pnfs.DirectoryWatch"))
+        fileDescriptor: descriptor.number, queue: DispatchQueue(label: "p2pnfs.InodeWatch"))
       source.setEventHandler {
         onEvents()
-        usleep(DirectoryWatch.pauseMicroseconds)
+        usleep(InodeWatch.pauseMicroseconds)
       }
       // The descriptor must stay open until Dispatch has stopped polling it.
       source.setCancelHandler { withExtendedLifetime(descriptor) {} }
@@ -51,7 +57,7 @@ public final class DirectoryWatch: Sendable {
     }
   }
 
-  private static let events = [
+  private static let changeEvents = [
     IN_ATTRIB, IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_DELETE_SELF, IN_MODIFY, IN_MOVE_SELF,
     IN_MOVED_FROM, IN_MOVED_TO,
   ].reduce(UInt32(0)) { $0 | UInt32($1) }
@@ -64,8 +70,11 @@ public final class DirectoryWatch: Sendable {
   private static let pauseMicroseconds: UInt32 = 20_000
 
   private let table = Mutex(Table())
+  private let events: UInt32
 
-  public init() {}
+  public init(for purpose: Purpose) {
+    events = purpose == .closesOfWriters ? UInt32(IN_CLOSE_WRITE) : Self.changeEvents
+  }
 
   deinit { table.withLock { $0.source?.cancel() } }
 
@@ -75,15 +84,15 @@ public final class DirectoryWatch: Sendable {
     table.withLock { $0.onEvents = handler }
   }
 
-  /// The number of watched directories.
+  /// The number of watched objects.
   public var count: Int { table.withLock { $0.tokens.count } }
 
-  /// Starts to watch a directory. Do not call it on an event loop.
+  /// Starts to watch an object. Do not call it on an event loop.
   /// - Parameter token: the value that `takeChanged` returns for it.
-  /// - Returns: nil if the directory is on a network file system, on FUSE or in an image.
+  /// - Returns: nil if the object is on a network file system, on FUSE or in an image.
   /// - Throws: ``Refusal`` if inotify fails, as at `fs.inotify.max_user_watches`.
-  public func add(_ directory: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
-    guard case .file(let file) = directory.backing, file.mount.reportsChanges,
+  public func add(_ object: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
+    guard case .file(let file) = object.backing, file.mount.reportsChanges,
       !file.mount.type.isImage
     else { return nil }
     // Hold the lock, because the kernel may return a watch that another thread is removing.
@@ -94,7 +103,7 @@ public final class DirectoryWatch: Sendable {
         table.start(Descriptor(number))
       }
       let path = "/proc/self/fd/\(file.descriptor.number)"
-      let number = inotify_add_watch(table.instance?.number ?? -1, path, Self.events)
+      let number = inotify_add_watch(table.instance?.number ?? -1, path, events)
       guard number >= 0 else { return (-1, errno) }
       table.tokens[number, default: []].append(token)
       return (number, 0)
@@ -114,8 +123,8 @@ public final class DirectoryWatch: Sendable {
     }
   }
 
-  /// Returns the tokens of the directories that had events since the last call, each with the names
-  /// in those events. An empty name stands for the directory itself. If the kernel has dropped
+  /// Returns the tokens of the objects that had events since the last call, each with the names
+  /// in those events. An empty name stands for the object itself. If the kernel has dropped
   /// events, it returns all tokens, without names.
   public func takeChanged() -> [UInt64: Set<[UInt8]>] {
     guard let instance = table.withLock({ $0.instance }) else { return [:] }

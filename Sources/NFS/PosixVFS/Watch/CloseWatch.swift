@@ -1,0 +1,76 @@
+import NFSv4
+import Synchronization
+
+/// Ends the shared version of a file on tmpfs or ramfs when a writer closes it.
+///
+/// These file systems never write a page back, so a store through a mapping need not move any
+/// timestamp. A version therefore lasts only while an inotify watch on its file is unbroken. The
+/// watch holds no descriptor, and ends with the version or the file.
+final class CloseWatch: Sendable {
+  private struct Entry {
+    let watch: InodeWatch.Watch
+    let versions: EndedVersions
+    var ctime: Changeid4
+  }
+
+  private struct State {
+    var entries: [InodeKey: Entry] = [:]
+    var keys: [UInt64: InodeKey] = [:]
+    var lastToken: UInt64 = 0
+
+    mutating func end(_ key: InodeKey) {
+      guard let entry = entries.removeValue(forKey: key) else { return }
+      keys[entry.watch.token] = nil
+      entry.versions.update { $0.end(inode: key.inode, ctime: entry.ctime) }
+    }
+  }
+
+  private let inotify = InodeWatch(for: .closesOfWriters)
+  private let state = Mutex(State())
+
+  /// The maximum number of watches: a quarter of those that the server's user may have.
+  private static var limit: Int {
+    (MountProbe.line(at: "/proc/sys/fs/inotify/max_user_watches").flatMap { Int($0) } ?? 8192) / 4
+  }
+
+  var count: Int { state.withLock { $0.entries.count } }
+
+  /// Watches the current version of a file, and returns whether that was possible.
+  func add(_ file: PosixFile) -> Bool {
+    state.withLock { state in
+      readEvents(&state)
+      guard let status = try? Linux.status(of: file.descriptor) else { return false }
+      let key = InodeKey(status)
+      state.entries[key]?.ctime = status.change
+      guard state.entries[key] == nil else { return true }
+      state.lastToken += 1
+      guard state.entries.count < Self.limit,
+        let watch = try? inotify.add(file.object, token: state.lastToken)
+      else { return false }
+      state.keys[watch.token] = key
+      state.entries[key] = Entry(
+        watch: watch, versions: file.backing.mount.generation.ended, ctime: status.change)
+      return true
+    }
+  }
+
+  /// Ends a file's version if it is watched, and has a writer or has had one.
+  func check(_ status: FileStatus, hasWriter: () -> Bool = { false }) {
+    let key = InodeKey(status)
+    guard state.withLock({ $0.entries[key] != nil }) else { return }
+    // The kernel reports a close before it stops counting the writer, so this order misses none.
+    let isWritten = hasWriter()
+    state.withLock { state in
+      if isWritten { state.end(key) } else { readEvents(&state) }
+    }
+  }
+
+  /// Ends the versions whose files were closed by a writer or removed.
+  func readEvents() { state.withLock { if !$0.entries.isEmpty { readEvents(&$0) } } }
+
+  private func readEvents(_ state: inout State) {
+    for token in inotify.takeChanged().keys {
+      if let key = state.keys[token] { state.end(key) }
+    }
+  }
+}

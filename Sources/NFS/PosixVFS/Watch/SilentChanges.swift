@@ -1,0 +1,221 @@
+import Dispatch
+import Glibc
+import NFSv4
+import Support
+import Synchronization
+import Telemetry
+
+/// Keeps a version that peers share from getting other contents without a new ctime.
+///
+///     cause                     file system                 defence
+///     a store to a mapped page  ext4, xfs and most others   no file with a writer is hashed
+///                               overlayfs, or no leases     pages are written back before hashing
+///                               tmpfs, ramfs                `CloseWatch`
+///                               remote                      `p2pnfs refresh`
+///     a failed write-back       any on a local disk         a flush soon after hashing
+///
+/// Writing a page back protects it, so that the next store moves the ctime.
+public final class SilentChanges: Sendable {
+  /// How far one mount is known to have been written back.
+  struct Flushes {
+    /// Files with an earlier ctime are on the disk.
+    var cleanBefore = HostClock.bootChange
+    /// The uptime in seconds at which the next flush is due; nil if none is needed.
+    var due: Int64?
+    var isRunning = false
+    var delaySeconds = SilentChanges.flushDelaySeconds
+
+    mutating func request() { due = due ?? HostClock.uptime + delaySeconds }
+  }
+
+  /// The time from the hashing of a new version to the flush of its file system. A longer one
+  /// combines more flushes, and lets peers serve lost data for longer.
+  static let flushDelaySeconds: Int64 = 5
+
+  private let host: HostFiles
+  private let registry: ExportRegistry
+  private let generations: FileSystemGenerations
+  private let storage: StableStorage
+  private let closes: CloseWatch
+  private let problems: ProblemTracker
+  private let hasEndedPeriod = Atomic(false)
+
+  init(
+    host: HostFiles, registry: ExportRegistry, generations: FileSystemGenerations,
+    storage: StableStorage, closes: CloseWatch, problems: ProblemTracker
+  ) {
+    self.host = host
+    self.registry = registry
+    self.generations = generations
+    self.storage = storage
+    self.closes = closes
+    self.problems = problems
+  }
+
+  /// Ensures that any later change of a file's contents gives it a new version. Call it before
+  /// reading data for peers, and compare the version afterwards. Blocks on the disk.
+  /// - Parameter file: open for reading.
+  /// - Throws: NFS4ERR_DELAY while the file has a writer; NFS4ERR_ACCESS if it cannot be shared,
+  ///   which is reported as a problem; I/O errors.
+  public func protect(_ file: PosixFile) throws(Nfsstat4) {
+    let mount = file.backing.mount
+    let ended = mount.generation.ended
+    let status = try host.lastSeenStatus(of: file.descriptor)
+    if mount.showsWriters {
+      if !ended.table.isShared { ended.update { $0.isShared = true } }
+      try protect(local: file, status)
+    }
+    let count = ended.count(of: status)
+    if count > 0 || mount.type.isInMemory, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
+    guard count > 0 || status.change >= ended.table.lostSince ?? .max else { return }
+    // The cached pages may differ from what the disk or the filer has.
+    file.backing.rereadVersion.withLock { version in
+      if version != status.change &+ count { Linux.dropPages(of: file.descriptor) }
+      version = status.change &+ count
+    }
+  }
+
+  private func protect(local file: PosixFile, _ status: FileStatus) throws(Nfsstat4) {
+    let mount = file.backing.mount
+    let hasWriter = WriterWatch.hasWriter(file.descriptor)
+    guard hasWriter != true else { throw .NFS4ERR_DELAY }
+    guard !mount.type.isInMemory else {
+      guard hasWriter != nil else { throw refusal(of: file, "the kernel refuses leases") }
+      guard closes.add(file) else { throw refusal(of: file, "no inotify watch is left") }
+      return
+    }
+    let isRecent = mount.flushes.withLock { flushes in
+      guard status.change >= flushes.cleanBefore else { return false }
+      flushes.request()
+      return true
+    }
+    // An overlay does not count a mapping whose descriptor has been closed.
+    guard hasWriter == nil || mount.type == .overlay else { return }
+    do throws(Nfsstat4) {
+      if try storage.writeBack(file.descriptor) { return }
+      if isRecent { try storage.synchronize(file.descriptor) }
+    } catch {
+      endVersion(status, on: mount)
+      throw error
+    }
+    // A ctime without nanoseconds comes from an image in a lower layer.
+    if mount.mayHaveUpperLayerInMemory, status.change >= HostClock.bootChange,
+      status.ctime.nanoseconds != 0
+    {
+      throw refusal(of: file, "the upper layer of the overlay is on tmpfs or cannot be found")
+    }
+  }
+
+  private func refusal(of file: PosixFile, _ reason: String) -> Nfsstat4 {
+    let path = file.backing.export.definition.path
+    problems.report(Problem(.writersUndetectable, subject: path, detail: reason))
+    return .NFS4ERR_ACCESS
+  }
+
+  /// Gives a regular file a new change attribute, because its contents may have changed. Blocks on
+  /// the file system and the state store.
+  /// - Throws: I/O errors, or the status that OPEN returns for another type of object.
+  public func endVersion(of object: PosixObject) throws(Nfsstat4) {
+    let file = try object.regularFile()
+    if let opened = try? host.reopenAsReader(file, flags: O_RDONLY | FileOpener.openFlags) {
+      Linux.dropPages(of: opened)
+    }
+    endVersion(try host.status(of: file.descriptor), on: file.mount)
+  }
+
+  private func endVersion(_ status: FileStatus, on mount: FileSystemMount) {
+    mount.generation.ended.update { $0.end(inode: status.ino, ctime: status.change) }
+    save()
+  }
+
+  /// Starts the flushes that are due and stores the ended versions. Call it about once a second.
+  /// Blocks on the state store.
+  /// - Returns: whether many versions may have ended since the last call.
+  public func tick() -> Bool {
+    closes.readEvents()
+    for export in registry.exports {
+      for mount in export.knownMounts {
+        let isDue = mount.flushes.withLock { flushes in
+          guard !flushes.isRunning, flushes.due ?? .max <= HostClock.uptime else { return false }
+          flushes.isRunning = true
+          flushes.due = nil
+          return true
+        }
+        if isDue { DispatchQueue(label: "p2pnfs.flush").async { self.flush(mount, of: export) } }
+      }
+    }
+    save()
+    return hasEndedPeriod.exchange(false, ordering: .acquiringAndReleasing)
+  }
+
+  /// Flushes a file system. If it has lost data, ends all versions since the previous flush.
+  ///
+  /// Linux reports a failed write-back to a new descriptor of the file only until some program has
+  /// seen it. syncfs(2) still reports it, but does not name the file.
+  func flush(_ mount: FileSystemMount, of export: Export) {
+    let began = HostClock.uptime
+    // A write sets the ctime before it copies its data.
+    let covered = HostClock.change(secondsAgo: SettlingClock.settlingNanoseconds / 1_000_000_000)
+    let root =
+      mount.handleMount
+      ?? (try? host.reopen(mount.root, flags: O_RDONLY | FileOpener.openFlags, as: nil))
+    do throws(Errno) {
+      if let root { try Linux.synchronizeFileSystem(of: root) }
+    } catch {
+      storage.recordLoss()
+      let start = mount.flushes.withLock { $0.cleanBefore }
+      mount.generation.ended.update { table in
+        table.lostSince = min(start, table.lostSince ?? .max)
+        table.end(start...max(start, HostClock.change()))
+      }
+      save()
+      hasEndedPeriod.store(true, ordering: .releasing)
+      problems.report(
+        Problem(.writeBackFailed, subject: export.definition.path, detail: error.text))
+    }
+    mount.flushes.withLock { flushes in
+      flushes.isRunning = false
+      if root == nil { flushes.request() } else { flushes.cleanBefore = covered }
+      // A busy disk spends at most a fifth of its time on these flushes.
+      flushes.delaySeconds = max(Self.flushDelaySeconds, 4 * (HostClock.uptime - began))
+      if flushes.due != nil { flushes.due = HostClock.uptime + flushes.delaySeconds }
+    }
+  }
+
+  @discardableResult
+  private func save() -> Bool {
+    do {
+      try generations.saveEndedVersions()
+      return true
+    } catch {
+      problems.report(
+        Problem(.versionsNotSaved, subject: FileSystemGenerations.document, detail: "\(error)"),
+        for: Problem.recurrence)
+      return false
+    }
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("file_watches", closes.count),
+      TableSize("ended_versions", generations.endedVersionCount),
+    ]
+  }
+}
+
+extension Problem.Kind {
+  static let writeBackFailed = Problem.Kind(
+    "write_back_failed",
+    summary: "an exported file system could not write data to its disk, and may have lost it",
+    remedy: "check the kernel log and the volume's free space, then verify recently written files")
+  static let writersUndetectable = Problem.Kind(
+    "writers_undetectable",
+    summary: "peers do not get some files on tmpfs, because a mapped writer could go unnoticed",
+    remedy: """
+      move the files to a disk or, if they are not in an overlay, give the MDS CAP_LEASE and raise \
+      fs.inotify.max_user_watches to four times their number
+      """)
+  static let versionsNotSaved = Problem.Kind(
+    .stateNotSaved,
+    summary: "the MDS cannot record changes that moved no ctime, so peers do not get those files")
+}
