@@ -10,6 +10,9 @@ struct Refresh: AsyncParsableCommand {
       Peers answer from what the MDS has last seen for the export's revalidate_seconds. This \
       command ends that time for PATH and everything below it. Unchanged files stay cached. \
       Clients still use their own cached names and attributes, as with any NFS server.
+
+      If PATH is a file, it is read again even if its times are unchanged. Use that after a \
+      program on the filer itself has written to it through a mapping.
       """)
 
   @OptionGroup var node: NodeOption

@@ -17,7 +17,13 @@ struct Refresh {
     try? await Task.sleep(for: REVALIDATE1args.cacheTime)
     let real = try await threads.run(for: [path]) { () throws(AdminRefusal) in
       do throws(Nfsstat4) {
-        return try operations.fileSystem.paths.follow(path).path
+        let (object, real) = try operations.fileSystem.paths.follow(path)
+        if object.type == .NF4REG {
+          try operations.fileSystem.silentChanges.endVersion(of: object)
+          operations.serverState.observe(.max, of: object.handle)
+          service.blocks.directories?.suspect(file: object.handle)
+        }
+        return real
       } catch {
         // The filer may hide the path from this server.
         let names = path.split(separator: "/")
