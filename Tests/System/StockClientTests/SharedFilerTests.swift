@@ -6,8 +6,8 @@ private struct SharedFiler: SuiteTrait, TestScoping {
   @TaskLocal static var current: FilerTestBed?
 
   private static let files = """
-    mkdir scripts counter locks large quick held group
-    for name in scripts/edited scripts/replaced quick/file held/file group/file; do
+    mkdir scripts counter locks large quick held group mapped
+    for name in scripts/edited scripts/replaced quick/file held/file group/file mapped/file; do
       echo old > $name
     done
     echo 10 > counter/value
@@ -23,10 +23,12 @@ private struct SharedFiler: SuiteTrait, TestScoping {
   private static let localFileSystems = """
     set -e
     cd /mnt
-    mkdir ramfs overlay lower upper work
+    mkdir ramfs overlay lower disk
+    truncate -s 16M image; mkfs.ext4 -q image; busybox mount -o loop image disk
+    mkdir disk/u disk/w
     busybox mount -t ramfs none ramfs
     echo old | tee ramfs/old lower/old
-    busybox mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none overlay
+    busybox mount -t overlay -o lowerdir=lower,upperdir=/mnt/disk/u,workdir=disk/w none overlay
     """
 
   func provideScope(
@@ -110,6 +112,29 @@ extension WaitingClients {
         try await changeScripts(in: share)
         try await bed.command("refresh /\(share)/scripts")
         try await expectNewScripts(in: share)
+      }
+    }
+
+    @Test("p2pnfs refresh of a file reveals a store to a mapped page on the filer")
+    func mappedAtFiler() async throws {
+      let shares = filerShares()
+      let paths = shares.map { "/mnt/\($0.source)/mapped/file" }.joined(separator: " ")
+      let writer = try bed.filer.guest.start(
+        """
+        python3 -c 'import mmap, os, sys
+        maps = [mmap.mmap(os.open(path, os.O_RDWR), 0) for path in sys.argv[1:]]
+        for m in maps: m[:3] = b"one"
+        os.mkfifo("/tmp/mapped")
+        open("/tmp/mapped").read()
+        for m in maps: m[:3] = b"two"' \(paths)
+        """)
+      try await bed.filer.guest.wait(for: "/tmp/mapped")
+      for share in shares { try await bed.readFromPeer("cat mapped/file", in: share) }
+      try await bed.filer.guest.check("echo > /tmp/mapped")
+      try await writer.check()
+      for share in shares {
+        try await bed.command("refresh /\(share)/mapped/file")
+        #expect(try await bed.seen("cat mapped/file", in: share) == "two\n", "\(share)")
       }
     }
 

@@ -98,7 +98,8 @@ public final class FilerTestBed: Sendable {
 
   private static func bootHost(on node: Node, address: String) async throws -> Guest {
     let guest = try await Guest.boot(
-      "mds", on: node, address: address, userland: .whole, memoryMiB: 1024, modules: ["overlay"])
+      "mds", on: node, address: address, userland: .whole, memoryMiB: 1024,
+      modules: ["overlay", "loop"])
     let programs = URL(filePath: try Daemon.program("p2pnfsd")).deletingLastPathComponent()
     try await guest.mount(hostDirectory: programs.path, at: "/run/programs")
     try await guest.mount(hostDirectory: node.network.directory, at: node.network.directory)
