@@ -35,10 +35,7 @@ public final class DistributedFiles: Sendable {
   private let store: any StateStore
   private let problems: ProblemTracker
 
-  init(
-    store: any StateStore, problems: ProblemTracker,
-    limit: Int = FileTableLimit.entries(usually: 1 << 20)
-  ) {
+  init(store: any StateStore, problems: ProblemTracker, limit: Int = 1 << 20) {
     table = TableLock(DistributionTable(limit: limit, position: .random(in: 0...(.max))))
     self.store = store
     self.problems = problems
@@ -78,7 +75,7 @@ public final class DistributedFiles: Sendable {
       if unread == 0 { journal.withLock { [count] in $0.count = count } }
     }
     table.withLock { table in
-      for record in table.records { loaded.apply(record) }
+      table.forEachRecord { loaded.apply($0) }
       table = loaded
       isLoaded.store(true, ordering: .releasing)
     }
@@ -103,7 +100,7 @@ public final class DistributedFiles: Sendable {
   /// Whether a member may keep the blocks whose `FileID` has this upper half.
   public func mayKeep(_ id: UInt64, _ member: MemberID) -> Bool {
     guard isLoaded.load(ordering: .acquiring) else { return true }
-    guard let entry = entry(id) else { return false }
+    guard let entry = access(to: id) else { return false }
     return entry.privateChange == nil || entry.holders.contains(member)
       || entry.permissionClass.map { wasAdmitted(member, to: $0) } == true
   }
@@ -116,12 +113,12 @@ public final class DistributedFiles: Sendable {
 
   /// Whether a member has ever been admitted to the permission class with this ID.
   public func wasAdmitted(_ member: MemberID, to id: UInt64) -> Bool {
-    entry(id)?.holders.contains(member) == true
+    access(to: id)?.holders.contains(member) == true
   }
 
   /// Returns the ID of the permission class under which a version is listed, if there is one.
   public func permissionClass(of version: FileVersion) -> UInt64? {
-    entry(version.file.high).flatMap {
+    access(to: version.file.high).flatMap {
       $0.privateChange == version.change ? $0.permissionClass : nil
     }
   }
@@ -144,7 +141,7 @@ public final class DistributedFiles: Sendable {
   /// - Returns: the upper half of each pack's ID, with its directory's filehandle.
   public func packs(of directories: Set<[UInt8]>) -> [(id: UInt64, directory: [UInt8])] {
     guard !directories.isEmpty else { return [] }
-    return table.withLock { $0 }.records.compactMap { record in
+    return table.withLock { $0.entries }.all.compactMap { record in
       guard !record.pack.isEmpty, let handle = record.source?.handle else { return nil }
       return directories.contains(handle) ? (record.id, handle) : nil
     }
@@ -152,12 +149,12 @@ public final class DistributedFiles: Sendable {
 
   /// Whether a file is listed as public.
   public func isPublic(_ file: FileID) -> Bool {
-    entry(file.high).map { $0.privateChange == nil } ?? false
+    access(to: file.high).map { $0.privateChange == nil } ?? false
   }
 
   /// Whether a member has been admitted to this version of a private file.
   public func isHolder(_ member: MemberID, of version: FileVersion) -> Bool {
-    guard let entry = entry(version.file.high) else { return false }
+    guard let entry = access(to: version.file.high) else { return false }
     return entry.privateChange == version.change && entry.holders.contains(member)
   }
 
@@ -178,6 +175,11 @@ public final class DistributedFiles: Sendable {
   }
 
   func entry(_ id: UInt64) -> Distributed? { table.withLock { $0.entries[id] } }
+
+  /// Returns only those fields of an entry that say who may hold it.
+  private func access(to id: UInt64) -> Distributed? {
+    table.withLock { $0.entries[id, withSource: false] }
+  }
 
   /// - Parameter expected: if given, nothing changes unless this is still the current entry.
   func apply(_ record: Distributed, replacing expected: Distributed? = nil) {
@@ -215,13 +217,13 @@ public final class DistributedFiles: Sendable {
     }
     journal.count = nil
     guard HostClock.uptime >= journal.retryAt else { return }
-    let records = table.withLock { $0 }.records
+    let snapshot = table.withLock { $0 }
     encoder = XDREncoder()
     encoder.uint32(Self.formatVersion)
-    for record in records { record.encode(to: &encoder) }
+    snapshot.forEachRecord { $0.encode(to: &encoder) }
     do throws(StateStoreError) {
       try store.replace(Self.document, with: Array(encoder.finishContiguous().readableBytesView))
-      journal.count = records.count
+      journal.count = snapshot.privateExports.count + snapshot.entries.count
     } catch {
       journal.retryAt = HostClock.uptime + 10
       report(error.description)

@@ -36,7 +36,7 @@ struct Distributed: Hashable, Sendable {
   /// The amount that this entry counts toward `DistributionTable.limit`.
   var weight: Int { 1 + holders.count / 16 }
   /// The inode whose changes by clients cause an early check.
-  fileprivate var checkedInode: UInt64? { pack.isEmpty ? source?.inode : nil }
+  var checkedInode: UInt64? { pack.isEmpty ? source?.inode : nil }
 }
 
 extension Distributed: XDRCodable {
@@ -93,17 +93,17 @@ struct DistributionTable: Sendable {
   /// The number of files that the check of a pack typically reads.
   private static let filesPerPack = 50
 
-  /// The maximum number of entries, of about 400 bytes each.
+  /// The maximum number of entries.
   let limit: Int
-  private(set) var entries = BoundedCache<UInt64, Distributed>(capacity: .max)
+  private(set) var entries = DistributedEntries()
   private(set) var weight = 0
   /// The exports of which peers have ever held private files.
   private(set) var privateExports: Set<UInt32> = []
   /// The position after the last withdrawal in `log`.
   private(set) var position: UInt64
   private var log: [UInt64] = []
-  private var byExport: [UInt32: Set<UInt64>] = [:]
-  private var byInode: [UInt64: [UInt64]] = [:]
+  /// The number of entries of each export that has any.
+  private var counts: [UInt32: Int] = [:]
   /// By export, the entries that clients have changed.
   private var suspects: [UInt32: Set<UInt64>] = [:]
   /// By export, the entries that the current pass has yet to check.
@@ -141,12 +141,11 @@ struct DistributionTable: Sendable {
       if isRemoval || isPrivate && !isSameVersion || isReclassified { logWithdrawal(of: record.id) }
     }
     guard !isRemoval else { return 0 }
-    entries[entry.id] = entry
+    entries.insert(entry)
     weight += entry.weight
-    byExport[entry.export, default: []].insert(entry.id)
-    if let inode = entry.checkedInode { byInode[inode, default: []].append(entry.id) }
+    counts[entry.export, default: 0] += 1
     var evicted = 0
-    while weight > limit, let oldest = entries.oldest?.key {
+    while weight > limit, let oldest = entries.oldestID {
       _ = remove(oldest)
       logWithdrawal(of: oldest)
       evicted += 1
@@ -155,14 +154,10 @@ struct DistributionTable: Sendable {
   }
 
   private mutating func remove(_ id: UInt64) -> Distributed? {
-    guard let entry = entries.removeValue(forKey: id) else { return nil }
+    guard let entry = entries.remove(id) else { return nil }
     weight -= entry.weight
-    byExport[entry.export]?.remove(id)
-    if byExport[entry.export]?.isEmpty == true { byExport[entry.export] = nil }
-    if let inode = entry.checkedInode {
-      byInode[inode]?.removeAll { $0 == id }
-      if byInode[inode]?.isEmpty == true { byInode[inode] = nil }
-    }
+    counts[entry.export]? -= 1
+    if counts[entry.export] == 0 { counts[entry.export] = nil }
     return entry
   }
 
@@ -179,7 +174,7 @@ struct DistributionTable: Sendable {
   }
 
   /// Schedules the entries with this inode number for the next round of checks.
-  mutating func suspect(inode: UInt64) { suspect(byInode[inode] ?? []) }
+  mutating func suspect(inode: UInt64) { suspect(entries.ids(inode: inode)) }
 
   mutating func suspect(_ ids: [UInt64]) {
     for id in ids {
@@ -192,7 +187,7 @@ struct DistributionTable: Sendable {
 
   /// Schedules a check of those remote entries that have not had one today.
   mutating func recordUse(of ids: [UInt64], inodes: [UInt64], today: UInt32) {
-    let used = ids + inodes.flatMap { byInode[$0] ?? [] }
+    let used = ids + inodes.flatMap { entries.ids(inode: $0) }
     suspect(used.filter { entries[$0]?.source?.checkedDay ?? today != today })
   }
 
@@ -201,7 +196,7 @@ struct DistributionTable: Sendable {
   mutating func suspectAll(below path: [UInt8]?) {
     nextPass = min(nextPass, lastPass + .seconds(5))
     guard let path else { return }
-    for export in byExport.keys {
+    for export in counts.keys {
       let isFull = nextPaths[export]?.count ?? 0 >= 256
       nextPaths[export, default: []].insert(isFull ? [] : path)
     }
@@ -215,23 +210,21 @@ struct DistributionTable: Sendable {
     if now >= nextPass {
       lastPass = now
       nextPass = now + Self.passInterval
-      for (export, ids) in byExport where passes[export] == nil {
-        passes[export] = Array(ids)
-        passPaths[export] = nextPaths.removeValue(forKey: export)
-      }
+      startPasses()
     }
     var due: [UInt32: [Due]] = [:]
     for export in Set(passes.keys).union(suspects.keys).subtracting(busy) {
       let suspected = suspects.removeValue(forKey: export) ?? []
-      var ids = suspected
+      var found = suspected.compactMap { entries[$0] }
       var budget = Self.checksPerRound
       while budget > 0, let id = passes[export]?.popLast() {
-        ids.insert(id)
-        budget -= entries[id].map { $0.pack.isEmpty ? 1 : Self.filesPerPack } ?? 0
+        guard let entry = entries[id] else { continue }
+        if !suspected.contains(id) { found.append(entry) }
+        budget -= entry.pack.isEmpty ? 1 : Self.filesPerPack
       }
       if passes[export]?.isEmpty == true { passes[export] = nil }
       let paths = passPaths[export] ?? []
-      due[export] = ids.compactMap { entries[$0] }.map { entry in
+      due[export] = found.map { entry in
         (
           entry,
           suspected.contains(entry.id)
@@ -242,9 +235,21 @@ struct DistributionTable: Sendable {
     return due
   }
 
-  /// The records from which `apply` rebuilds this table.
-  var records: [Distributed] {
-    privateExports.map { Distributed(id: 0, export: $0, privateChange: 0) }
-      + entries.map(\.value)
+  /// Starts a pass for each export that has finished its last one.
+  private mutating func startPasses() {
+    var started: [UInt32: [UInt64]] = [:]
+    for (export, count) in counts where passes[export] == nil {
+      started[export, default: []].reserveCapacity(count)
+      passPaths[export] = nextPaths.removeValue(forKey: export)
+    }
+    guard !started.isEmpty else { return }
+    entries.forEachID { id, export in started[export]?.append(id) }
+    passes.merge(started) { $1 }
+  }
+
+  /// Calls `body` with the records from which `apply` rebuilds this table.
+  func forEachRecord(_ body: (Distributed) -> Void) {
+    for export in privateExports { body(Distributed(id: 0, export: export, privateChange: 0)) }
+    for entry in entries.all { body(entry) }
   }
 }
