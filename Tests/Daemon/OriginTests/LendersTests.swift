@@ -22,6 +22,17 @@ import Testing
     #expect(lenders.record([[1]], of: version(4), for: .everyone, by: 9)?.lender == 8)
   }
 
+  @Test("a digest that is fetched again takes no further entry, and others do not displace it")
+  mutating func many() {
+    let digests = (0..<10_000).map { Array(String($0).utf8) }
+    _ = lenders.record(digests, of: version(1), for: .everyone, by: 5)
+    let count = lenders.count
+    let found = lenders.record(digests, of: version(2), for: .everyone, by: 6)
+    #expect(found?.positions.count == count && lenders.count == count)
+    // Two digests can have the same hash.
+    #expect(count >= digests.count - 1)
+  }
+
   @Test("the same bytes are not matched between files with different readers")
   mutating func readers() {
     _ = lenders.record([[1]], of: version(1), for: .admitted(to: 9), by: 5)
