@@ -3,11 +3,10 @@ import Support
 /// Assigns each cached block a small integer, its slot, and looks blocks up by key, version or
 /// file. The owner stores its per-block data in an array indexed by slot.
 ///
-/// A block takes 16 bytes here and 12 in a dictionary (16 to 32 with spare capacity). A version
-/// takes 40 bytes, and its file 20 in another dictionary (27 to 54). The blocks of a version and
-/// the versions of a file form linked lists, so removing either needs no search. Every operation
-/// takes constant time, apart from walking a file's versions (at most
-/// ``BlockLimits/versionsPerFile``).
+/// A version takes 44 to 48 bytes, and a block 16. All blocks of a version but one take 12 more in
+/// a dictionary (16 to 32 with spare capacity). The blocks of a version and the versions of a file
+/// are in linked lists, so removing either needs no search. Every operation takes constant time,
+/// apart from walking a file's versions (at most ``BlockLimits/versionsPerFile``).
 struct BlockDirectory: Sendable {
   /// Marks the end of a list or a free row.
   static let none = UInt32.max
@@ -28,7 +27,7 @@ struct BlockDirectory: Sendable {
     /// The most recently added block of this version.
     var first: UInt32
     var blockCount: UInt32
-    /// The previous version of the same file, or the next free row.
+    /// The previous version in the same bucket, or the next free row.
     var older: UInt32
   }
 
@@ -41,9 +40,9 @@ struct BlockDirectory: Sendable {
 
   private var rows = ContiguousArray<Row>()
   private var versions = ContiguousArray<VersionRow>()
-  /// The newest version of each file.
-  private var files: [FileID: UInt32] = [:]
-  /// The slot of each block, by version row and index.
+  /// By a hash of the file, the most recently added version. The count is a power of two.
+  private var buckets: ContiguousArray<UInt32> = [none]
+  /// The slot of each block other than its version's `first`. A small file thus needs no entry.
   private var slots: [Key: UInt32] = [:]
   private var freeRow = none
   private var freeVersion = none
@@ -52,7 +51,7 @@ struct BlockDirectory: Sendable {
   private var latest: (version: FileVersion, row: UInt32)?
 
   /// The number of blocks.
-  var count: Int { slots.count }
+  private(set) var count = 0
 
   /// One past the highest slot ever assigned. The owner's array must be this long.
   var slotLimit: Int { rows.count }
@@ -67,7 +66,13 @@ struct BlockDirectory: Sendable {
   /// The slot of `key`, or nil.
   func slot(of key: BlockKey) -> UInt32? {
     guard let version = versionRow(of: key.version) else { return nil }
-    return slots[Key(version: version, index: key.index)]
+    return slot(of: key.index, in: version)
+  }
+
+  private func slot(of index: UInt32, in version: UInt32) -> UInt32? {
+    let first = versions[Int(version)].first
+    guard first != Self.none else { return nil }
+    return rows[Int(first)].index == index ? first : slots[Key(version: version, index: index)]
   }
 
   /// The key of the block in `slot`, or nil for a free slot.
@@ -88,12 +93,8 @@ struct BlockDirectory: Sendable {
       version = versionRow(of: key.version) ?? addVersion(key.version)
       latest = (key.version, version)
     }
+    guard self.slot(of: key.index, in: version) == nil else { return nil }
     let slot = freeRow == Self.none ? UInt32(rows.count) : freeRow
-    let slotKey = Key(version: version, index: key.index)
-    if let held = slots.updateValue(slot, forKey: slotKey) {
-      slots[slotKey] = held
-      return nil
-    }
     let first = versions[Int(version)].first
     let row = Row(version: version, index: key.index, next: first, previous: Self.none)
     if freeRow != Self.none {
@@ -102,7 +103,11 @@ struct BlockDirectory: Sendable {
     } else {
       rows.append(row)
     }
-    if first != Self.none { rows[Int(first)].previous = slot }
+    if first != Self.none {
+      rows[Int(first)].previous = slot
+      slots[Key(version: version, index: rows[Int(first)].index)] = first
+    }
+    count += 1
     versions[Int(version)].first = slot
     versions[Int(version)].blockCount += 1
     return slot
@@ -112,7 +117,12 @@ struct BlockDirectory: Sendable {
   mutating func remove(_ slot: UInt32) {
     let row = rows[Int(slot)]
     guard row.version != Self.none else { return }
-    slots[Key(version: row.version, index: row.index)] = nil
+    // If this is the version's first block, the next one takes its place and leaves `slots`.
+    let listed = row.previous == Self.none ? row.next : slot
+    if listed != Self.none {
+      slots[Key(version: row.version, index: rows[Int(listed)].index)] = nil
+    }
+    count -= 1
     if row.next != Self.none { rows[Int(row.next)].previous = row.previous }
     if row.previous != Self.none {
       rows[Int(row.previous)].next = row.next
@@ -141,9 +151,9 @@ struct BlockDirectory: Sendable {
   /// Returns the cached versions of `file`, most recently added first.
   func versions(of file: FileID) -> [FileVersion] {
     var found: [FileVersion] = []
-    var row = files[file] ?? Self.none
+    var row = buckets[bucket(of: file)]
     while row != Self.none {
-      found.append(versions[Int(row)].version)
+      if versions[Int(row)].version.file == file { found.append(versions[Int(row)].version) }
       row = versions[Int(row)].older
     }
     return found
@@ -151,7 +161,11 @@ struct BlockDirectory: Sendable {
 
   /// The files that have more than one version. Iterates over all files.
   var crowdedFiles: [FileID] {
-    files.compactMap { versions[Int($0.value)].older == Self.none ? nil : $0.key }
+    versions.compactMap { row in
+      guard row.blockCount > 0, row.older != Self.none else { return nil }
+      let held = versions(of: row.version.file)
+      return held.count > 1 && held.first == row.version ? row.version.file : nil
+    }
   }
 
   /// Returns the version to evict before a block of `version` can be added, or nil if the file is
@@ -163,18 +177,39 @@ struct BlockDirectory: Sendable {
   }
 
   private func versionRow(of version: FileVersion) -> UInt32? {
-    var row = files[version.file] ?? Self.none
+    var row = buckets[bucket(of: version.file)]
     while row != Self.none {
-      if versions[Int(row)].version.change == version.change { return row }
+      if versions[Int(row)].version == version { return row }
       row = versions[Int(row)].older
     }
     return nil
   }
 
+  private func bucket(of file: FileID) -> Int { file.quickHash(seed: 0) & (buckets.count - 1) }
+
+  /// Doubles the number of buckets. The versions of each file keep their order.
+  private mutating func growBuckets() {
+    let old = buckets
+    buckets = ContiguousArray(repeating: Self.none, count: 2 * old.count)
+    var chain: [UInt32] = []
+    for var next in old {
+      while next != Self.none {
+        chain.append(next)
+        next = versions[Int(next)].older
+      }
+      while let row = chain.popLast() {
+        let bucket = bucket(of: versions[Int(row)].version.file)
+        versions[Int(row)].older = buckets[bucket]
+        buckets[bucket] = row
+      }
+    }
+  }
+
   private mutating func addVersion(_ version: FileVersion) -> UInt32 {
+    if versions.count > buckets.count { growBuckets() }
     let row = VersionRow(
       version: version, first: Self.none, blockCount: 0,
-      older: files[version.file] ?? Self.none)
+      older: buckets[bucket(of: version.file)])
     let slot: UInt32
     if freeVersion != Self.none {
       slot = freeVersion
@@ -184,7 +219,7 @@ struct BlockDirectory: Sendable {
       slot = UInt32(versions.count)
       versions.append(row)
     }
-    files[version.file] = slot
+    buckets[bucket(of: version.file)] = slot
     return slot
   }
 
@@ -192,10 +227,10 @@ struct BlockDirectory: Sendable {
     if latest?.row == row { latest = nil }
     let file = versions[Int(row)].version.file
     let older = versions[Int(row)].older
-    if files[file] == row {
-      files[file] = older == Self.none ? nil : older
+    if buckets[bucket(of: file)] == row {
+      buckets[bucket(of: file)] = older
     } else {
-      var newer = files[file] ?? Self.none
+      var newer = buckets[bucket(of: file)]
       while newer != Self.none, versions[Int(newer)].older != row {
         newer = versions[Int(newer)].older
       }

@@ -26,6 +26,7 @@ struct ContentTable: Sendable {
     var next, previous: UInt32
   }
 
+  /// Ends at the last slot that has had a fingerprint. The MDS's stored manifests have none.
   private var rows = ContiguousArray<Row>()
   private var holders: [UInt64: UInt32] = [:]
 
@@ -34,20 +35,26 @@ struct ContentTable: Sendable {
     holders.reserveCapacity(count)
   }
 
-  func fingerprint(of slot: UInt32) -> UInt64 { rows[Int(slot)].fingerprint }
+  private func row(_ slot: UInt32) -> Row {
+    slot < rows.count ? rows[Int(slot)] : Row(next: slot, previous: slot)
+  }
+
+  func fingerprint(of slot: UInt32) -> UInt64 { row(slot).fingerprint }
 
   /// Returns a group's holder. During recovery, it is a link until the data has been found.
   func holder(of fingerprint: UInt64) -> UInt32? { holders[fingerprint] }
 
-  func isShared(_ slot: UInt32) -> Bool { rows[Int(slot)].next != slot }
+  func isShared(_ slot: UInt32) -> Bool { row(slot).next != slot }
 
   /// Returns the other slots in the group of `slot`.
   func others(than slot: UInt32) -> some Sequence<UInt32> {
-    sequence(first: slot) { rows[Int($0)].next == slot ? nil : rows[Int($0)].next }.dropFirst()
+    sequence(first: slot) { row($0).next == slot ? nil : row($0).next }.dropFirst()
   }
 
-  /// Adds a slot, which is either free or one past the highest so far.
+  /// Adds a slot that is in no group.
   mutating func add(_ slot: UInt32, _ content: RecordContent) {
+    guard content.fingerprint != 0 else { return }
+    while rows.count <= slot { rows.append(self.row(UInt32(rows.count))) }
     var row = Row(fingerprint: content.fingerprint, next: slot, previous: slot)
     let holder = holders[content.fingerprint]
     if let holder {
@@ -56,14 +63,15 @@ struct ContentTable: Sendable {
       rows[Int(row.next)].previous = slot
       rows[Int(holder)].next = slot
     }
-    if content.fingerprint != 0, holder == nil || !content.isLink {
+    if holder == nil || !content.isLink {
       holders[content.fingerprint] = slot
     }
-    if Int(slot) == rows.count { rows.append(row) } else { rows[Int(slot)] = row }
+    rows[Int(slot)] = row
   }
 
   /// Takes a slot out of its group. If it was the holder, the group has none afterwards.
   mutating func remove(_ slot: UInt32) {
+    guard slot < rows.count else { return }
     let row = rows[Int(slot)]
     rows[Int(row.next)].previous = row.previous
     rows[Int(row.previous)].next = row.next

@@ -5,7 +5,7 @@ import Support
 ///
 /// A block takes 48 bytes in arrays that grow by doubling (16 for the key, 12 for the location, 16
 /// for its digest, 4 in its segment's list) and 32 to 64 in two dictionaries. A file version takes
-/// about 100 more.
+/// about 50 more.
 public struct RecordTable: Sendable {
   struct Entry: Sendable {
     /// The segment's row; ``BlockDirectory/none`` for a free entry.

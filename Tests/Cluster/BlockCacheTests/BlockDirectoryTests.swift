@@ -34,6 +34,21 @@ import Testing
     #expect(directory.slotLimit <= 8 * 8 * 4)
   }
 
+  @Test("each file's versions stay in order while the directory grows, and no key is added twice")
+  func order() {
+    var directory = BlockDirectory()
+    let keys = (0..<UInt64(200)).map { file in (0...file % 3).map { key(file, 0, change: $0) } }
+    for block in keys.joined() {
+      let slots = [directory.add(block), directory.add(block)]
+      #expect(slots[0] != nil && slots[1] == nil)
+    }
+    for blocks in keys {
+      #expect(directory.versions(of: blocks[0].version.file) == blocks.reversed().map(\.version))
+    }
+    let crowded = keys.filter { $0.count > 1 }.map { $0[0].version.file }
+    #expect(directory.crowdedFiles == crowded)
+  }
+
   @Test("index entries and block keys have their documented sizes")
   func sizes() {
     #expect(MemoryLayout<RecordTable.Entry>.stride == 12)
