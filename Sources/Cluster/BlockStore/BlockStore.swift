@@ -35,6 +35,8 @@ public final class BlockStore: Sendable {
     var verifiedBytes = 256 << 20
     /// The segment size, or nil to derive it from the quota.
     var segmentBytes: Int?
+    /// Whether all records are written through the page cache.
+    var buffersWrites = false
     var eviction = Eviction.s3FIFO
     var io: any BlockFileIO = SystemBlockFileIO()
     /// The timeout for a disk read. A write may take five times as long.
@@ -113,14 +115,20 @@ public final class BlockStore: Sendable {
   /// The cache's files total at most `quotaBytes` (minimum 1 MiB), and nothing is written while the
   /// file system has less than `freeSpaceFloorBytes` free. At most `queueBytes` of blocks wait in
   /// memory for the disk.
+  /// - Parameters:
+  ///   - segmentBytes: the size of each file; nil derives it from the quota.
+  ///   - buffersWrites: true does without O_DIRECT, which needs a second descriptor for each file.
   /// - Throws: `quotaTooSmall`.
   public convenience init(
     directory: String, quotaBytes: Int, freeSpaceFloorBytes: Int,
-    eviction: Eviction = .s3FIFO, queueBytes: Int = 64 << 20, logger: Logger
+    eviction: Eviction = .s3FIFO, queueBytes: Int = 64 << 20, segmentBytes: Int? = nil,
+    buffersWrites: Bool = false, logger: Logger
   ) throws(BlockStoreError) {
     var options = Options()
     options.eviction = eviction
     options.queueBytes = queueBytes
+    options.segmentBytes = segmentBytes
+    options.buffersWrites = buffersWrites
     try self.init(
       directory: directory, quotaBytes: quotaBytes, freeSpaceFloorBytes: freeSpaceFloorBytes,
       logger: logger, options: options)

@@ -371,7 +371,7 @@ final class SegmentWriter: Sendable {
       }
       try options.io.append(
         pieces, to: segment.file, at: location.offset,
-        allowsBuffering: waitingBytes > options.queueBytes / 2)
+        allowsBuffering: options.buffersWrites || waitingBytes > options.queueBytes / 2)
       return true
     } catch {
       // Remove the partial record, because the next record will be written here.

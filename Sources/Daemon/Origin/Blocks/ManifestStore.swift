@@ -11,8 +11,10 @@ import Support
 /// They are kept in a disk cache like a peer's, which bounds the space and survives a crash. This
 /// type is thread-safe, and its methods may block on disk I/O.
 package struct ManifestStore: Sendable {
-  /// 64 MiB on disk hold the digests of 200 GiB in large files, or of 200,000 small ones.
-  static let quotaBytes = 256 * FileTableLimit.entries(usually: 1 << 18)
+  /// The size on disk. It holds the digests of 200 GiB in large files, or of 200,000 small ones.
+  static let quotaBytes = 72 << 20
+  /// Smaller segments evict fewer manifests at a time, but each keeps one of the MDS's descriptors.
+  private static let segmentBytes = 8 << 20
 
   private let store: BlockStore
   /// Makes the manifests of an earlier signing key unreachable.
@@ -24,7 +26,8 @@ package struct ManifestStore: Sendable {
     do {
       store = try BlockStore(
         directory: stateDirectory + "/manifests", quotaBytes: Self.quotaBytes,
-        freeSpaceFloorBytes: 16 << 20, queueBytes: 4 << 20, logger: logger
+        freeSpaceFloorBytes: 16 << 20, queueBytes: 4 << 20, segmentBytes: Self.segmentBytes,
+        buffersWrites: true, logger: logger
       ).opened()
     } catch {
       logger.warning(
@@ -54,6 +57,8 @@ package struct ManifestStore: Sendable {
     let block = StoredBlock(
       encoding: .plain, uncompressedBytes: new.xdr.readableBytes, bytes: new.xdr)
     if store.offer(block, for: key(version, new.first)) { store.scheduleWriterSoon() }
+    // The store lists its evictions for gossip, which does not announce manifests.
+    _ = store.takeForgotten()
     return isConsistent
   }
 
