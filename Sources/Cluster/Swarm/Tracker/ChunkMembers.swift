@@ -1,6 +1,8 @@
 import Support
 
 /// A tracker's record of one chunk: the members that have it or are fetching it.
+///
+/// The MDS has tens of thousands, most with few members. Dictionaries would take half their memory.
 struct ChunkMembers: Sendable {
   struct Entry: Sendable {
     static let strikeLimit = 2
@@ -20,6 +22,7 @@ struct ChunkMembers: Sendable {
 
   /// The readers of one section, in request order.
   struct Chain: Sendable {
+    let section: Section
     var members: [MemberID] = []
     /// The stream that supplies the first member; nil for the chain of the seeder.
     let feed: Sections.Feed?
@@ -32,14 +35,16 @@ struct ChunkMembers: Sendable {
   /// The number of ranks reserved for a chain, and for a tier.
   private static let chainRanks = 1 << 12
   private static let tierRanks = 1 << 24
+  /// The number of leading entries that are found by a search instead of `indices`.
+  private static let searchedCount = 4
 
   /// The rank of seeders and holders. It exceeds all ranks that wider tiers assign.
   let baseRank: Rank
   private(set) var entries: [Entry] = []
-  private(set) var chains: [Section: Chain] = [:]
+  private var chains: [Chain] = []
   /// The streams that no chain uses yet.
   private(set) var freeFeeds: [Sections.Feed] = []
-  /// The index of each member in `entries`. In a boot storm, thousands request the same chunk.
+  /// The index of each later member in `entries`. In a boot storm, thousands request one chunk.
   private var indices: [MemberID: Int] = [:]
 
   /// - Parameter tier: the number of trackers between this one and the data, counting the MDS.
@@ -47,14 +52,20 @@ struct ChunkMembers: Sendable {
 
   /// A member's entry. Assigning nil has no effect.
   subscript(member: MemberID) -> Entry? {
-    get { indices[member].map { entries[$0] } }
+    get { index(of: member).map { entries[$0] } }
     set {
       guard let newValue else { return }
-      if let index = indices[member] { return entries[index] = newValue }
-      indices[member] = entries.count
+      if let index = index(of: member) { return entries[index] = newValue }
+      if entries.count >= Self.searchedCount { indices[member] = entries.count }
       entries.append(newValue)
     }
   }
+
+  private func index(of member: MemberID) -> Int? {
+    indices[member] ?? entries.prefix(Self.searchedCount).firstIndex { $0.member == member }
+  }
+
+  func chain(of section: Section) -> Chain? { chains.first { $0.section == section } }
 
   /// Appends a member to its section's chain. A new chain takes the free stream that is nearest to
   /// the seeder, preferably in its own rack.
@@ -63,14 +74,15 @@ struct ChunkMembers: Sendable {
     if self[member] == nil { self[member] = Entry(member: member, rank: .highest) }
     self[member]?.askedAt = now
     guard isNew, let section = sections[member] else { return }
-    if chains[section] == nil {
+    let index = chains.firstIndex { $0.section == section } ?? chains.count
+    if index == chains.count {
       let order = freeFeeds.map { ($0.section.isInOtherRack(than: section) ? 1 : 0, $0.hops) }
       let feed = order.indices.min { order[$0] < order[$1] }.map { freeFeeds.remove(at: $0) }
-      chains[section] = Chain(feed: feed, rank: baseRank + chains.count * Self.chainRanks)
+      chains.append(Chain(section: section, feed: feed, rank: baseRank + index * Self.chainRanks))
       freeFeeds += sections.feeds(of: section, hops: feed?.hops ?? 0, turnLength: turnLength)
     }
-    chains[section]?.members.append(member)
-    chains[section]?.grewAt = now
+    chains[index].members.append(member)
+    chains[index].grewAt = now
   }
 
   /// Records where a member fetches the chunk. Without a parent, it asks the next tier.

@@ -35,7 +35,9 @@ struct ParentPolicy {
   private var blockTime: Duration { neighborhood.time(toSend: query.request.file.blockBytes) }
 
   /// The chain that the requester belongs to.
-  var chain: ChunkMembers.Chain? { neighborhood.sections[requester].flatMap { members.chains[$0] } }
+  var chain: ChunkMembers.Chain? {
+    neighborhood.sections[requester].flatMap { members.chain(of: $0) }
+  }
 
   func choose() -> Choice {
     if let parent = members[requester]?.parent, members[parent].map(qualifies) == true {
@@ -53,7 +55,7 @@ struct ParentPolicy {
     let near = all.filter { isNear($0.member) && neighborhood.canFeed($0.member) }
     // A requester without a chain feeds no member here, so it shares the last stream.
     if isRecorded, let feed = chain.map(\.feed) ?? members.freeFeeds.last,
-      let feeder = members.chains[feed.section],
+      let feeder = members.chain(of: feed.section),
       near.isEmpty || feeder.members.contains(where: isNear)
     {
       if !all.isEmpty, let wait = wait(for: feed.section, toReach: feed.end) { return wait }
@@ -73,7 +75,7 @@ struct ParentPolicy {
   /// Returns a decision to defer the reply if a chain has fewer than `count` members and is still
   /// growing.
   private func wait(for section: Section, toReach count: Int) -> Choice? {
-    guard query.mayWait, let chain = members.chains[section], chain.members.count < count else {
+    guard query.mayWait, let chain = members.chain(of: section), chain.members.count < count else {
       return nil
     }
     let until = min(chain.grewAt + blockTime * Self.quietBlocks, query.since + Timing.replyLimit)
@@ -106,7 +108,7 @@ struct ParentPolicy {
   /// Returns the member that uploads this chunk of a stream. If the last member of a chain already
   /// has a child, those before it take turns.
   private func uploader(of feed: Sections.Feed) -> MemberID? {
-    let chain = members.chains[feed.section]?.members ?? []
+    let chain = members.chain(of: feed.section)?.members ?? []
     guard let last = chain.last(where: isLink) else { return nil }
     let isBusy = members[last]?.children.contains {
       members[$0].map(isAvailable) == true && !neighborhood.isSlow($0)

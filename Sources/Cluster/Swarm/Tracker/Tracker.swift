@@ -112,7 +112,7 @@ public struct Tracker: Sendable {
     else { return [] }
     var previous = chunk
     previous.number -= 1
-    guard let members = chunks[previous], let chain = members.chains[section]?.members,
+    guard let members = chunks[previous], let chain = members.chain(of: section)?.members,
       let place = chain.firstIndex(of: query.requester)
     else { return [] }
     return chain[..<place].reversed().prefix { chunks[chunk]?[$0] == nil }.filter {
