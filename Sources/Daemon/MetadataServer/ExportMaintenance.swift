@@ -1,4 +1,6 @@
 import CLinux
+import Dispatch
+import Glibc
 import NFSServer
 import NFSSessions
 import Origin
@@ -18,6 +20,8 @@ final class ExportMaintenance: Sendable {
   /// The number of rounds since the last client left; negative until the first client arrives.
   private let idleRounds = Atomic<Int>(-1)
   private let count = Atomic<UInt>(0)
+  /// The process's number of page faults when it last returned freed memory.
+  private let pageFaults = Atomic<Int>(0)
 
   init(
     operations: MetadataOperations<PosixTree>, sessions: SessionService, threads: ExportThreads
@@ -78,10 +82,21 @@ final class ExportMaintenance: Sendable {
     }
   }
 
+  /// Returns freed memory to the operating system if the process has taken new pages. Any thread
+  /// may enlarge a table or fill a cache, so each of malloc's arenas would stay at its own peak.
+  private func returnFreedMemory() {
+    var usage = rusage()
+    getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
+    guard usage.ru_minflt - pageFaults.load(ordering: .relaxed) >= 256 else { return }
+    pageFaults.store(usage.ru_minflt, ordering: .relaxed)
+    DispatchQueue.global().async { clinux_return_freed_memory() }
+  }
+
   /// Starts a round. Call it about once a second.
   func begin() {
     let number = count.wrappingAdd(1, ordering: .relaxed).newValue
     if number % 5 == 0 { forgetIdle(withMounts: number % 30 == 0) }
+    if number % 30 == 0 { returnFreedMemory() }
     releaseCachesIfUnused()
     for export in operations.lockWaiters.exportsWithLockWaiters {
       guard busy.withLock({ $0.insert(export).inserted }) else { continue }
