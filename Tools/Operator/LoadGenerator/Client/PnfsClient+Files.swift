@@ -82,6 +82,7 @@ extension PnfsClient {
   ) async throws -> OpenFile {
     let owner = StateOwner4(clientid: 0, owner: Array("open id:user".utf8))
     let access = OPEN4.SHARE_ACCESS_READ | (wantsDelegation ? 0 : OPEN4.SHARE_ACCESS_WANT_NO_DELEG)
+    let recalls = state.withLock { $0.layouts.recalledCount }
     return try await mds.session.call(as: identity.user) { builder in
       builder.append(PUTFH.self, PUTFH4args(object: directory))
       builder.append(
@@ -112,7 +113,7 @@ extension PnfsClient {
       record(open.delegation, layout, of: handle)
       return OpenFile(
         handle: handle, size: attributes.size ?? 0, stateid: open.stateid,
-        layoutBytes: attributes.layoutBytes)
+        layoutBytes: attributes.layoutBytes, earlierRecalls: recalls)
     }
   }
 
@@ -139,7 +140,6 @@ extension PnfsClient {
   /// other layouts are kept.
   /// - Throws: `ClientError` if the server refuses a close or the session is lost.
   public func close(_ file: OpenFile) async throws {
-    let recalls = state.withLock { $0.layouts.recalledCount }
     let layout = state.withLock { state -> LayoutTable.Return? in
       guard state.delegations[file.handle] == nil,
         let layout = state.layouts.closed(file.handle)
@@ -150,10 +150,10 @@ extension PnfsClient {
     do {
       try await close(file, returning: layout)
     } catch ClientError.status(.NFS4ERR_BAD_STATEID, operation: "\(NfsOpnum4.OP_LAYOUTRETURN)")
-      where state.withLock({ $0.layouts.recalledCount != recalls })
+      where state.withLock({ $0.layouts.recalledCount != file.earlierRecalls })
     {
-      // A recall crossed the return. This client answered that it had no such layout, so the server
-      // had dropped the layout, and the COMPOUND ended before CLOSE.
+      // A recall crossed the return, or the reply with the layout. This client answered that
+      // it had no such layout, so the server had dropped it, and the COMPOUND ended before CLOSE.
       try await close(file, returning: nil)
     }
   }

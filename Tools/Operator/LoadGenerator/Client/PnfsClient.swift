@@ -40,6 +40,8 @@ public final class PnfsClient: Sendable {
     let stateid: Stateid4
     /// Smaller files are read from the metadata server (`mdsthreshold`, RFC 8881 §5.12.6).
     public let layoutBytes: UInt64
+    /// The number of layout recalls that the client had received when it sent the OPEN.
+    let earlierRecalls: Int
 
     /// Whether a stock client would skip the layout for this file (`pnfs_within_mdsthreshold`).
     var isForMetadataServer: Bool { size < layoutBytes }
