@@ -17,7 +17,8 @@ struct SoakCommand: AsyncParsableCommand {
       peer is restarted in every second part. All data that is read is verified.
 
       The last tenth must be within 10% of the second, and state must fall back when the clients \
-      leave. The exit status is 1 if a check fails. The full run needs 1.3 GB in TMPDIR.
+      leave. Only the MDS's tables of files may grow, by an entry and 300 bytes for each new file. \
+      The exit status is 1 if a check fails. The full run needs 1.3 GB in TMPDIR.
       """)
 
   @Flag(

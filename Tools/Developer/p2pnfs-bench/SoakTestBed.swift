@@ -18,6 +18,7 @@ final class SoakTestBed: Sendable {
   private static let roles = ["mds", "peer"]
   /// A single open, read and close that takes longer counts as a stall.
   private static let stallSeconds = 20.0
+  private static let cacheBytes = 32 << 20
 
   private let plan: SoakPlan
   private let cluster: Cluster
@@ -36,12 +37,6 @@ final class SoakTestBed: Sendable {
     progress.note(
       "Starting an MDS with \(plan.descriptors) descriptors, 2 peers and 2 stock clients")
     cluster.mds.prefix = ["prlimit", "--nofile=\(plan.descriptors):\(plan.descriptors)"]
-    // With their usual bounds, these tables would not be full before a million files. With this
-    // one, the MDS also rewrites its list of distributed files within the second tenth.
-    cluster.mds.prefix += ["env", "P2PNFS_FILE_TABLE_LIMIT=24576"]
-    // Each of malloc's arenas keeps up to 16 MiB of freed memory. The MDS's many threads take half
-    // of the run to fill them all, which would look like a leak.
-    cluster.mds.prefix.append("MALLOC_ARENA_MAX=1")
     try await cluster.mds.start {
       $0.exports = [Export(path: cluster.exportPath, isWritable: true, squash: .none)]
       $0.exports[0].clients = cluster.nodes.map { $0.address + "/32" }
@@ -52,7 +47,7 @@ final class SoakTestBed: Sendable {
     for peer in cluster.peers {
       peer.configuration.locality = Locality(node: peer.node.name)
       // The caches are small, so that they are full before the second tenth of a full run.
-      peer.configuration.cache.bytes = 32 << 20
+      peer.configuration.cache.bytes = Self.cacheBytes
       peer.configuration.cache.memoryBytes = 256 << 10
     }
     try await cluster.startPeers()
@@ -77,7 +72,10 @@ final class SoakTestBed: Sendable {
       last = try await measure(tenth, longLived)
       guard tenth == 1 else { continue }
       verdicts = zip(Self.roles, try await settle(last)).map {
-        SoakVerdict(role: $0, isShort: plan.isShort, second: $1)
+        SoakVerdict(
+          role: $0, isShort: plan.isShort, second: $1,
+          laterFiles: plan.totalFiles / SoakPlan.tenths * (SoakPlan.tenths - 2),
+          cachedFiles: Self.cacheBytes / SoakPlan.fileBytes)
       }
     }
     var checks = totals(last[0].end)
@@ -173,17 +171,12 @@ final class SoakTestBed: Sendable {
   }
 
   /// Waits until the MDS has closed the descriptors of recently read files, which it does every
-  /// five seconds, and counts the descriptors again. It also waits for the peer's announcements,
-  /// which lag behind its cache under load.
+  /// five seconds, and counts the descriptors again.
   private func settle(_ tenths: [SoakTenth]) async throws -> [SoakTenth] {
     try await Task.sleep(for: .seconds(6))
-    try await eventually("the peer has announced its blocks", within: .seconds(120)) {
-      try await sample()[1].tables["unannounced_versions"] == 0 || plan.isShort
-    }
     return zip(tenths, try await sample()).map { tenth, sample in
       var settled = tenth
       settled.end.descriptors = sample.descriptors
-      settled.peakTables.merge(sample.tables) { max($0, $1) }
       return settled
     }
   }

@@ -11,8 +11,6 @@ struct SoakSample: Sendable {
   private static let tablePrefix = "p2pnfs_table_entries{table=\""
 
   var descriptors: Int
-  /// Those of them that belong to a disk cache, which keeps its files open.
-  var cacheDescriptors: Int
   var residentBytes: Int
   var cpuSeconds: Double
   /// The number of entries, by the name of the table.
@@ -23,11 +21,7 @@ struct SoakSample: Sendable {
 
   init(of daemon: Daemon) async throws {
     let pid = daemon.pid
-    let files = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").map {
-      try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(pid)/fd/\($0)")
-    }
-    descriptors = files.count
-    cacheDescriptors = files.count { $0?.hasSuffix(".segment") == true }
+    descriptors = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
     residentBytes = ServerProcess(pid: pid).residentBytes
     cpuSeconds = ServerProcess(pid: pid).cpuSeconds
     for line in try await daemon.get("/metrics").split(separator: UInt8(ascii: "\n"))
@@ -89,11 +83,22 @@ struct SoakCheck: Encodable, Sendable {
 struct SoakVerdict: Sendable {
   /// Allowed on top of 10%, so that counts near zero do not fail because of a few entries.
   private static let slack = (descriptors: 16, entries: 64)
+  /// The MDS's tables that have an entry for each file that peers have fetched, with their bounds.
+  /// They are meant for large data sets, so they are not full in the second tenth.
+  private static let fileTables = [
+    "distributed_files": 1 << 20, "lenders": 1 << 18, "stored_manifests": 300_000,
+  ]
+  /// The resident memory that these tables may take together for each file.
+  private static let bytesPerFile = 300
 
   /// "mds" or "peer".
   let role: String
   let isShort: Bool
   let second: SoakTenth
+  /// The number of files that are first read after the second tenth.
+  let laterFiles: Int
+  /// The number of files that fit in a peer's cache.
+  let cachedFiles: Int
 
   private static func allowed(_ count: Int, slack: Int = Self.slack.descriptors) -> Int {
     count + count / 10 + slack
@@ -118,8 +123,17 @@ struct SoakVerdict: Sendable {
         let isJudged = !isShort || SoakSample.stateGauges.contains(name)
         return count(
           "table_\(name)", "table \(name) (second tenth: up to \(peak))", size,
-          atMost: isJudged ? Self.allowed(peak, slack: Self.slack.entries) : nil)
+          atMost: isJudged
+            ? Self.allowed(expectedEntries(of: name), slack: Self.slack.entries) : nil)
       }
+  }
+
+  private func expectedEntries(of table: String) -> Int {
+    let peak = second.peakTables[table] ?? 0
+    if let bound = Self.fileTables[table] { return min(bound, peak + laterFiles) }
+    guard table == "availability_versions" else { return peak }
+    // Announcements lag under load, so this view is compared with the caches that it describes.
+    return cachedFiles * (role == "mds" ? SoakPlan.nodeCount : SoakPlan.nodeCount - 1)
   }
 
   /// Compares memory and CPU time of the last tenth with the second tenth.
@@ -137,9 +151,12 @@ struct SoakVerdict: Sendable {
     _ key: String, _ title: String, _ sample: SoakSample, factor: Double = 1.1
   ) -> SoakCheck {
     let before = second.end.residentBytes
+    let listed = second.peakTables["distributed_files"]
+    let addedFiles = listed.map { expectedEntries(of: "distributed_files") - $0 } ?? 0
+    let limit = factor * Double(before) + Double(addedFiles * Self.bytesPerFile)
     return SoakCheck(
       "\(role)_\(key)", "\(role): \(title) (second tenth: \(Quantity.bytes(before)))",
-      Double(sample.residentBytes), .bytes, limit: isShort ? nil : factor * Double(before))
+      Double(sample.residentBytes), .bytes, limit: isShort ? nil : limit)
   }
 
   /// Checks that resources fell back after all clients left.
@@ -147,7 +164,7 @@ struct SoakVerdict: Sendable {
   ///   files of its cache open and their index in memory.
   func fallback(_ idle: SoakSample, initial: SoakSample?) -> [SoakCheck] {
     let limit =
-      initial.map { $0.descriptors + second.end.cacheDescriptors + Self.slack.descriptors }
+      initial.map { $0.descriptors + Self.slack.descriptors }
       ?? (isShort ? nil : Self.allowed(second.end.descriptors))
     let state = SoakSample.stateGauges.reduce(0) { $0 + (idle.tables[$1] ?? 0) }
     return [
