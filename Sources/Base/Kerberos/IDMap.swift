@@ -4,6 +4,7 @@ import Glibc
 import NIOCore
 import Support
 import Synchronization
+import Telemetry
 
 /// Translates between numeric IDs and the names in NFSv4 (RFC 8881 §5.9), as idmapd.conf(5) says.
 ///
@@ -39,7 +40,12 @@ public enum IDMap {
   /// libnfsidmap removes the realm and looks up the rest. That finds no account where names are
   /// qualified, and can find an unrelated one of the same name. `gss_localname` would do the latter
   /// too, and ignores Local-Realms.
-  public static func user(ofPrincipal principal: [UInt8]) -> (uid: UInt32, gid: UInt32)? {
+  /// - Parameter keytab: the keytab with which the server accepts tickets.
+  /// - Throws: `IOError` if the name service fails, or a `Problem` if the result depends on a
+  ///   keytab that cannot be read.
+  public static func user(ofPrincipal principal: [UInt8], keytab: Keytab) throws -> (
+    uid: UInt32, gid: UInt32
+  )? {
     guard domain != nil, !principal.contains(0),
       let full = String(validating: principal, as: UTF8.self),
       let separator = principal.lastIndex(of: UInt8(ascii: "@"))
@@ -51,7 +57,7 @@ public enum IDMap {
     if isMapped, isExplicit(full, short: short, uid: uid) { return (uid, gid) }
 
     // SSSD also finds accounts by their mail addresses, so the account's own name must match.
-    let qualified = try? account(named: full)
+    let qualified = try account(named: full)
     if let qualified, qualified.uid != 0, strcasecmp(qualified.name, full) == 0 {
       return (qualified.uid, qualified.gid)
     }
@@ -59,8 +65,20 @@ public enum IDMap {
     guard isMapped, uid != 0, qualified?.uid ?? uid == uid, !principal.contains(UInt8(ascii: "\\"))
     else { return nil }
     // Those who may create accounts in a domain need not be administrators of this host.
-    let isInDomain = (try? Keytab(path: nil).entries())?.contains(where: \.isComputer) == true
-    return isInDomain && mayBeLocal(short) ? nil : (uid, gid)
+    return try mayBeLocal(short) && isInDomain(keytab) ? nil : (uid, gid)
+  }
+
+  /// Whether the server's keytab or the system's has a computer's account in Active Directory.
+  private static func isInDomain(_ own: Keytab) throws -> Bool {
+    func hasComputer(_ keytab: Keytab) throws -> Bool {
+      // A keytab can be empty while it is rewritten.
+      guard let entries = try? keytab.entries(), !entries.isEmpty else {
+        throw Problem(.kerberosMembershipUnknown, subject: keytab.description)
+      }
+      return entries.contains(where: \.isComputer)
+    }
+    let system = Keytab(path: nil)
+    return try hasComputer(own) || own != system && !system.isAbsent && hasComputer(system)
   }
 
   /// Whether idmapd.conf has chosen `uid` for a principal in another way than by its short name.

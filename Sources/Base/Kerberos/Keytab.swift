@@ -43,6 +43,12 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     return path ?? String(text.dropFirst(text.hasPrefix("FILE:") ? 5 : 0))
   }
 
+  /// Whether there is certainly no such file, as opposed to one that cannot be read.
+  var isAbsent: Bool {
+    let file = description
+    return file.hasPrefix("/") && access(file, F_OK) != 0 && errno == ENOENT
+  }
+
   /// Returns all entries.
   /// - Throws: `kerberos_keytab_unusable`.
   public func entries() throws(Problem) -> [Entry] {
@@ -50,9 +56,12 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     do throws(Failure) {
       try open { context, keytab in
         var (cursor, entry) = (krb5_kt_cursor?.none, krb5_keytab_entry())
-        let code = krb5_kt_start_seq_get(context, keytab, &cursor)
+        var code = krb5_kt_start_seq_get(context, keytab, &cursor)
         guard code == 0 else { return code }
-        while krb5_kt_next_entry(context, keytab, &entry, &cursor) == 0 {
+        defer { krb5_kt_end_seq_get(context, keytab, &cursor) }
+        while true {
+          code = krb5_kt_next_entry(context, keytab, &entry, &cursor)
+          guard code == 0 else { return Int(code) == KRB5_KT_END ? 0 : code }
           defer { krb5_free_keytab_entry_contents(context, &entry) }
           var name: UnsafeMutablePointer<CChar>?
           guard krb5_unparse_name(context, entry.principal, &name) == 0, let name else { continue }
@@ -60,7 +69,6 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
             Entry(principal: String(cString: name), version: entry.vno, time: entry.timestamp))
           krb5_free_unparsed_name(context, name)
         }
-        return krb5_kt_end_seq_get(context, keytab, &cursor)
       }
     } catch {
       throw Problem(.kerberosKeytabUnusable, subject: description, detail: error.text)

@@ -5,6 +5,12 @@ extension Problem.Kind {
   public static let kerberosKeytabUnusable = Self(
     .kerberosKeytabUnusable,
     summary: "the keytab is missing or unreadable, so Kerberos clients cannot use this server")
+  static let kerberosMembershipUnknown = Self(
+    .kerberosKeytabUnusable,
+    summary: """
+      a keytab is empty or unreadable, so the MDS cannot tell whether it is in Active Directory, \
+      and refuses principals with the names of local accounts
+      """)
   public static let kerberosPrincipalMissing = Self(
     "kerberos_principal_missing",
     summary: "the principal that Kerberos clients ask for is missing from the keytab or the KDC",

@@ -73,6 +73,7 @@ public struct MetadataRole: Service {
     let epoch = leadership?.epoch ?? 0
     var options = PosixTree.Options()
     options.problems = problems
+    options.keytab = settings.kerberos.keytab
     let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
     options.descriptors = descriptors
     options.cachedObjectLimit = min(options.cachedObjectLimit, descriptors.cachedObjects)

@@ -37,6 +37,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     public var cachedStreamLimit = 64
     /// Where problems are reported; nil creates a private tracker.
     public var problems: ProblemTracker?
+    /// The path of the server's keytab; nil for the system's.
+    public var keytab: String?
     /// The process's descriptor budget.
     public var descriptors = DescriptorBudget(limit: .max)
     /// Returns the wall-clock time in seconds and nanoseconds since 1970.
@@ -111,7 +113,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     self.options = options
     let problems = options.problems ?? ProblemTracker(logger: logger)
     self.problems = problems
-    accounts = NameService(problems: problems)
+    accounts = NameService(problems: problems, keytab: options.keytab)
     if mkdir(stateDirectory, 0o700) != 0, errno != EEXIST {
       throw Self.stateDirectoryError(stateDirectory, Errno(errno))
     }

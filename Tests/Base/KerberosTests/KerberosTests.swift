@@ -16,7 +16,8 @@ import Testing
   @Test("a principal that is named root does not become root")
   func root() throws {
     let realm = try #require(IDMap.domain).uppercased()
-    #expect(IDMap.user(ofPrincipal: Array("root@\(realm)".utf8)) == nil)
+    #expect(
+      try IDMap.user(ofPrincipal: Array("root@\(realm)".utf8), keytab: Keytab(path: nil)) == nil)
   }
 
   @Test("an owner's name maps back to its ID only in this host's domain", arguments: [false, true])

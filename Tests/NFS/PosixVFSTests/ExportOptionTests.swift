@@ -67,7 +67,7 @@ import Testing
       limits: limits, problems: problems, failure: .groupLookupFailed, subject: { "\($0)" },
       lookup: { _ in [0, 5] })
     let identity = try export.identity(
-      of: alice, accounts: NameService(problems: problems, groups: groups))
+      of: alice, accounts: NameService(problems: problems, keytab: nil, groups: groups))
     #expect(identity == CallerIdentity(uid: 1000, gid: 1000, groups: [78, 5]))
   }
 }

@@ -287,6 +287,31 @@ extension ServiceTests {
       }
     }
 
+    @Test("a principal gets a local account only if both keytabs show a host outside a domain")
+    func localAccounts() async throws {
+      let bed = try await RealmTestBed()
+      try await bed.realm.shell("cp mds.keytab service; cp mds.keytab machine")
+      try await bed.realm.admin("addprinc -randkey 'MDS$'", "ktadd -k machine 'MDS$'")
+      func isAlice(keytab: String, after script: String) async throws -> Bool {
+        try await bed.realm.shell(script)
+        try await bed.cluster.mds.start {
+          $0.merge("kerberos.keytab: \(bed.realm.directory)/\(keytab)")
+        }
+        return try await bed.cluster.stranger.inside {
+          let client = try RawClient(bed.connect(bed.alice))
+          let access = try? client.perform(
+            ACCESS.self, ACCESS4args(access: .READ), on: client.lookup("krb5p/small"))
+          return access?.access == .READ
+        }
+      }
+      // The default keytab is mds.keytab.
+      #expect(try await isAlice(keytab: "service", after: "rm mds.keytab"))
+      #expect(try await !isAlice(keytab: "machine", after: "true"))
+      #expect(try await !isAlice(keytab: "service", after: "cp machine mds.keytab"))
+      #expect(try await !isAlice(keytab: "service", after: "echo corrupt >mds.keytab"))
+      #expect(try await bed.problems().contains("kerberos_keytab_unusable"))
+    }
+
     @Test("a peer cannot claim a user, or get a file that none of its clients has opened")
     func compromisedPeer() async throws {
       let bed = try await RealmTestBed()

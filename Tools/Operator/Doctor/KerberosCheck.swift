@@ -33,7 +33,7 @@ public enum KerberosCheck {
     guard let name = (try? keytab.entries())?.last(where: \.isComputer)?.principal else {
       return nil
     }
-    guard let user = IDMap.user(ofPrincipal: Array(name.utf8)) else {
+    guard let user = try? IDMap.user(ofPrincipal: Array(name.utf8), keytab: keytab) else {
       return Finding(
         .advice, "\(name) maps to no account, so the domain's users may be anonymous too",
         remedy: Problem.Kind.kerberosUserUnknown.remedy)

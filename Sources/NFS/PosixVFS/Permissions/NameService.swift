@@ -28,7 +28,7 @@ public final class NameService: Sendable {
   private let owners: NameCache<Owner, OwnerName>
   private let problems: ProblemTracker
 
-  init(problems: ProblemTracker, groups: NameCache<UInt32, [UInt32]>? = nil) {
+  init(problems: ProblemTracker, keytab: String?, groups: NameCache<UInt32, [UInt32]>? = nil) {
     self.problems = problems
     self.groups =
       groups
@@ -37,7 +37,8 @@ public final class NameService: Sendable {
         lookup: Self.systemGroups)
     users = NameCache(
       problems: problems, failure: .nameLookupFailed,
-      subject: { String(decoding: $0, as: UTF8.self) }, lookup: { Self.lookUpUser($0, problems) })
+      subject: { String(decoding: $0, as: UTF8.self) },
+      lookup: { Self.lookUpUser($0, Keytab(path: keytab), problems) })
     owners = NameCache(
       problems: problems, failure: .nameLookupFailed,
       subject: { "owner " + String(decoding: $0.name.text, as: UTF8.self) },
@@ -161,13 +162,20 @@ public final class NameService: Sendable {
     return status != 0 && status != ENOENT && !(owner.isGroup && status == ERANGE)
   }
 
-  private static func lookUpUser(_ principal: [UInt8], _ problems: ProblemTracker) -> RPCPrincipal?
+  private static func lookUpUser(_ principal: [UInt8], _ keytab: Keytab, _ problems: ProblemTracker)
+    -> RPCPrincipal?
   {
     guard IDMap.domain != nil else { return nil }
     let name = String(decoding: principal, as: UTF8.self)
-    if let (uid, gid) = IDMap.user(ofPrincipal: principal) {
-      problems.resolve(.kerberosUserUnknown, subject: name)
-      return systemGroups(of: uid).map { .sys(uid: uid, gid: gid, gids: $0) }
+    do {
+      if let (uid, gid) = try IDMap.user(ofPrincipal: principal, keytab: keytab) {
+        problems.resolve(.kerberosUserUnknown, subject: name)
+        return systemGroups(of: uid).map { .sys(uid: uid, gid: gid, gids: $0) }
+      }
+    } catch {
+      if let problem = error as? Problem { problems.report(problem, for: Problem.recurrence) }
+      // A machine needs no account to mount, so it stays anonymous.
+      guard isMachine(principal) else { return nil }
     }
     if !isMachine(principal), isFailing(for: Owner(name: .name(principal), isGroup: false)) {
       return nil
