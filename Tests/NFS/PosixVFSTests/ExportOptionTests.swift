@@ -55,7 +55,7 @@ import Testing
     #expect(try tree.content(file, for: reader) == "content")
   }
 
-  @Test("manage_gids replaces the request's supplementary groups and still squashes group 0")
+  @Test("manage_gids replaces the groups, squashes group 0, and refuses if the lookup fails")
   func manageGroups() throws {
     var definition = ExportDefinition(path: fixture.export, pseudo: "/", anonymousGID: 78)
     definition.managesGroups = true
@@ -65,9 +65,10 @@ import Testing
     let problems = try fixture.tree().problems
     let groups = NameCache(
       limits: limits, problems: problems, failure: .groupLookupFailed, subject: { "\($0)" },
-      lookup: { _ in [0, 5] })
-    let identity = try export.identity(
-      of: alice, accounts: NameService(problems: problems, keytab: nil, groups: groups))
+      lookup: { $0 == 1000 ? [0, 5] : nil })
+    let accounts = NameService(problems: problems, keytab: nil, groups: groups)
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try export.identity(of: bob, accounts: accounts) }
+    let identity = try export.identity(of: alice, accounts: accounts)
     #expect(identity == CallerIdentity(uid: 1000, gid: 1000, groups: [78, 5]))
   }
 }

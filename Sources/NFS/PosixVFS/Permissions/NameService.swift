@@ -10,7 +10,7 @@ import VFS
 extension Problem.Kind {
   static let groupLookupFailed = Problem.Kind(
     .nameLookupFailed,
-    summary: "cannot look up a user's groups for manage_gids, so only the primary group counts")
+    summary: "cannot look up a user's groups for manage_gids, so that user is refused")
   static let nameLookupFailed = Problem.Kind(
     .nameLookupFailed, summary: "cannot look up a Kerberos principal or the name of an owner")
 }
@@ -53,11 +53,13 @@ public final class NameService: Sendable {
   }
 
   /// Returns a caller's IDs before squashing, or `none` for the anonymous user.
-  /// - Throws: NFS4ERR_DELAY during the lookup, or NFS4ERR_ACCESS if that of a Kerberos user fails.
+  /// - Throws: NFS4ERR_DELAY during the lookup, or NFS4ERR_ACCESS if it fails.
   func user(_ caller: Caller, managesGroups: Bool) throws(Nfsstat4) -> RPCPrincipal {
     switch caller.principal {
     case .sys(let uid, let gid, _) where managesGroups:
-      return .sys(uid: uid, gid: gid, gids: try groups.value(for: uid) ?? [])
+      // A missing group can add rights, as with mode 0604.
+      guard let gids = try groups.value(for: uid) else { throw .NFS4ERR_ACCESS }
+      return .sys(uid: uid, gid: gid, gids: gids)
     case .kerberos(let principal):
       guard let user = try users.value(for: principal.name) else { throw .NFS4ERR_ACCESS }
       if case .none = user { reportUnknown(principal.name, of: caller) }
