@@ -269,8 +269,8 @@ extension MetadataCluster {
     guard let gids = usesKerberos ? (uid == 0 ? [] : NameService.systemGroups(of: uid)) : claimed
     else { return "uid \(uid) cannot be checked now: the MDS's name service fails" }
     let principal = gids.first.map { RPCPrincipal.sys(uid: uid, gid: $0, gids: Array(gids[1...])) }
-    let caller = Caller(principal: principal ?? RPCPrincipal.none, address: client.host)
-      .withAnyFlavor
+    var caller = Caller.server(for: client.host)
+    caller.principal = principal ?? RPCPrincipal.none
     let verdict = MountExplainer(service: service, usesKerberos: usesKerberos).rights(
       of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
       refusal: isDirectory ? nil : try find(target, at: real).refusal)

@@ -32,7 +32,7 @@ public struct MetadataPolicy: Sendable {
   /// Clients have only such labels, so a peer cannot attract clients by declaring theirs.
   public var unassignedLabels: @Sendable (Locality) -> Locality = { $0 }
   /// Whether a peer may advertise an address that is neither its source nor in its certificate.
-  public var mayAdvertise: @Sendable (HostAddress) -> Bool = { _ in true }
+  public var mayAdvertise: @Sendable (HostAddress) -> Bool = { _ in false }
   /// How far from a client its data server may be.
   public var maxDistance = Distance.elsewhere
   /// Whether an advertised address stays unused until `recordProbe` has verified it.

@@ -47,7 +47,8 @@ public struct Caller: Hashable, Sendable {
   /// Returns the anonymous caller for a lookup that the server makes itself, on behalf of a host.
   public static func server(for address: HostAddress, transport: TransportSecurity? = nil) -> Caller
   {
-    Caller(principal: .none, address: address, transport: transport).withAnyFlavor
+    Caller(principal: .none, address: address, isPrivileged: true, transport: transport)
+      .withAnyFlavor
   }
 
   /// The same caller with `ignoresFlavor` set.
@@ -57,10 +58,9 @@ public struct Caller: Hashable, Sendable {
     return caller
   }
 
-  /// - Parameter isPrivileged: the default is for the server's own lookups. For a request from the
-  ///   network it must be derived from the connection that carried the request.
+  /// - Parameter isPrivileged: for a request from the network, derive it from the connection.
   public init(
-    principal: RPCPrincipal, address: HostAddress, isPrivileged: Bool = true,
+    principal: RPCPrincipal, address: HostAddress, isPrivileged: Bool,
     member: MemberID? = nil, transport: TransportSecurity? = nil
   ) {
     self.principal = principal

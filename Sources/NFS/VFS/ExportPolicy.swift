@@ -34,15 +34,9 @@ public protocol ExportPolicy<Object>: Sendable {
   func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths?
 }
 
-/// The defaults admit every host and grant write delegations only on request.
+/// The defaults share and delegate nothing. Who may use an export has no default.
 extension ExportPolicy {
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
-
-  public func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
-    [.sys]
-  }
-
-  public func hasExports(for address: HostAddress) -> Bool { true }
 
   public func delegatesWriting(_ object: Object) -> Bool { false }
 

@@ -17,12 +17,6 @@ public protocol ServePolicy<Object>: Sendable {
 }
 
 extension ServePolicy {
-  public func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)? {
-    nil
-  }
-
-  public func isServedPrivately(_ object: Object) -> Bool { false }
-
   /// Whether the export allows the peer at an address to cache and serve an object.
   public func mayBeServed(_ object: Object, byPeerAt address: HostAddress) -> Bool {
     mayBeServedByPeers(object) && peersAllowed(for: object)?(address) != false

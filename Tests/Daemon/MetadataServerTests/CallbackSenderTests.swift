@@ -106,7 +106,7 @@ private final class Bench: Sendable {
         let client = try table.exchangeId(
           EXCHANGE_ID4args(
             clientowner: ClientOwner4(verifier: 1, ownerid: [1]), flags: [], stateProtect: .none,
-            clientImplId: nil), principal: .none, address: [], now: .zero)
+            clientImplId: nil), principal: .none, address: [], now: .zero, isPrivileged: true)
         _ = try table.createSession(
           CREATE_SESSION4args(
             clientid: client.clientid, sequence: client.sequenceid, flags: .CONN_BACK_CHAN,

@@ -46,7 +46,7 @@ import VFS
   private let blocks: BlockExport
   private let directories: DirectoryExport
   private let access: BlockAccess
-  private let peer = Caller(principal: .none, address: [127, 0, 0, 1])
+  private let peer = Caller(principal: .none, address: [127, 0, 0, 1], isPrivileged: true)
 
   init() throws { try self.init(servesPrivate: false) }
 
@@ -148,7 +148,8 @@ import VFS
   private func admit(_ path: String, in directory: String, gid: UInt32) throws -> ADMIT1res {
     var rules = KEEP1res(rules: 1, forbidden: [], exports: [try name().directory.exportID])
     access.complete(&rules, to: KEEP1args(rules: 0, files: []), from: 7, at: peer.address)
-    var caller = Caller(principal: .sys(uid: 4321, gid: gid, gids: []), address: peer.address)
+    var caller = Caller(
+      principal: .sys(uid: 4321, gid: gid, gids: []), address: peer.address, isPrivileged: true)
     caller.relay = Caller.Relay(member: 7, address: peer.address)
     let question = ADMIT1args(
       object: try tree.walk("env/" + path).handle,

@@ -27,14 +27,16 @@ import VFS
       requestBytes: 4096, replyBytes: 4096, cachedBytes: 4096, operations: 8, slots: 8)
     let client = MountClient(
       clientid: clientid, owner: ClientOwner4(verifier: verifier, ownerid: [1]),
-      caller: Caller(principal: .none, address: [127, 0, 0, 1], transport: .tls))
+      caller: Caller(
+        principal: .none, address: [127, 0, 0, 1], isPrivileged: true, transport: .tls))
     let session = MountClient.Session(
       id: Sessionid4(high: clientid, low: 1), minorversion: 2, channel: channel)
     _ = store.withTable { $0.add(session, of: client) }
   }
 
   private static let caller = Caller(
-    principal: .sys(uid: 1, gid: 2, gids: [3]), address: [127, 0, 0, 1], transport: .plain)
+    principal: .sys(uid: 1, gid: 2, gids: [3]), address: [127, 0, 0, 1], isPrivileged: true,
+    transport: .plain)
   private static let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
   private var context: Call.Context {
     let requester = Requester(caller: Self.caller, clientid: 1, mount: nil)

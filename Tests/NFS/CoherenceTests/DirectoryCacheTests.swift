@@ -141,7 +141,9 @@ import XDR
 
   @Test("a verdict holds for one caller and class, for a limited time")
   mutating func verdicts() {
-    let callers = [1, 2].map { Caller(principal: .sys(uid: 1, gid: $0, gids: []), address: [1]) }
+    let callers = [1, 2].map {
+      Caller(principal: .sys(uid: 1, gid: $0, gids: []), address: [1], isPrivileged: true)
+    }
     let question = ADMIT1args(object: Self.handle(1), directory: Self.handle(0), permissionClass: 5)
     let verdict = ADMIT1res(.granted, permissionClass: 5, access: .READ)
     cache.record(verdict, to: question, for: callers[0], epoch: 1, sentAt: .zero, now: .seconds(1))
@@ -153,7 +155,7 @@ import XDR
 
   @Test("a verdict on a file that has changed its class says nothing about its old class")
   mutating func otherClass() {
-    let caller = Caller(principal: .none, address: [1])
+    let caller = Caller(principal: .none, address: [1], isPrivileged: true)
     let question = ADMIT1args(object: Self.handle(1), directory: Self.handle(0), permissionClass: 5)
     let verdict = ADMIT1res(.granted, permissionClass: 6, access: .READ)
     cache.record(verdict, to: question, for: caller, epoch: 1, sentAt: .zero, now: .zero)

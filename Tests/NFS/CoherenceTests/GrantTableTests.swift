@@ -16,7 +16,7 @@ import Testing
     GrantKey(
       client: client, stateid: StateidOther(high: 0, low: stateid),
       handle: NfsFh4(ByteBuffer(string: handle)),
-      principal: .sys(uid: uid, gid: 0, gids: []))
+      principal: .sys(uid: uid, gid: 0, gids: []), isPrivileged: true)
   }
 
   static func proxy(_ number: UInt32) -> StateidOther { StateidOther(high: 9, low: number) }

@@ -10,10 +10,15 @@ import VFS
 /// The server's operations over a file system that has none of the optional capabilities.
 @Suite final class ReadOnlyFileSystemTests {
   private struct NoPeers: ServePolicy {
+    func isServedPrivately(_ object: ReadOnlyFileSystem.Object) -> Bool { false }
+    func peersAllowed(for object: ReadOnlyFileSystem.Object) -> (@Sendable (HostAddress) -> Bool)? {
+      nil
+    }
     func mayBeServedByPeers(_ object: ReadOnlyFileSystem.Object) -> Bool { false }
   }
 
-  private static let caller = Caller(principal: sys(1000), address: [10, 0, 0, 1])
+  private static let caller = Caller(
+    principal: sys(1000), address: [10, 0, 0, 1], isPrivileged: true)
   private static let name = Array("a".utf8)
   private static let newName = Array("new".utf8)
 

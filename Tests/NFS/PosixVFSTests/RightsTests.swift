@@ -65,7 +65,7 @@ import VFS
     try fixture.file("export/rootgroup", mode: 0o640, uid: 5, gid: 0)
     let callers = [
       rootCaller, caller(1000, 1000), caller(1001, 0, [0]),
-      Caller(principal: .none, address: [127, 0, 0, 1]), caller(.max, 0),
+      Caller(principal: .none, address: [127, 0, 0, 1], isPrivileged: true), caller(.max, 0),
     ]
     // The columns are the files root, user, anonymous and rootgroup.
     let expected: [ExportDefinition.Squash: [[Bool]]] = [

@@ -17,6 +17,11 @@ import VFS
     var isServed = true
     var onlyPeer: HostAddress?
 
+    func flavors(of object: File, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+      [.sys]
+    }
+    func hasExports(for address: HostAddress) -> Bool { true }
+    func isServedPrivately(_ object: File) -> Bool { false }
     func mayBeServedByPeers(_ object: File) -> Bool { isServed }
 
     func peersAllowed(for object: File) -> (@Sendable (_ address: HostAddress) -> Bool)? {

@@ -25,7 +25,7 @@ public struct TestTable {
   ) throws(Nfsstat4) -> EXCHANGE_ID4resok {
     try table.exchangeId(
       .test(ClientOwner4(verifier: verifier, ownerid: Array(name.utf8)), flags: flags),
-      principal: sys(uid), address: address, now: now, hasState: hasState)
+      principal: sys(uid), address: address, now: now, isPrivileged: true, hasState: hasState)
   }
 
   public mutating func create(
@@ -40,7 +40,7 @@ public struct TestTable {
   public mutating func destroy(_ session: CREATE_SESSION4resok) throws(Nfsstat4) {
     try table.destroySession(
       DESTROY_SESSION4args(sessionid: session.sessionid),
-      by: Caller(principal: .none, address: []), connection: 1)
+      by: Caller(principal: .none, address: [], isPrivileged: true), connection: 1)
   }
 
   /// Creates a confirmed client with one session.

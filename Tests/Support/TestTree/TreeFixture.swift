@@ -94,6 +94,20 @@ final class TreeFixture: Sendable {
   }
 }
 
+extension ExportDefinition {
+  /// Creates an export that admits every host.
+  public init(
+    path: String, pseudo: String, squash: Squash = .root, isWritable: Bool = false,
+    anonymousUID: UInt32 = 65534, anonymousGID: UInt32 = 65534,
+    mayServe: (@Sendable (_ path: String?, _ sizeBytes: UInt64) -> Bool)? = nil
+  ) {
+    self.init(
+      path: path, pseudo: pseudo, squash: squash, isWritable: isWritable,
+      anonymousUID: anonymousUID, anonymousGID: anonymousGID, isClientAllowed: { _ in true },
+      mayServe: mayServe)
+  }
+}
+
 /// The ways in which a tree can resolve handles and check permissions. All must give the same
 /// results.
 enum Mode: CaseIterable, CustomTestStringConvertible {
@@ -117,7 +131,7 @@ func caller(
 )
   -> Caller
 {
-  Caller(principal: .sys(uid: uid, gid: gid, gids: gids), address: address)
+  Caller(principal: .sys(uid: uid, gid: gid, gids: gids), address: address, isPrivileged: true)
 }
 
 /// Two unprivileged users.

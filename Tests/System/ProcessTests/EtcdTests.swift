@@ -319,7 +319,7 @@ extension ServiceTests {
     func mistypedName() async throws {
       try await EtcdFixture.run { bed in
         let exports = try ["same", "other"].map {
-          ExportDefinition(path: try bed.directory($0), pseudo: "/")
+          ExportDefinition(path: try bed.directory($0), pseudo: "/", isClientAllowed: { _ in true })
         }
         _ = try PosixTree(
           exports: [exports[0]], stateDirectory: bed.directory("a"), store: bed.elect().store,
@@ -337,7 +337,8 @@ extension ServiceTests {
     func importing() async throws {
       try await EtcdFixture.run { bed in
         let state = try bed.directory("a")
-        let export = ExportDefinition(path: try bed.directory("export"), pseudo: "/")
+        let export = ExportDefinition(
+          path: try bed.directory("export"), pseudo: "/", isClientAllowed: { _ in true })
         _ = try PosixTree(exports: [export], stateDirectory: state, logger: quiet)
         let single = SQLiteRecoveryStore(stateDirectory: state, leaseSeconds: 90, logger: quiet)
         #expect(single.commit([.put(sampleRecord(2))]))

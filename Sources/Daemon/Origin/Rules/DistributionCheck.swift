@@ -30,7 +30,7 @@ public struct DistributionCheck: Sendable {
   ///   passed to `ServeRules.recordDistributed`, unchanged and in the same class.
   /// - Returns: whether a withdrawn file still exists, so that clients may hold layouts for it.
   @discardableResult
-  public func run(hasPack: (_ directory: NfsFh4, _ pack: [UInt8]) -> Bool = { _, _ in true })
+  public func run(hasPack: (_ directory: NfsFh4, _ pack: [UInt8]) -> Bool = { _, _ in false })
     -> Bool
   {
     var isAnyHidden = false

@@ -20,7 +20,7 @@ package struct GrantKey: Hashable, Sendable {
 
   package init(
     client: Clientid4, stateid: StateidOther, handle: NfsFh4, principal: RPCPrincipal,
-    isPrivileged: Bool = true
+    isPrivileged: Bool
   ) {
     self.client = client
     self.stateid = stateid

@@ -53,7 +53,7 @@ public final class Export: Sendable {
       let status = try Linux.status(of: root)
       guard status.mask & Linux.mountMask != 0 else { throw Errno(ENOSYS) }
       guard definition.isMounted(status) else { throw Errno(ENOMEDIUM) }
-      if let type = try? Linux.fileSystemStatus(of: root).type, KernelFileSystem.contains(type) {
+      if KernelFileSystem.contains(try Linux.fileSystemStatus(of: root).type) {
         throw Errno(EXDEV)
       }
       rootMount = FileSystemMount(

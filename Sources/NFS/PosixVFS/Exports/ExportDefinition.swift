@@ -78,7 +78,7 @@ public struct ExportDefinition: Sendable {
   public init(
     path: String, pseudo: String, squash: Squash = .root, isWritable: Bool = false,
     anonymousUID: UInt32 = 65534, anonymousGID: UInt32 = 65534,
-    isClientAllowed: @escaping @Sendable (_ address: HostAddress) -> Bool = { _ in true },
+    isClientAllowed: @escaping @Sendable (_ address: HostAddress) -> Bool,
     mayServe: (@Sendable (_ path: String?, _ sizeBytes: UInt64) -> Bool)? = nil
   ) {
     self.path = path

@@ -61,7 +61,8 @@ import Testing
       let handle = ScriptedMetadataServer.routedHandle
       let other = StateidOther(high: stateid, low: 1)
       let key = GrantKey(
-        client: 1, stateid: other, handle: handle, principal: .sys(uid: 1, gid: 1, gids: []))
+        client: 1, stateid: other, handle: handle, principal: .sys(uid: 1, gid: 1, gids: []),
+        isPrivileged: true)
       let arguments = PROXY_OPEN4args(
         fh: handle, stateid: Stateid4(seqid: 0, other: other), access: 1,
         client: ClientOwner4(verifier: 1, ownerid: [2]), cred: ByteBuffer(),

@@ -167,7 +167,7 @@ final class ScriptedMetadataServer: RPCService {
       seen.withLock { $0.steps.append(step) }
     }
     let caller = Caller(
-      principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1],
+      principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1], isPrivileged: true,
       member: connection.identity.member?.id)
     switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
     case .reply(let results): connection.reply(xid: call.xid, .success, results: results)

@@ -17,7 +17,8 @@ import VFS
     var builder = CompoundBuilder(tag: [1, 2, 3], minorversion: 1)
     build(&builder)
     let reply = server.reply(
-      builder.finish(), caller: Caller(principal: .none, address: []), connection: 99)
+      builder.finish(), caller: Caller(principal: .none, address: [], isPrivileged: true),
+      connection: 99)
     return try CompoundResults(try #require(reply))
   }
 
@@ -38,7 +39,7 @@ import VFS
 
   @Test("a malformed COMPOUND header is rejected as garbage")
   func garbage() {
-    let caller = Caller(principal: .none, address: [])
+    let caller = Caller(principal: .none, address: [], isPrivileged: true)
     for bytes: [UInt8] in [
       [], [0, 0, 0, 0], [255, 255, 255, 255, 0, 0, 0, 1, 0, 0, 0, 0],
       // The header declares one operation, but none follows.
@@ -55,7 +56,8 @@ import VFS
     var builder = CompoundBuilder(tag: [7], minorversion: version)
     builder.append(PUTROOTFH.self, Void4())
     let reply = server.reply(
-      builder.finish(), caller: Caller(principal: .none, address: []), connection: 9)
+      builder.finish(), caller: Caller(principal: .none, address: [], isPrivileged: true),
+      connection: 9)
     #expect(
       reply == ByteBuffer(bytes: [0, 0, 0x27, 0x25, 0, 0, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0]))
   }
@@ -305,7 +307,7 @@ import VFS
     let client = try TestClient(server)
     let request = client.request(cachethis: true) { $0.append(PUTROOTFH.self, Void4()) }
     _ = reply(client, request)
-    let other = Caller(principal: sys(1), address: client.caller.address)
+    let other = Caller(principal: sys(1), address: client.caller.address, isPrivileged: true)
     let answer = server.reply(request, caller: other, connection: client.connection)
     #expect(try CompoundResults(try #require(answer)).status == .NFS4ERR_SEQ_FALSE_RETRY)
   }

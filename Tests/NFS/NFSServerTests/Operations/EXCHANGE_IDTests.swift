@@ -40,17 +40,20 @@ import VFS
     var arguments = EXCHANGE_ID4args.test(owner)
     arguments.stateProtect = .machCred(ops)
     #expect(throws: Nfsstat4.NFS4ERR_INVAL) {
-      try table.table.exchangeId(arguments, principal: .none, address: [], now: .zero)
+      try table.table.exchangeId(
+        arguments, principal: .none, address: [], now: .zero, isPrivileged: true)
     }
     arguments.stateProtect = .ssv(
       SsvSpParms4(ops: ops, hashAlgs: [], encrAlgs: [], window: 1, numGssHandles: 1))
     #expect(throws: Nfsstat4.NFS4ERR_INVAL) {
-      try table.table.exchangeId(arguments, principal: .none, address: [], now: .zero)
+      try table.table.exchangeId(
+        arguments, principal: .none, address: [], now: .zero, isPrivileged: true)
     }
     arguments.stateProtect = .ssv(
       SsvSpParms4(ops: ops, hashAlgs: [[1]], encrAlgs: [[2]], window: 1, numGssHandles: 1))
     #expect(throws: Nfsstat4.NFS4ERR_ENCR_ALG_UNSUPP) {
-      try table.table.exchangeId(arguments, principal: .none, address: [], now: .zero)
+      try table.table.exchangeId(
+        arguments, principal: .none, address: [], now: .zero, isPrivileged: true)
     }
   }
 

@@ -385,6 +385,11 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return ReferralPaths(path: ["env"], directPath: [".direct", "env"])
   }
 
+  func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+    [.sys]
+  }
+  func isServedPrivately(_ object: Object) -> Bool { false }
+
   func mayBeServedByPeers(_ object: Object) -> Bool {
     (try? node(object.id).isServed) ?? false
   }

@@ -1,5 +1,6 @@
 import NFSv4
 import NIOCore
+import Support
 import VFS
 
 /// The smallest complete file system: one immutable, world-readable directory of regular files.
@@ -23,6 +24,11 @@ struct ReadOnlyFileSystem: VirtualFileSystem {
     entries = numbered.map { (Array($1.key.utf8), Object(fileid: $0)) }
     contents = Dictionary(uniqueKeysWithValues: numbered.map { ($0, Array($1.value.utf8)) })
   }
+
+  func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+    [.sys]
+  }
+  func hasExports(for address: HostAddress) -> Bool { true }
 
   func root() -> Object { Object(fileid: Self.rootID) }
 

@@ -31,6 +31,7 @@ final class TestServer: MetadataEvents {
     policy change: (inout MetadataPolicy) -> Void = { _ in }
   ) {
     var policy = MetadataPolicy(leaseSeconds: Self.leaseSeconds) { _ in Locality() }
+    policy.mayAdvertise = { _ in true }
     change(&policy)
     self.tree = tree
     let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }

@@ -145,7 +145,8 @@ final class ScriptedServer: RPCService {
   func received(_ call: RPCCall, on connection: RPCConnection) {
     let sessions = sessions.withLock { $0 }
     record(call.arguments)
-    let caller = Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1])
+    let caller = Caller(
+      principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1], isPrivileged: true)
     switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
     case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
     case .garbage: connection.reply(xid: call.xid, .garbageArgs)

@@ -56,7 +56,8 @@ final class CoherenceClient: CoherenceParty {
     session = CoherenceSession(
       world, name: "client \(number)",
       caller: Caller(
-        principal: .sys(uid: 1000, gid: 1000, gids: []), address: [10, 0, 1, number]),
+        principal: .sys(uid: 1000, gid: 1000, gids: []), address: [10, 0, 1, number],
+        isPrivileged: true),
       host: host, lease: LeaseClock(), server: server)
     session.party = self
     start()

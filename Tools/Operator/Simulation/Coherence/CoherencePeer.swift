@@ -88,7 +88,9 @@ final class CoherencePeer: CoherenceParty {
     grants = GrantStore(lease: lease)
     session = CoherenceSession(
       world, name: "peer \(number)",
-      caller: Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: address), host: host,
+      caller: Caller(
+        principal: .sys(uid: 0, gid: 0, gids: []), address: address, isPrivileged: true),
+      host: host,
       lease: lease, server: server)
     session.party = self
     start()
@@ -195,7 +197,7 @@ final class CoherencePeer: CoherenceParty {
     guard grants.isRoutedHere(read.handle) else { return refuse(read, .unrouted) }
     let key = GrantKey(
       client: read.reader, stateid: read.stateid.other, handle: read.handle,
-      principal: read.principal)
+      principal: read.principal, isPrivileged: true)
     if let grant = grants.grant(for: key, now: world.now) { return load(read, key, grant) }
     guard grants.lease.isValid(now: world.now) else { return refuse(read, .leaseExpired) }
     if let grant = signedGrant(read, key) {

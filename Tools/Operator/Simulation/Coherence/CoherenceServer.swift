@@ -138,7 +138,8 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
     let (made, dropped) = sessions.withTable { table -> (CREATE_SESSION4resok?, [ClientRecord]) in
       var made: CREATE_SESSION4resok?
       if let client = try? table.exchangeId(
-        parameters.exchangeId, principal: caller.principal, address: caller.address, now: now)
+        parameters.exchangeId, principal: caller.principal, address: caller.address, now: now,
+        isPrivileged: true)
       {
         made = try? table.createSession(
           parameters.createSession(client.clientid, sequence: client.sequenceid),
@@ -160,7 +161,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   /// Returns a block of one file version for a peer. The version is checked before and after
   /// reading.
   func block(_ handle: NfsFh4, _ key: BlockKey) -> Result<ByteBuffer, BlockRefusal> {
-    let caller = Caller(principal: .none, address: [])
+    let caller = Caller(principal: .none, address: [], isPrivileged: true)
     guard let object = try? tree.object(handle, for: caller), tree.mayBeServedByPeers(object),
       let file = try? tree.openUnchecked(object), let before = try? tree.version(of: file),
       before.change == key.version.change, before.isSettled

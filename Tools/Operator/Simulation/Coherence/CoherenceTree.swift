@@ -183,6 +183,13 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ServePolicy {
     try version(of: OpenFile(id: object.id))
   }
 
+  func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+    [.sys]
+  }
+  func hasExports(for address: HostAddress) -> Bool { true }
+  func isServedPrivately(_ object: Object) -> Bool { false }
+  func peersAllowed(for object: Object) -> (@Sendable (HostAddress) -> Bool)? { nil }
+
   func mayBeServedByPeers(_ object: Object) -> Bool {
     state.withLock { $0.files[object.id] != nil }
   }

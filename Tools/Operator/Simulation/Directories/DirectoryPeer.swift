@@ -40,7 +40,8 @@ final class DirectoryPeer: CoherenceParty {
     host = CoherenceHost("peer \(number)")
     session = CoherenceSession(
       world, name: host.name,
-      caller: Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: [10, 0, 1, number]),
+      caller: Caller(
+        principal: .sys(uid: 0, gid: 0, gids: []), address: [10, 0, 1, number], isPrivileged: true),
       host: host, lease: LeaseClock(), server: { origin()?.server })
     session.party = self
     start()

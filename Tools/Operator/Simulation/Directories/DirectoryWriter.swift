@@ -29,7 +29,9 @@ final class DirectoryWriter: CoherenceParty {
     let host = CoherenceHost("writer \(number)")
     session = CoherenceSession(
       world, name: host.name,
-      caller: Caller(principal: .sys(uid: 1000, gid: 1000, gids: []), address: [10, 0, 2, number]),
+      caller: Caller(
+        principal: .sys(uid: 1000, gid: 1000, gids: []), address: [10, 0, 2, number],
+        isPrivileged: true),
       host: host, lease: LeaseClock(), server: server)
     session.party = self
     session.restart()
