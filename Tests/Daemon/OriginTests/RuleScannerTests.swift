@@ -139,6 +139,18 @@ import Testing
     #expect(try served().isEmpty)
   }
 
+  @Test("a walk that cannot see every name allows no hard-linked file")
+  func incompleteWalk() throws {
+    let fixture = try TreeFixture()
+    let deep = String(repeating: "d/", count: 500)
+    try fixture.file("export/f")
+    try fixture.shell("cd export; mkdir -p \(deep); ln f \(deep)key")
+    let tree = try fixture.tree([export(fixture) { path, _ in path == "f" }])
+    let serveRules = ServeRules(tree)
+    scanner.walk(serveRules)
+    #expect(!serveRules.mayBeServedByPeers(try tree.walk("f")))
+  }
+
   @Test("rules that ignore names allow a hard-linked file without knowing its names")
   func linksAndSizes() throws {
     let fixture = try TreeFixture()

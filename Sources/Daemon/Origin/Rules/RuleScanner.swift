@@ -78,15 +78,25 @@ package final class RuleScanner: Sendable {
     let names = serveRules.excludedNames.withLock { $0 }
     let exports = serveRules.tree.registry.exportsWithRules
     var files: [UInt64] = []
+    var complete: Set<UInt32> = []
     for export in exports {
-      serveRules.tree.scanner.forEachExcludedFile(of: export) {
+      let isComplete = serveRules.tree.scanner.forEachExcludedFile(of: export) {
         if files.count < Self.limit { files.append($0.high) }
+      }
+      if isComplete {
+        complete.insert(export.id)
+      } else if !export.definition.mayServe(nil, 0) {
+        logger.warning(
+          """
+          cannot check all names against the 'serve' patterns, so peers serve no hard-linked \
+          files; let the MDS read every directory of the export
+          """, metadata: ["export": "\(export.definition.pseudo)"])
       }
     }
     files.sort()
     if !state.withLock({ $0.isOutdated }) {
       // Record the names first, so that no peer can fetch a withdrawn file by another name.
-      let known: Set<UInt32> = files.count < Self.limit ? Set(exports.map(\.id)) : []
+      let known: Set<UInt32> = files.count < Self.limit ? complete : []
       serveRules.excludedNames.withLock { [files] in $0.found(files, in: known, since: names) }
       withdraw(files, serveRules)
     }
