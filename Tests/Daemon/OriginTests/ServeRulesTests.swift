@@ -189,6 +189,16 @@ import VFS
     #expect(serveRules.distributed.privateExports == [export.exportID])
   }
 
+  @Test(
+    "if the list of distributed files is unusable, any export may have private files at peers",
+    arguments: ["echo corrupt >", "mkdir"])
+  func unusableList(command: String) throws {
+    let tree = try fixture.tree()
+    #expect(!ServeRules(tree).distributed.mayIncludePrivateFiles(of: 1))
+    try fixture.shell("\(command) state/distributed")
+    #expect(ServeRules(tree).distributed.mayIncludePrivateFiles(of: 1))
+  }
+
   @Test("the serve rule receives the path relative to the export and the file size")
   func served() throws {
     try fixture.directory("export/d")

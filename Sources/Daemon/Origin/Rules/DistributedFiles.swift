@@ -32,6 +32,8 @@ public final class DistributedFiles: Sendable {
   private let unwritten = Mutex<[Distributed]?>([])
   private let journal = Mutex(Journal())
   private let isLoaded = Atomic<Bool>(false)
+  /// Whether the journal was read, so that `privateExports` covers earlier runs.
+  private let knowsHistory = Atomic<Bool>(false)
   private let store: any StateStore
   private let problems: ProblemTracker
 
@@ -52,7 +54,7 @@ public final class DistributedFiles: Sendable {
   }
 
   private func load(limit: Int, attempts: Int) {
-    var bytes = ByteBuffer()
+    var bytes: ByteBuffer?
     for attempt in 1...attempts {
       do throws(StateStoreError) {
         bytes = ByteBuffer(bytes: try store.read(Self.document) ?? [])
@@ -63,8 +65,9 @@ public final class DistributedFiles: Sendable {
     }
     // The new position makes peers check all their files again.
     var loaded = DistributionTable(limit: limit, position: .random(in: 0...(.max)))
-    var decoder = XDRDecoder(bytes)
-    if (try? decoder.uint32()) == Self.formatVersion {
+    var decoder = XDRDecoder(bytes ?? ByteBuffer())
+    let isValid = (try? decoder.uint32()) == Self.formatVersion
+    if isValid {
       var (count, unread) = (0, decoder.remainingBytes)
       while let record = try? Distributed(from: &decoder) {
         loaded.apply(record)
@@ -79,6 +82,7 @@ public final class DistributedFiles: Sendable {
       table = loaded
       isLoaded.store(true, ordering: .releasing)
     }
+    knowsHistory.store(isValid || bytes?.readableBytes == 0, ordering: .releasing)
   }
 
   /// A number that changes whenever peers must evict something.
@@ -89,7 +93,7 @@ public final class DistributedFiles: Sendable {
 
   /// Whether a peer may still hold private files of the export with this ID.
   public func mayIncludePrivateFiles(of export: UInt32) -> Bool {
-    !isLoaded.load(ordering: .acquiring) || privateExports.contains(export)
+    !knowsHistory.load(ordering: .acquiring) || privateExports.contains(export)
   }
 
   /// Returns the upper halves of the IDs withdrawn after a `position`; nil if they are not known.
