@@ -56,11 +56,15 @@ private struct ServedBlocks {
     let metrics = MetricRegistry(prefix: "test")
     let logger = quiet
     let threads = ExportThreads(threadCount: 1) { .zero }
+    let serveRules = ServeRules(tree)
     let origin = BlockOrigin(
       local: MemberID(1), locality: Locality(), policy: Policy(),
-      export: BlockExport(serveRules: ServeRules(tree), signer: tree.blockSigner, metrics: metrics),
+      export: BlockExport(serveRules: serveRules, signer: tree.blockSigner, metrics: metrics),
       exports: { tree.registry.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
       metrics: metrics, logger: logger, clock: { .zero })
+    origin.access = BlockAccess(
+      operations: OriginHost().operations(serveRules), serveRules: serveRules, directories: nil,
+      logger: logger)
     let calls = BlockCalls(handler: origin)
     let listener = try await RPCListener.bind(
       host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup,
@@ -115,6 +119,15 @@ private struct ServedBlocks {
       let file = try blocks.named("file")
       let twoChunks = FETCH1args(file: file, index: 3, count: 2, isDemand: true)
       await blocks.expectGarbage(.FETCH, twoChunks.xdr)
+    }
+  }
+
+  @Test("an origin that cannot check access sends no block")
+  func withoutAccess() async throws {
+    try await ServedBlocks.with { blocks in
+      blocks.origin.access = nil
+      let reply = try await blocks.take(blocks.named("file"))
+      #expect(reply == .refused)
     }
   }
 

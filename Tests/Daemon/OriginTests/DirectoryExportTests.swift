@@ -22,24 +22,8 @@ import VFS
 
 /// Directory objects and bundles of a real directory, as a peer fetches them.
 @Suite struct DirectoryExportTests {
-  private final class Host: ClusterQueries, ExportScheduler, RecoveryStore {
-    let identity = ClusterIdentity()
-    let history = ReclaimHistory()
-    let clock = Mutex(Instant.zero)
-
-    func member(on connection: ConnectionID) -> MemberIdentity? {
-      MemberIdentity(role: .peer, name: "peer", id: 7)
-    }
-    func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool { false }
-    func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
-    func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
-    func commit(_ changes: [ReclaimChange]) -> Bool { true }
-    func setLease(_ seconds: UInt32) {}
-    func setSeenChanges(_ change: Changeid4) {}
-  }
-
   private let fixture: TreeFixture
-  private let host = Host()
+  private let host = OriginHost()
   private let tree: PosixTree
   private let serveRules: ServeRules
   private let operations: MetadataOperations<PosixTree>
@@ -51,7 +35,6 @@ import VFS
   init() throws { try self.init(servesPrivate: false) }
 
   private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20) throws {
-    let policy = MetadataPolicy(leaseSeconds: 90) { _ in Locality() }
     fixture = try TreeFixture()
     try fixture.directory("export/sub")
     try fixture.directory("export/closed", mode: 0o750)
@@ -71,17 +54,7 @@ import VFS
     export.hasServeRules = true
     tree = try fixture.tree([export], options)
     serveRules = ServeRules(tree)
-    let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
-    operations = MetadataOperations(
-      fileSystem: tree, servePolicy: serveRules,
-      policy: policy,
-      identity: ServerIdentity(
-        owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [2], roles: .USE_PNFS_MDS,
-        implementation: nil, instance: 1, leaseSeconds: 90),
-      recovery: Recovery(
-        ledger: ReclaimLedger(history: host.history, leaseSeconds: 90, now: .zero), now: now,
-        store: host),
-      cluster: host, scheduler: host, now: now)
+    operations = host.operations(serveRules)
     let metrics = MetricRegistry(prefix: "test")
     blocks = BlockExport(serveRules: serveRules, signer: tree.blockSigner, metrics: metrics)
     directories = DirectoryExport(

@@ -105,6 +105,7 @@ package final class BlockOrigin: MemberCallHandler {
   }
 
   /// Decides which member may have which blocks. It needs the NFS server, which is created later.
+  /// Until then, no member may have any.
   package var access: BlockAccess? {
     get { hooks.withLock { $0.access } }
     set { hooks.withLock { $0.access = newValue } }
@@ -220,10 +221,11 @@ package final class BlockOrigin: MemberCallHandler {
   }
 
   private func rules(_ arguments: KEEP1args, for call: MemberCall) -> KEEP1res {
+    guard let access else { return KEEP1res(rules: 0, forbidden: [], exports: []) }
     var reply = KEEP1res(
       rules: ruleScanner.version, forbidden: [], exports: exports(call.connection.remoteHost))
     reply.secure = secureExports()
-    access?.complete(&reply, to: arguments, from: call.member, at: call.address)
+    access.complete(&reply, to: arguments, from: call.member, at: call.address)
     return reply
   }
 
@@ -335,7 +337,8 @@ package final class BlockOrigin: MemberCallHandler {
     let caller = Caller.server(for: call.connection.remoteHost)
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     do throws(BlockExport.Failure) {
-      let audience = try access?.admit(request.file, member: call.member, caller: caller)
+      guard let access else { throw .refused }
+      let audience = try access.admit(request.file, member: call.member, caller: caller)
       let following = request.isDemand ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
       let block = call.needed(
         of: try export.read(
@@ -349,7 +352,7 @@ package final class BlockOrigin: MemberCallHandler {
       promise.futureResult.whenComplete {
         self.sent(token, bytes: (try? $0.get()) == nil ? 0 : bytes)
       }
-      let loan = audience.flatMap { lend(block, of: request.file, for: $0, to: call.member) }
+      let loan = lend(block, of: request.file, for: audience, to: call.member)
       call.reply(loan.map { FETCH1res.loan(block, $0) } ?? .block(block), promise: promise)
     } catch {
       if error == .refused {
