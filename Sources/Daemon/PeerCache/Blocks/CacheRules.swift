@@ -67,6 +67,7 @@ package struct CacheRules: Sendable {
     var applied: UInt64 = 0
     var rescanAt: Instant?
     var knownReopenCount = 0
+    var knownExports: Set<UInt32>?
     var withdrawals: UInt64?
     var rereads: [(at: Instant, since: UInt64)] = []
     while true {
@@ -80,10 +81,7 @@ package struct CacheRules: Sendable {
       if let current {
         onSecureExports(current.secure)
         let exports = Set(current.exports)
-        let isNews = exchange.cacheableExports.withLock { cacheableExports in
-          defer { cacheableExports = exports }
-          return cacheableExports != exports
-        }
+        let isNews = Swift.exchange(&knownExports, with: exports) != exports
         // A reopened cache directory may hold blocks that the current export rules forbid.
         let reopenCount = exchange.store.reopenCount.load(ordering: .acquiring)
         let isReopened = reopenCount != knownReopenCount

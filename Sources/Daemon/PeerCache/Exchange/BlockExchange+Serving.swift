@@ -71,13 +71,13 @@ extension BlockExchange: MemberCallHandler {
 
   /// Whether the MDS allows this peer to cache files from the export that contains `file`.
   func mayKeep(_ file: FileID) -> Bool {
-    cacheableExports.withLock { $0?.contains(file.export) } ?? false
+    gate.exports?.contains(file.export) ?? false
   }
 
   private func fetchRequested(_ call: MemberCall) {
     guard let (request, calls) = call.fetchRequest() else { return }
     // Most requests to a home are for blocks that it lacks, and need no question to the MDS.
-    guard
+    guard gate.exports != nil,
       request.rank > .lowest
         || state.withLock({ request.keys.contains(where: $0.holdings.contains) })
     else {

@@ -52,8 +52,6 @@ package final class BlockExchange: Sendable {
   package let memory: BlockMemory
   let recent: TableLock<RecentBlocks>
   let undelivered = TableLock(UndeliveredBytes())
-  /// The exports whose files this peer may cache, or nil until the MDS has sent them.
-  let cacheableExports = Mutex<Set<UInt32>?>(nil)
   let rates = Mutex(RateMeter())
   let backlog = Mutex(ClientBacklog())
   package let requester: BlockRequester

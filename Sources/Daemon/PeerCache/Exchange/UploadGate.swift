@@ -60,6 +60,9 @@ package final class UploadGate: Sendable {
     }
   }
 
+  /// The exports whose files this peer may cache; nil until the MDS has sent its rules.
+  var exports: [UInt32]? { state.withLock { $0.rules?.exports } }
+
   /// Records the permission class of an object, as the MDS has stated it.
   /// - Parameter id: 0 if it is public.
   func record(_ id: UInt64, of object: ObjectID, version: FileVersion) {
@@ -82,8 +85,7 @@ package final class UploadGate: Sendable {
   func check(
     _ call: MemberCall, for file: ExchangedFile, completion: @escaping @Sendable (Bool) -> Void
   ) {
-    // The handlers themselves reject requests that precede the first rules.
-    guard let rules = state.withLock({ $0.rules }) else { return completion(true) }
+    guard let rules = state.withLock({ $0.rules }) else { return completion(false) }
     let id = file.version.file
     guard rules.exports.contains(id.export) else { return completion(false) }
     let permissionClass = permissionClass(of: file, under: rules)

@@ -52,7 +52,7 @@ struct RunningExchange {
     exchange.state.withLock { $0.exchange.settings.hedgeAfter = .seconds(60) }
     exchange.setSigningKey(server.signingKey)
     let export = FileID(hashing: ScriptedMetadataServer.handle.bytes).export
-    exchange.cacheableExports.withLock { $0 = [export] }
+    exchange.gate.update(KEEP1res(rules: 1, forbidden: [], exports: [export]))
     let calls = BlockCalls(handler: exchange)
     let (listener, port) = try await MemberService(calls: calls).listen()
     try await body(

@@ -1,6 +1,7 @@
 import AdminAPI
 import ClusterNode
 import ClusterRPC
+import ClusterWire
 import Coherence
 import Foundation
 import NFSServer
@@ -70,7 +71,7 @@ import Testing
     try await RunningExchange.with(Self.script()) { running in
       let exports = files(0..<100).compactMap { Data(base64Encoded: $0.handle) }
         .map { FileID(hashing: ByteBuffer(bytes: $0)).export }
-      running.exchange.cacheableExports.withLock { $0 = Set(exports) }
+      running.exchange.gate.update(KEEP1res(rules: 1, forbidden: [], exports: exports))
       let desk = desk(running)
       for numbers in [0..<60, 60..<100] {
         await desk.take([
