@@ -114,10 +114,11 @@ def test_root_on_a_client_is_the_account_of_the_machine(server, node):
 
 
 def test_the_daemons_follow_changes_of_the_password(server, node):
-    for host in server, node:
-        host.run(CHANGE_PASSWORD)
-    wait_until(lambda: node.succeeds("cmp /etc/krb5.keytab /etc/p2pnfs/machine.keytab"))
-    assert reads_through_the_peer(server, node)
+    for _ in range(2):
+        for host in server, node:
+            host.run(CHANGE_PASSWORD)
+        wait_until(lambda: node.succeeds("cmp /etc/krb5.keytab /etc/p2pnfs/machine.keytab"))
+        assert reads_through_the_peer(server, node)
     assert not problems(server)
 
 
@@ -134,8 +135,7 @@ def test_a_stale_key_that_the_controller_cannot_test_stays_reported(server, node
     wait_until(lambda: all("client" not in p["subject"] for p in status(node)["problems"]))
     assert problems(node) == {"kerberos_key_stale"}
     assert "different key versions" in server.output("p2pnfs status", check=False)
-    # adcli keeps only one earlier key, so the machine's first ticket for the peer is now useless.
-    node.run("rm -f /tmp/krb5ccmachine_*; systemctl restart rpc-gssd p2pnfs-peer")
+    node.run("systemctl restart p2pnfs-peer")
     wait_until(lambda: node.succeeds("cmp /etc/krb5.keytab /etc/p2pnfs/machine.keytab"))
     node.run("systemctl is-active p2pnfs-keytab.path")
 

@@ -36,6 +36,16 @@ public struct GSSError: Error, Sendable, CustomStringConvertible {
     return major
   }
 
+  /// Whether a ticket was issued for a key that is older than those in the keytab. Only the
+  /// library's message tells which of the two has the older version.
+  var isTicketOutdated: Bool { description.contains("ticket is likely out of date") }
+
+  /// The error code for the client. rpc.gssd replaces a cached ticket only after
+  /// KRB5KRB_AP_ERR_BAD_INTEGRITY. After any other error it sends the same one until that expires.
+  public var minorForClient: UInt32 {
+    isTicketOutdated ? UInt32(truncatingIfNeeded: KRB5KRB_AP_ERR_BAD_INTEGRITY) : minor
+  }
+
   /// The fault in the set-up that makes a server refuse a ticket with this error, if there is one.
   public var cause: Problem.Kind? {
     switch Int(Int32(bitPattern: minor)) {

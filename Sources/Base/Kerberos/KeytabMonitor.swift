@@ -93,10 +93,8 @@ public final class KeytabMonitor: Sendable {
 
   /// Schedules a test of the key at the KDC, because a ticket was refused.
   public func scheduleRetest(after error: GSSError) {
-    // Only the library's message tells which of the two has the older key version.
     let isSuspect =
-      error.cause?.name == Problem.Kind.kerberosKeyStale.name
-      && !error.description.contains("ticket is likely out of date")
+      error.cause?.name == Problem.Kind.kerberosKeyStale.name && !error.isTicketOutdated
     state.withLock { state in
       state.needsRetest = true
       if isSuspect { state.test?.suspicion = error.description }

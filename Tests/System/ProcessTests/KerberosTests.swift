@@ -312,6 +312,28 @@ extension ServiceTests {
       #expect(try await bed.problems().contains("kerberos_keytab_unusable"))
     }
 
+    @Test("a ticket for a discarded key gets the error after which rpc.gssd asks for a new one")
+    func discardedKey() async throws {
+      let bed = try await RealmTestBed()
+      let server = KerberosRealm.service("mds")
+      try await bed.realm.admin(
+        "ktadd -k mds.keytab \(server)", "ktremove -k mds.keytab \(server) old")
+      let reply = try await bed.cluster.stranger.inside {
+        let connection = try RawConnection(to: bed.mds)
+        var reply = ByteBuffer()
+        _ = try? GSSClient(
+          server: server, cache: bed.alice, service: #require(SecurityFlavor.krb5.service)
+        ) {
+          reply = try connection.results(of: connection.nullCall($1, as: $0))
+          return reply
+        }
+        return reply
+      }
+      let result = try RpcGssInitRes(xdr: reply)
+      let badIntegrity = UInt32(bitPattern: -1_765_328_353)
+      #expect(result.major != 0 && result.minor == badIntegrity)
+    }
+
     @Test("a peer cannot claim a user, or get a file that none of its clients has opened")
     func compromisedPeer() async throws {
       let bed = try await RealmTestBed()

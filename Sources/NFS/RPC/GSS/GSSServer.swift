@@ -133,7 +133,7 @@ public final class GSSServer: Sendable {
         report(.kerberosClientLockedOut, connection, error.description)
       }
       if error.cause != nil { keys.scheduleRetest(after: error) }
-      let results = RpcGssInitRes(major: error.major, minor: error.minor)
+      let results = RpcGssInitRes(major: error.major, minor: error.minorForClient)
       connection.reply(xid: call.xid, .success, results: [results.xdr])
     }
   }
