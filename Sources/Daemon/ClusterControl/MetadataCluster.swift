@@ -175,9 +175,10 @@ package final class MetadataCluster: ClusterSource {
         zone: server.locality.zone, rack: server.locality.rack, node: server.locality.node,
         addressIndex: server.usableAddressIndex)
     }
+    reply.isProbing = server?.addressStates.contains(.unprobed) == true ? true : nil
     reply.mdsAddress = service.announcedAddress
     reply.usesKerberos = service.kerberos.keys.isRequired ? true : nil
-    if let server, case .unreachable(let failures) = Self.standing(of: server) {
+    if let server, case .unreachable(let failures) = server.standing {
       reply.probeFailures = failures
     }
     return reply
@@ -192,19 +193,12 @@ package final class MetadataCluster: ClusterSource {
       let byMember = Dictionary(servers.map { ($0.member, $0) }) { $0.isSelectable ? $0 : $1 }
       var document = reports.document(
         time: EventLog.wallClock(), now: self.now,
-        standing: { byMember[$0].map(Self.standing) ?? .unregistered },
+        standing: { byMember[$0]?.standing ?? .unregistered },
         path: { self.path($0) })
       document.mds.policy = policy
       return document
     }
     return (try? document.get()) ?? ClusterDocument()
-  }
-
-  private static func standing(of server: RegisteredDataServer) -> PeerReportTable.Standing {
-    let failures = server.probeFailures
-    if server.isSelectable { return failures.isEmpty ? .used : .partlyUnreachable(failures) }
-    guard server.isReachable, server.usableAddressIndex == nil else { return .notUsed }
-    return failures.isEmpty ? .probing : .unreachable(failures)
   }
 
   /// Returns the path of a file from its filehandle in base64. May block on disk I/O.

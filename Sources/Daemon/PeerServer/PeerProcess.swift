@@ -90,7 +90,7 @@ struct PeerProcess {
     serverOwner = ServerOwner4(minorId: 0, majorId: Array(identity.member.description.utf8))
     verifier = .random(in: 1...(.max))
     grants = GrantStore(lease: LeaseClock())
-    ready = ReadyLine(onReady, onListening: onListening)
+    ready = ReadyLine(logger: logger, onReady, onListening: onListening)
     self.events = events
   }
 
@@ -133,10 +133,7 @@ struct PeerProcess {
       mayServe: settings.serve, cacheDirectory: settings.cache.path, savedIn: savedIn,
       client: client,
       exchange: exchange, gossip: gossip)
-    if !settings.serve || service.isOff {
-      ready.isRegistered()
-      ready.isMountPortSettled()
-    }
+    if !settings.serve || service.isOff { ready.isOff() }
     let adminAddress = AdminAddress()
     let status = PeerStatus(
       settings: settings, requestedName: identity.name, nfs: "\(nfs)", counters: counters,
@@ -144,7 +141,8 @@ struct PeerProcess {
       client: client, sessions: server.sessions, server: server, reader: reader, store: store,
       exchange: exchange,
       gossip: gossip, service: service, events: events, problemTracker: problems,
-      credentials: credentials, kerberos: kerberos, live: live, adminAddress: adminAddress)
+      credentials: credentials, kerberos: kerberos, live: live, ready: ready,
+      adminAddress: adminAddress)
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger,
       onServing: { host, port in
@@ -306,6 +304,7 @@ struct PeerProcess {
         server.reader.expire(now: MonotonicClock.now())
         cacheDirectory.tick()
         mountPort.tick()
+        ready.tick(now: MonotonicClock.now())
         credentials.tick()
         // While the MDS is away, the peer may know only its wildcard address.
         kerberos.keys.tick(
@@ -373,9 +372,9 @@ struct PeerProcess {
     return MetadataClient(
       configuration: configuration,
       grants: grants, group: group, control: control, logger: logger,
-      onRegistered: { [ready] resok, connection in
+      onRegistered: { [ready] resok, connection, time in
         await cluster.registered(resok, on: connection)
-        ready.isRegistered()
+        ready.isRegistered(at: time)
       })
   }
 }

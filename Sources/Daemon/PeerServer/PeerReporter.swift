@@ -34,20 +34,50 @@ struct PeerReporter: Sendable {
   let logger: Logger
   let rules = CacheRules.Inbox()
 
-  /// Sends reports until the task is cancelled.
+  /// Sends reports until the task is cancelled. Each registration starts a new series.
   func run() async throws {
     defer { Task { await jobs.stop() } }
+    var registrations = status.ready.registrations.makeAsyncIterator()
+    var registeredAt: Instant?
     var lastEventNumber = 0
+    repeat {
+      await withTaskGroup(of: Int.self) { series in
+        series.addTask { [registeredAt, lastEventNumber] in
+          await sendSeries(after: registeredAt, lastEventNumber: lastEventNumber)
+        }
+        registeredAt = await registrations.next()
+        series.cancelAll()
+        lastEventNumber = await series.next() ?? 0
+      }
+    } while registeredAt != nil
+    throw CancellationError()
+  }
+
+  /// Sends reports until the task is cancelled. After a registration, the first one is sent at once
+  /// and further ones soon, until the peer is ready.
+  /// - Returns: the number of the last event that the MDS has received.
+  private func sendSeries(after registeredAt: Instant?, lastEventNumber: Int) async -> Int {
+    var lastEventNumber = lastEventNumber
     var interval = 1.0
     var last: (report: PeerReport, reply: ReportReply)?
     var emptyCount = 0
+    var startPause = Duration.zero
     while true {
-      // In a large cluster reports are rare, but a change of the problems is sent at once.
-      let (due, sent) = (MonotonicClock.now() + .seconds(interval - 0.25), last?.report.problems)
-      try await status.exchange.control.tick(every: .seconds(min(interval, 2))) { [status] in
-        MonotonicClock.now() >= due
-          || sent?.map(\.summary) != status.reportedProblems.map(\.summary)
+      let starting = registeredAt.flatMap { status.ready.reason(after: $0) == nil ? nil : $0 }
+      if starting != nil {
+        try? await Task.sleep(for: startPause)
+        startPause = min(.seconds(1), startPause * 2 + .milliseconds(20))
+      } else {
+        // In a large cluster reports are rare, but a change of the problems is sent at once.
+        let (due, sent) = (MonotonicClock.now() + .seconds(interval - 0.25), last?.report.problems)
+        try? await status.exchange.control.tick(every: .seconds(min(interval, 2))) { [status] in
+          MonotonicClock.now() >= due
+            || sent?.map(\.summary) != status.reportedProblems.map(\.summary)
+        }
       }
+      guard !Task.isCancelled else { return lastEventNumber }
+      let hasAdminAddress = status.ready.isListening
+      let hasReadKeytab = status.kerberos.keys.isUsable || status.kerberos.keys.fault != nil
       var report = status.report(boot: boot)
       report.jobs = await jobs.progress
       let events = status.events.events(after: lastEventNumber, limit: Self.eventCount)
@@ -81,6 +111,15 @@ struct PeerReporter: Sendable {
       }
       if !reply.jobs.isEmpty { status.exchange.control.recordActivity() }
       await jobs.take(reply.jobs)
+      guard let starting, hasAdminAddress else { continue }
+      var missing: Set<ReadyLine.Step> = []
+      if reply.isProbing == true || reply.probeFailures != nil { missing.insert(.probe) }
+      if reply.usesKerberos == true, !hasReadKeytab { missing.insert(.keytab) }
+      status.ready.hasReported(
+        after: starting, missing: missing,
+        isFinal: reply.probeFailures != nil && reply.isProbing != true)
+      // Jobs arrive in replies, and a script often starts one as soon as the peer is ready.
+      interval = max(0.5, interval / 2)
     }
   }
 
@@ -127,6 +166,7 @@ struct PeerReporter: Sendable {
       return nil
     }
     status.exchange.gate.update(reply.rules)
+    status.sessions.withTable { $0.secureExports = reply.rules.secure }
     if rules.post(reply.rules) { status.exchange.control.recordActivity() }
     return reply.jobs
   }

@@ -50,9 +50,10 @@ public struct PeerRole: Service {
   ///   - events: the log of recent events that the admin API exposes.
   ///   - onListening: called once, when the ports are open. The peer is healthy from then on, even
   ///     if the MDS is unavailable.
-  ///   - onReady: called once, after the first registration, or when the ports are open if the peer
-  ///     does not serve clients. Its argument is the line to print: `ready role=peer nfs=HOST:PORT
-  ///     admin=HOST:PORT`.
+  ///   - onReady: called once, when the MDS has registered and probed the peer and answered its
+  ///     first report, or when the ports are open if the peer does not serve clients. Its argument
+  ///     is the line to print: `ready role=peer nfs=HOST:PORT admin=HOST:PORT`. If a step after the
+  ///     registration fails or takes over ten seconds, the line ends with `missing=STEP,…`.
   public init(
     settings: PeerSettings, live: LiveSettings? = nil, keys: KeyRing,
     adminAccess: AdminAccess = AdminAccess(),

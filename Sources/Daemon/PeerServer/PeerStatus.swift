@@ -44,6 +44,7 @@ struct PeerStatus: AdminSource {
   let credentials: NodeCredentials
   let kerberos: GSSServer
   let live: LiveSettings
+  let ready: ReadyLine
   /// The address of the admin API, once it is listening.
   let adminAddress: AdminAddress
 
@@ -138,7 +139,9 @@ struct PeerStatus: AdminSource {
 
   func readiness() -> Health {
     switch service.reported {
-    case .serving: .healthy
+    case .serving:
+      ready.reason(after: client.state.withLock { $0.registeredAt })
+        .map { .unhealthy(reason: "starting: \($0)") } ?? .healthy
     case .draining: .unhealthy(reason: "draining: clients are directed to other nodes")
     case .off: .unhealthy(reason: "not serving: switched off or configured with 'serve: false'")
     case .unregistered:

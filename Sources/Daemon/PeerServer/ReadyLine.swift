@@ -1,47 +1,128 @@
+import Logging
+import Support
 import Synchronization
 
-/// Announces once that the peer is listening and once that it is ready, as soon as the conditions
-/// for each are met.
+/// Decides when the peer is ready. It announces once that the peer listens, and once that it is
+/// ready.
+///
+///     listening ── registration ─▶ waiting ── no step is missing, or `limit` ─▶ ready
+///
+/// Each later registration starts the wait again, for `/readyz`. Clients are served throughout.
 final class ReadyLine: Sendable {
+  /// What must follow a registration before clients and commands can rely on the peer.
+  enum Step: String, CaseIterable {
+    case report, probe, keytab, mounts
+
+    /// What it means that the step is missing.
+    var reason: String {
+      switch self {
+      case .report: "the MDS has not answered this peer's report with its rules"
+      case .probe: "the MDS has not verified this peer's addresses"
+      case .keytab: "this peer has not read its keytab"
+      case .mounts: "the MDS does not know whether this peer accepts mounts"
+      }
+    }
+  }
+
+  /// How long after a registration the peer waits. It exceeds the timeout of a probe or a report. A
+  /// longer time holds up scripts and rolling updates for longer when a step cannot succeed.
+  static let limit = Duration.seconds(10)
+
   private struct State {
     var nfs: String?
     var admin: String?
-    var isRegistered = false
-    var isMountPortSettled = false
+    /// The time of the latest registration, which identifies it.
+    var registration: Instant?
+    var missing = Set(Step.allCases)
+    var isWaiting = true
     var hasSaidListening = false
     var hasSaidReady = false
+
+    var steps: [Step] { Step.allCases.filter(missing.contains) }
+    var reason: String { steps.map(\.reason).joined(separator: "; ") }
   }
 
+  /// The time of each registration, for one consumer.
+  let registrations: AsyncStream<Instant>
+  private let registered: AsyncStream<Instant>.Continuation
   private let state = Mutex(State())
+  private let logger: Logger
   private let onListening: @Sendable () -> Void
   private let say: @Sendable (String) -> Void
 
   init(
-    _ say: @escaping @Sendable (String) -> Void, onListening: @escaping @Sendable () -> Void
+    logger: Logger, _ say: @escaping @Sendable (String) -> Void,
+    onListening: @escaping @Sendable () -> Void
   ) {
+    self.logger = logger
     self.say = say
     self.onListening = onListening
+    (registrations, registered) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+  }
+
+  var isListening: Bool { state.withLock { $0.hasSaidListening } }
+
+  /// Returns why the peer is not ready after a registration; nil if it is.
+  func reason(after registration: Instant) -> String? {
+    state.withLock { state in
+      guard state.registration == registration else { return Step.report.reason }
+      return state.isWaiting ? state.reason : nil
+    }
   }
 
   func set(nfs: String) { change { $0.nfs = nfs } }
   func set(admin: String) { change { $0.admin = admin } }
-  func isRegistered() { change { $0.isRegistered = true } }
+
+  /// Records that the peer does not serve clients, so that it has nothing to wait for.
+  func isOff() { change { $0.missing = [] } }
+
+  func isRegistered(at time: Instant) {
+    change { state in
+      state.registration = time
+      state.missing = state.missing.intersection([.mounts]).union([.report])
+      state.isWaiting = true
+    }
+    registered.yield(time)
+  }
+
+  /// Records the reply to a report that was sent after a registration.
+  /// - Parameter isFinal: whether the missing steps have failed, so that waiting would not help.
+  func hasReported(after registration: Instant, missing: Set<Step>, isFinal: Bool = false) {
+    change { state in
+      guard state.registration == registration else { return }
+      state.missing = state.missing.intersection([.mounts]).union(missing)
+      if isFinal, state.missing == missing { state.isWaiting = false }
+    }
+  }
+
   /// Records that the MDS knows whether it may refer clients to this peer.
-  func isMountPortSettled() { change { $0.isMountPortSettled = true } }
+  func isMountPortSettled() { change { $0.missing.remove(.mounts) } }
+
+  /// Ends a wait that has reached its limit. Call it about once a second.
+  func tick(now: Instant) {
+    change { if now - ($0.registration ?? now) >= Self.limit { $0.isWaiting = false } }
+  }
 
   private func change(_ body: (inout State) -> Void) {
-    let (listens, line) = state.withLock { state -> (Bool, String?) in
+    let (old, new) = state.withLock { state in
+      let old = state
       body(&state)
-      guard let nfs = state.nfs, let admin = state.admin else { return (false, nil) }
-      let listens = !state.hasSaidListening
-      state.hasSaidListening = true
-      guard state.isRegistered, state.isMountPortSettled, !state.hasSaidReady else {
-        return (listens, nil)
-      }
-      state.hasSaidReady = true
-      return (listens, "ready role=peer nfs=\(nfs) admin=\(admin)")
+      if state.missing.isEmpty { state.isWaiting = false }
+      state.hasSaidListening = state.nfs != nil && state.admin != nil
+      if state.hasSaidListening, !state.isWaiting { state.hasSaidReady = true }
+      return (old, state)
     }
-    if listens { onListening() }
-    if let line { say(line) }
+    if old.isWaiting, !new.isWaiting, !new.missing.isEmpty {
+      logger.warning(
+        "this peer has registered, but clients may not be sent to it; run 'p2pnfs doctor'",
+        metadata: ["missing": "\(new.reason)"])
+    }
+    if new.hasSaidListening, !old.hasSaidListening { onListening() }
+    guard new.hasSaidReady, !old.hasSaidReady, let nfs = new.nfs, let admin = new.admin else {
+      return
+    }
+    let missing = new.steps.map(\.rawValue).joined(separator: ",")
+    say(
+      "ready role=peer nfs=\(nfs) admin=\(admin)" + (missing.isEmpty ? "" : " missing=\(missing)"))
   }
 }

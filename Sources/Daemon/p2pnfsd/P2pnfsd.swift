@@ -29,7 +29,9 @@ struct P2pnfsd: AsyncParsableCommand {
       documented example for each role. The daemon runs in the foreground. When it is ready, it \
       prints `ready role=ROLE nfs=HOST:PORT admin=HOST:PORT` and notifies the service manager \
       through $NOTIFY_SOCKET. A peer that cannot register notifies the service manager after 10 \
-      seconds, because the MDS may be unavailable for a long time.
+      seconds, because the MDS may be unavailable for a long time. A registered peer is ready \
+      once the MDS has probed it and answered its first report. If that fails or takes 10 seconds, \
+      the line ends with `missing=STEP`.
 
       A peer runs as a child process under a watchdog. If the peer hangs, the watchdog kills and \
       restarts it, so that its clients fail over instead of waiting.
@@ -177,7 +179,9 @@ struct P2pnfsd: AsyncParsableCommand {
       print(line)
       fflush(nil)
       let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"
-      ServiceManager.notify("READY=1\nSTATUS=\(state)")
+      let missing = line.split(separator: " ").first { $0.hasPrefix("missing=") }
+      ServiceManager.notify(
+        "READY=1\nSTATUS=\(state)" + (missing.map { " (started with \($0))" } ?? ""))
     }
     let role: any Service =
       switch settings {

@@ -70,6 +70,16 @@ extension ProcessTests {
       #expect(!mds.logTail.contains("member failed") && peer.isRunning)
     }
 
+    @Test("a peer is not ready before its probe has ended, and says that it has failed")
+    func blockedAtStart() async throws {
+      let (cluster, mds) = try await Cluster.startMDS { _ in }
+      try await cluster.peerNode.setFirewall(input: ["tcp dport 2049 drop"])
+      let peer = try await cluster.peer.start()
+      #expect(try await mds.status().peers.map(\.state) == ["unreachable"])
+      #expect(try await peer.problems("address_unreachable").count == 1)
+      #expect(peer.log.contains("has not verified this peer's addresses"))
+    }
+
     @Test("a peer is not used while its large replies are dropped, and doctor names the MTU")
     func mtuBlackHole() async throws {
       let (cluster, mds, peer) = try await Cluster.start()

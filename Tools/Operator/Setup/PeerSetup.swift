@@ -98,7 +98,7 @@ public struct PeerSetup: Sendable {
     let isRunning = try await unit.activate(
       dropIn: ServiceUnit.dropIn(after: peer.cache.path) + MachineKeytab.dropIn,
       hasChanged: text != nil || !hasKeys, starts: starts)
-    if isRunning { try await waitUntilRegistered(peer) }
+    if isRunning { try await waitUntilReady(peer) }
     try await setReadAhead(for: peer.mds)
     try await entry?.install(mountsNow: isRunning)
   }
@@ -242,7 +242,7 @@ public struct PeerSetup: Sendable {
     throw SetupError("cannot join \(server): \(reason) Nothing was changed.")
   }
 
-  private func waitUntilRegistered(_ peer: PeerSettings) async throws {
+  private func waitUntilReady(_ peer: PeerSettings) async throws {
     let client = AdminClient(local: peer.admin)
     let deadline = ContinuousClock.now + Self.registrationTimeout
     var state = "its admin API does not reply"
@@ -252,6 +252,10 @@ public struct PeerSetup: Sendable {
         if reply.status == 200 {
           let size = ByteSize(bytes: peer.cache.bytes)
           LocalHost.report("The peer is serving, with a cache of \(size) in \(peer.cache.path).")
+          for problem in (try? await client.status())?.problems ?? []
+          where problem.kind == "address_unreachable" {
+            LocalHost.report("Warning: \(problem.summary). Run 'p2pnfs doctor'.")
+          }
           return
         }
         // An operator has chosen these states, so waiting would not end them.

@@ -201,6 +201,8 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var mdsAddress: String?
   /// Why the MDS cannot connect to each of the peer's addresses; nil unless all of them fail.
   public var probeFailures: [String]?
+  /// True until the MDS has probed each of the peer's addresses once, and then nil.
+  public var isProbing: Bool?
   /// True if an export lists a Kerberos flavor, and otherwise nil.
   public var usesKerberos: Bool?
   /// The version of the protocol that all members speak.

@@ -31,8 +31,8 @@ extension Endpoint {
 /// Verifies that each data server replies at the addresses it advertises: when it registers, and
 /// periodically while it has a connection to the MDS.
 package final class DataServerProber: Sendable {
-  /// How long the reply to REGISTER_DS waits for the first successful probe. A peer that reports
-  /// itself ready is then already in use.
+  /// How long the reply to REGISTER_DS waits for the first successful probe. The peer then
+  /// usually needs only one report to learn that it is in use.
   static let registrationDelayLimit = TimeAmount.seconds(1)
 
   private struct Waiter: Sendable {
@@ -195,6 +195,13 @@ extension RegisteredDataServer {
   /// The address at which clients reach it, or the first that it advertises.
   package var addressText: String {
     addresses.dropFirst(usableAddressIndex ?? 0).first.flatMap { Endpoint($0) }?.description ?? name
+  }
+
+  var standing: PeerReportTable.Standing {
+    let failures = probeFailures
+    if isSelectable { return failures.isEmpty ? .used : .partlyUnreachable(failures) }
+    guard isReachable, usableAddressIndex == nil else { return .notUsed }
+    return failures.isEmpty ? .probing : .unreachable(failures)
   }
 
   /// One line for each address that failed its probes.

@@ -105,13 +105,13 @@ package final class MetadataClient: Sendable {
   package let logger: Logger
   let wakeUps: AsyncStream<Void>
   let wakeUp: AsyncStream<Void>.Continuation
-  private let onRegistered: @Sendable (REGISTER_DS4resok, RPCConnection) async -> Void
+  private let onRegistered: @Sendable (REGISTER_DS4resok, RPCConnection, Instant) async -> Void
 
-  /// - Parameter onRegistered: called after every REGISTER_DS that succeeded.
+  /// - Parameter onRegistered: called after every REGISTER_DS that succeeded, with its time.
   package init(
     configuration: Configuration, grants: GrantStore, group: any EventLoopGroup,
     control: ControlLoop? = nil, logger: Logger,
-    onRegistered: @escaping @Sendable (REGISTER_DS4resok, RPCConnection) async -> Void
+    onRegistered: @escaping @Sendable (REGISTER_DS4resok, RPCConnection, Instant) async -> Void
   ) {
     self.configuration = configuration
     self.grants = grants
@@ -401,7 +401,7 @@ package final class MetadataClient: Sendable {
         logger.warning(
           "the MDS ignored part of 'locality'; add this peer's address to 'localities' on the MDS")
       }
-      await onRegistered(resok, connection)
+      await onRegistered(resok, connection, state.withLock { $0.registeredAt })
     } catch ClientError.status(let status, operation: _) {
       switch status {
       case .NFS4ERR_OP_ILLEGAL: throw MetadataClientError.serverKnowsNoPeers

@@ -44,7 +44,7 @@ import Testing
           owner: ClientOwner4(verifier: 1, ownerid: [1]),
           credential: .none, security: NodeCredentials()),
         grants: grants, group: MultiThreadedEventLoopGroup.singleton, logger: quiet,
-        onRegistered: { _, _ in })
+        onRegistered: { _, _, _ in })
       broker = GrantBroker(
         store: grants, client: client, counters: PeerCounters(), blockBytes: 65_536,
         keyLimit: keyLimit)

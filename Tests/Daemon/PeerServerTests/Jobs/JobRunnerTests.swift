@@ -44,7 +44,7 @@ import Testing
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
         credential: .none, security: NodeCredentials()),
       grants: GrantStore(lease: LeaseClock()),
-      group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _ in })
+      group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _, _ in })
     let gossip = ClusterGossip(
       view: running.exchange, links: running.exchange.links, host: "127.0.0.1", port: 0, keys: [],
       settings: .lan, control: running.exchange.control, logger: quiet)

@@ -31,7 +31,7 @@ import Testing
         credential: .none, security: local),
       grants: GrantStore(lease: LeaseClock()), group: group,
       logger: warnings.logger,
-      onRegistered: { _, _ in })
+      onRegistered: { _, _, _ in })
     let running = Task { try await client.run() }
     defer { running.cancel() }
     let expected = isPeer ? "a peer listens at" : "not from this peer's CA"

@@ -1,3 +1,4 @@
+import AdminAPI
 import BlockCache
 import ClusterNode
 import ClusterRPC
@@ -285,11 +286,14 @@ final class ScriptedMetadataServer: RPCService {
     }
     if isRefused { return call.refuse() }
     if let scripted { return call.reply(scripted) }
+    call.reply(rules(for: arguments.files))
+  }
+
+  private func rules(for files: [UInt64]) -> KEEP1res {
     let forbidden = script.withLock { $0.forbidden }
-    call.reply(
-      KEEP1res(
-        rules: forbidden.isEmpty ? 1 : 2, forbidden: arguments.files.filter(forbidden.contains),
-        exports: [FileID(hashing: Self.handle.bytes).export]))
+    return KEEP1res(
+      rules: forbidden.isEmpty ? 1 : 2, forbidden: files.filter(forbidden.contains),
+      exports: [FileID(hashing: Self.handle.bytes).export])
   }
 
   private func taken(_ arguments: FETCH1args) -> FETCH1res {
@@ -376,6 +380,9 @@ extension ScriptedMetadataServer: MemberCallHandler {
       call.reply([])
     case .CANCEL: call.reply([])
     case .KEEP: kept(call)
+    case .REPORT:
+      let json = ByteBuffer(bytes: (try? ReportReply(intervalSeconds: 2).json()) ?? [])
+      call.reply(REPORT1reply(jobs: REPORT1(json: json), rules: rules(for: [])))
     case .TRUST:
       // Nothing changes, so a call that waits for the next version gets no reply.
       guard (try? TRUST1args(xdr: call.body))?.version == 0 else { return }
