@@ -155,13 +155,13 @@ def test_a_peer_is_drained_before_power_down_and_serves_after_its_next_start(clu
     peers = wait_until(lambda: head.output("cat /tmp/off-node2", check=False), "the power-down")
     assert states(peers) == {"node1": "serving", "node2": "draining"}
     cluster.node2.run("systemctl restart p2pnfs-peer")
-    wait_until(lambda: states(head.output("p2pnfs peers --json")).get("node2") == "serving")
+    assert states(head.output("p2pnfs peers --json")).get("node2") == "serving"
 
 
 def test_a_peer_that_lost_its_cache_is_warmed_again(cluster, head):
     cluster.node1.run(f"systemctl stop p2pnfs-peer; rm -r {CACHE}; systemctl start p2pnfs-peer")
     wait_until(lambda: cluster.node1.succeeds("p2pnfs status --ready"), "the new peer")
-    wait_until(lambda: head.succeeds("p2pnfs peers | grep 'node1.*serving'"), "its report")
+    head.run("p2pnfs peers | grep 'node1.*serving'")
     head.run("scontrol update NodeName=node1 State=IDLE")
     assert "warmed /images on node1" in submit(head, "node1", "p2pnfs-warm=/images")
     assert fetched_bytes(cluster.node1) >= 2**20

@@ -74,17 +74,13 @@ extension Cluster {
     return (cluster, mds, try await cluster.peer.start())
   }
 
-  /// Starts an MDS and a peer in rack a/r1 that accept the admin token, and waits until the peer
-  /// has sent a report.
+  /// Starts an MDS and a peer in rack a/r1 that accept the admin token.
   static func startWithToken() async throws -> Cluster {
     let cluster = try await create()
     try await cluster.mds.start { $0.admin.tokenFile = cluster.tokenFile }
     try await cluster.peer.start {
       $0.admin.tokenFile = cluster.tokenFile
       $0.locality = .init(zone: "a", rack: "r1", node: "n1")
-    }
-    try await waitUntil("the peer has reported") {
-      try await cluster.mds.command("peers").contains("a/r1")
     }
     return cluster
   }

@@ -66,7 +66,6 @@ extension ServiceTests {
     @Test("a dead peer that was never used holds no change for a lease, also after a reload")
     func unusedPeer() async throws {
       let (cluster, _, peer) = try await start(isUsed: false)
-      try await cluster.waitUntilRegistered(cluster.peer)
       peer.stop()
       try await rename("small", in: "rw", cluster)
       let path = cluster.directory + "/unrelated"

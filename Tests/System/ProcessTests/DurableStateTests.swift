@@ -65,7 +65,6 @@ extension ServiceTests {
       let rogue = try await RogueMember.join(cluster)
       try await run("peers", "revoke", "rogue", at: first)
       let identities = try await first.get("/v1/identities")
-      try await waitForReport(of: peer, at: first)
       let (policy, target) = (cluster.directory + "/policy.yml", peer.node.address)
       try cluster.write("placement: {fanout_cost: 7}\n", to: policy)
       try await run("pin", "/large", "--peers", target, "--background", at: first)
@@ -128,7 +127,6 @@ extension ServiceTests {
     @Test("a job that a single MDS has acknowledged survives its crash")
     func singleServer() async throws {
       let (cluster, first, peer) = try await Cluster.start()
-      try await waitForReport(of: peer, at: first)
       try await run("pin", "/large", "--peers", peer.node.address, "--background", at: first)
       await first.kill()
       let second = try await cluster.mds.start()

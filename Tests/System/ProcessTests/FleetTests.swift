@@ -124,10 +124,8 @@ extension ServiceTests {
       #expect(try await names() == ["n1"])
       try await cluster.strangerPeer.start { $0.locality.node = "n1" }
       #expect(try await names().map { $0.hasPrefix("n1-") } == [false, true])
-      try await eventually("both report") {
-        let peers = try await cluster.mds.command("peers")
-        return peers.contains("n1-") && peers.contains(cluster.peerNode.address + ":")
-      }
+      let peers = try await cluster.mds.command("peers")
+      #expect(peers.contains("n1-") && peers.contains(cluster.peerNode.address + ":"))
       #expect(try await !cluster.mds.command("warm", "/small", "--peers", "n1").contains("n1-"))
       // The clone loses power, and a successor appears at once at another address.
       let clone = try await names()[1]

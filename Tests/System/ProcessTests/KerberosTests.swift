@@ -338,10 +338,6 @@ extension ServiceTests {
     func compromisedPeer() async throws {
       let bed = try await RealmTestBed()
       let (cluster, rogue) = (bed.cluster, try await RogueMember.join(bed.cluster))
-      try await eventually("the peer is selected") {
-        try await cluster.mds.command("why", "/krb5p/large", "--client", cluster.peerNode.address)
-          .contains("nearest")
-      }
       let (stolen, handle, change) = try await cluster.peerNode.inside {
         let reader = try RawClient(bed.connect(bed.alice), owner: "reader")
         let opened = try reader.open("krb5p/large")

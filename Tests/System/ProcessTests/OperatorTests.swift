@@ -21,9 +21,7 @@ extension ServiceTests {
         ln -s ../../x above; echo secret >private; chmod 600 private
         """,
       ])
-      try await waitUntil("both peers report") {
-        try await cluster.job("pin /small").text.split(separator: " done ").count == 3
-      }
+      #expect(try await cluster.job("pin /small").text.split(separator: " done ").count == 3)
       for path in ["/model", "/model/weights"] {
         let confined = try await cluster.job("warm \(path) --within /model --within /absent")
         #expect(confined.status != 0 && confined.text.contains("no cacheable files"))

@@ -173,14 +173,10 @@ extension ProcessTests {
         try await cluster.mdsNode.run([Daemon.program("p2pnfs")] + arguments)
       }
       let address = cluster.peerNode.address
-      try await eventually("the peer accepts mounts") {
-        try await run("why", "/env/small", "--client", address).contains("referred to \(address)")
-      }
+      let own = try await run("why", "/env/small", "--client", address)
+      #expect(own.contains("referred to \(address)"))
       let other = try await run("why", "/env/small", "--client", cluster.stranger.address)
       #expect(other.contains("a new mount stays at the MDS: no peer is registered"))
-      try await eventually("the peer has reported") {
-        try await mds.text("/v1/cluster").contains("serving")
-      }
       _ = try await run("warm", "/env")
       let metrics = try await peer.text("/metrics")
       #expect(metrics.contains(#"mount_objects_loaded_total{kind="directory"} 2"#))

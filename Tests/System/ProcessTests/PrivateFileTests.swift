@@ -49,9 +49,6 @@ private struct PrivateTestBed: Sendable {
       $0.localities = names.mapValues { Locality(node: $0) }
     }
     let peer = try await cluster.peer.start()
-    try await eventually("the peer has reported") {
-      try await mds.text("/v1/cluster").contains("serving")
-    }
     return PrivateTestBed(
       cluster: cluster, mds: mds, peer: peer, rogue: try await RogueMember.join(cluster))
   }
@@ -224,10 +221,6 @@ extension ProcessTests {
       let node = second.node
       try await eventually("the second peer knows what the first one holds") {
         try await second.entries("availability_versions") >= 3
-      }
-      // Until then, the MDS permits no upload of a private file to it.
-      try await eventually("the second peer has been told which exports are private") {
-        try await bed.mds.entries("private_export_notices") == 2
       }
       let served = try await bed.mds.metric("blocks_served_total")
       let bytes = try await node.inside {

@@ -40,11 +40,7 @@ extension ProcessTests {
       let (local, wrong) = (cluster.peerNode.address, cluster.stranger.address)
       let mds = try await cluster.mds.start()
       let peer = try await cluster.peer.start { $0.advertise = [wrong, local] }
-      try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
       #expect(try await selected(cluster) == ["\(local).8.1"])
-      try await waitUntil("the probe of the other address has ended") {
-        try await !mds.problems("address_unreachable", cause: "advertises").isEmpty
-      }
       #expect(
         try await mds.problems("address_unreachable", cause: "advertises").map(\.subject) == [
           "\(wrong):2049"
@@ -83,7 +79,7 @@ extension ProcessTests {
     @Test("a peer is not used while its large replies are dropped, and doctor names the MTU")
     func mtuBlackHole() async throws {
       let (cluster, mds, peer) = try await Cluster.start()
-      try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
+      #expect(try await !selected(cluster).isEmpty)
       try await cluster.peerNode.setFirewall(output: ["tcp sport 2049 meta length gt 1400 drop"])
       try await waitUntil("the black hole is listed") {
         try await mds.problems("address_unreachable", cause: "advertises").contains {
@@ -216,9 +212,6 @@ extension ProcessTests {
       let second = try await cluster.peer.start()
       try await waitUntil("the peer knows the MDS at its public address") {
         second.log.dropFirst(logged).contains("gossip=\(outer):7946")
-      }
-      try await waitUntil("the MDS has probed the peer") {
-        try await mds.status().peers.allSatisfy { $0.state != "probing" }
       }
       #expect(try await mds.status().peers.map(\.state) == ["registered"])
       #expect(try await second.problems("address_unreachable", cause: "announces").isEmpty)

@@ -51,9 +51,6 @@ extension ServiceTests {
         try await cluster.mds.start { $0.leaseSeconds = 5 }
         try await cluster.peer.start()
         try await cluster.stranger.inside { try PeerReader(cluster, owner: owner).readWhole() }
-        try await waitUntil("the peer has reported") {
-          try await cluster.mds.command("peers").contains(cluster.peerNode.address + ":")
-        }
         try await cluster.mds.command("pin", cluster.mds.configuration.export.pseudo + "/large")
         try await cluster.peer.stop()
         try await cluster.mds.stop()

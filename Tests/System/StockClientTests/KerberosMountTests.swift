@@ -13,7 +13,6 @@ extension WaitingClients {
     @Test("a plain mount finds each flavor, and each user reads through the peer with own rights")
     func flavors() async throws {
       try await KerberosTestBed.run { bed in
-        try await bed.waitForPeers()
         for flavor in ["krb5", "krb5i", "krb5p"] {
           await #expect(throws: LabError.self) {
             try await bed.mount(flavor, options: "vers=4.2,sec=sys")
@@ -103,7 +102,6 @@ extension WaitingClients {
         try await bed.guest.wait(for: "/tmp/expired")
         try await bed.alice("echo secret | kinit")
         try await expectProgress()
-        try await bed.waitForPeers()
         #expect(try await bed.read("krb5p/data") == fileBytes)
 
         // The client has mounted with an aes-sha1 ticket. Linux 6.1, which also lacks TLS, supports
@@ -122,7 +120,6 @@ extension WaitingClients {
         try await bed.cluster.mds.start()
         try await expectProgress()
         try await bed.cluster.peers[0].start()
-        try await bed.waitForPeers()
         #expect(try await bed.read("krb5p/closed") == fileBytes)
 
         try await bed.guest.check("touch /tmp/stop && [ ! -e /tmp/expired ]")
@@ -135,7 +132,6 @@ extension WaitingClients {
     @Test("while the KDC is down, only users with a ticket for the peer are sent there")
     func withoutKDC() async throws {
       try await KerberosTestBed.run { bed in
-        try await bed.waitForPeers()
         try await bed.mount("krb5i")
         try await bed.mount("krb5p")
         #expect(try await bed.read("krb5p/data") == fileBytes)
@@ -158,7 +154,6 @@ extension WaitingClients {
       try await KerberosTestBed.run { cluster, _ in
         cluster.mds.prefix.append("KRB5_CONFIG=/dev/null")
       } _: { bed in
-        try await bed.waitForPeers()
         try await bed.mount("krb5p")
         #expect(try await bed.read("krb5p/closed") == fileBytes)
         try await bed.guest.check("ls /mnt/krb5p", as: KerberosRealm.bob)
@@ -245,7 +240,6 @@ extension WaitingClients {
     @Test("four clients with krb5p get a file from the MDS once")
     func storm() async throws {
       try await KerberosTestBed.run(nodeCount: 4) { bed in
-        try await bed.waitForPeers()
         for index in 0..<4 { try await bed.mount("krb5p", on: index) }
         let before = try await bed.cluster.mds.node.counters().sentBytes
         try await withThrowingTaskGroup { tasks in
@@ -275,7 +269,7 @@ extension WaitingClients {
         try await bed.realm.shell("mv saved node1.keytab")
         try await bed.waitForWhy("different key versions")
         try await bed.realm.shell("mv current node1.keytab")
-        try await bed.waitForPeers()
+        try await bed.waitForWhy("from \(bed.cluster.nodes[0].address):")
         #expect(try await bed.read("krb5p/closed") == fileBytes)
         let healthy = try await bed.guest.run(doctor)
         #expect(
@@ -318,7 +312,6 @@ extension WaitingClients {
         cluster.mds.configuration.exports[0].overrides = ["xprtsec: [tls]"]
       } _: { bed in
         try await bed.cluster.startTLSDaemon(on: bed.guest)
-        try await bed.waitForPeers()
         try await bed.guest.mount(
           bed.cluster.mds.node.address, path: "/krb5", options: "vers=4.2,xprtsec=tls")
         #expect(try await bed.read("nfs/closed") == fileBytes)

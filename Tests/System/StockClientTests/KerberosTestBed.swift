@@ -96,11 +96,4 @@ struct KerberosTestBed: Sendable {
     }
     try #require(output.contains(text))
   }
-
-  /// Waits until each peer has told the MDS that it has a keytab.
-  func waitForPeers(path: String = "/krb5p/data") async throws {
-    for (index, node) in cluster.nodes.enumerated() {
-      try await waitForWhy("from \(node.address):", on: index, path: path)
-    }
-  }
 }

@@ -100,7 +100,6 @@ actor StockCluster {
     }
     if !peer.isRunning {
       try await peer.start()
-      try await base.waitUntilRegistered(peer)
     }
     return try peer.daemon
   }

@@ -113,12 +113,12 @@ public struct Cluster: Sendable {
   /// Starts the peers that are not running, and waits until the MDS offers all peers to clients.
   /// - Throws: ``LabError`` if a peer does not start or register.
   public func startPeers() async throws {
+    let running = peers.filter(\.isRunning)
     for peer in peers where !peer.isRunning { try await peer.start() }
-    for peer in peers { try await waitUntilRegistered(peer) }
+    for peer in running { try await waitUntilRegistered(peer) }
   }
 
-  /// Waits until the MDS offers a running peer to clients. That follows the peer's ready line,
-  /// because the MDS first probes its address.
+  /// Waits until the MDS offers a running peer to clients again, as after a restart of the MDS.
   /// - Throws: ``LabError`` with the peer's log after a minute.
   public func waitUntilRegistered(_ peer: Server<PeerConfiguration>) async throws {
     let daemon = try peer.daemon

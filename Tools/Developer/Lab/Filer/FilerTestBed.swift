@@ -136,9 +136,6 @@ public final class FilerTestBed: Sendable {
   public func start() async throws {
     try await startMDS()
     for peer in cluster.peers { try await peer.start() }
-    try await eventually("the peers have registered", within: .seconds(60)) {
-      try await status().registeredAddresses.count == clients.count
-    }
     for client in clients {
       for share in shares {
         if share.mountsPeers {
