@@ -50,6 +50,8 @@ class Domain:
     def start(self):
         self.controller.run("systemctl restart samba-ad-dc")
         wait_until(lambda: self.controller.succeeds(f"echo {PASSWORD} | kinit Administrator"))
+        # LDAP can start much later than the KDC.
+        wait_until(lambda: self.controller.output("ss -Hltn sport = :389"), "LDAP")
 
     def stop(self):
         self.controller.run("systemctl stop samba-ad-dc")
