@@ -208,6 +208,9 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
         spans = [FileLocks.Span(first: first, last: last)]
       }
       try? rangeLocks.withFile(file) { locks in
+        for state in states where locks.owners.holders[state.owner] != nil {
+          locks.release([.all], of: state.owner, on: file, self)
+        }
         locks.removeStates(states.count)
         if locks.stateCount > 0 { locks.release(spans, of: file, self) }
       }

@@ -43,13 +43,10 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     }
     var isSpecial = false
     switch use {
-    case .open(var openFile, let opener):
-      if let locked = try? capabilities.locking().lockedFile(for: openFile),
-        withState({ (try? $0.locks.find(stateid, clientid: context.clientid, file: file)) != nil })
-      {
-        openFile = locked
+    case .open(let openFile, let opener):
+      if opener == context.caller.principal {
+        return (try lockedFile(for: openFile, of: file, stateid, context), false, false)
       }
-      if opener == context.caller.principal { return (openFile, false, false) }
       // The writer's identity affects set-user-ID bits and reserved space, so reopen the file as
       // the caller.
       if access == .read, try mayRead(object, context) { return (openFile, false, false) }
@@ -79,6 +76,19 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
         $0.delegations.keepWritten(opened, of: file, by: principal, under: stateid, in: &$0.index)
       }
     return (opened, isSpecial, !isKept)
+  }
+
+  /// Returns the file that holds the locks of a stateid if they can be revoked, or else `open`.
+  func lockedFile(
+    for open: FileSystem.OpenFile, of file: NfsFh4, _ stateid: Stateid4, _ context: Context
+  ) throws(Nfsstat4) -> FileSystem.OpenFile {
+    guard let locking = try? capabilities.locking(), locking.separatesOwners(of: open),
+      let lock = withState({ try? $0.locks.find(stateid, clientid: context.clientid, file: file) })
+    else { return open }
+    guard context.mayBlock else { throw .wouldBlock }
+    return serverState.rangeLocks.locks(of: lock.holder, on: file).flatMap {
+      locking.lockedFile(of: $0, for: open)
+    } ?? open
   }
 
   /// Returns the state through which a client may use a file. A special stateid is checked against

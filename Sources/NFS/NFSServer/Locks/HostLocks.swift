@@ -6,7 +6,7 @@ import VFS
 /// they conflict with the locks of local processes.
 ///
 /// One open file description (`RangeLockHolder`) holds the locks of all clients. Conflicts between
-/// clients are detected only by `FileLocks`.
+/// clients are detected only by `FileLocks`. A filer needs ``OwnerLocks`` instead.
 ///
 /// Linux scans all locked ranges of a file on every lock request. When there are `rangeLimit`
 /// ranges, the server therefore locks the whole file instead. Until most ranges are unlocked, local
@@ -25,6 +25,8 @@ struct HostLocks: Sendable {
   /// it.
   private(set) var stateCount = 0
   private(set) var locks: (any RangeLockHolder)?
+  /// Used instead of `locks` if the file system separates owners.
+  var owners = OwnerLocks()
   /// Ranges that the kernel failed to unlock. They are retried with the next unlock.
   private(set) var pendingUnlocks: [FileLocks.Span] = []
   private var whole = Whole.no
@@ -58,21 +60,11 @@ struct HostLocks: Sendable {
     // The description came from a read-only open, so it holds only read locks. Move them to a
     // writable one.
     let writable = try fileSystem.makeLockHolder(on: file)
-    let spans = whole == .no ? held().map(\.span) : [.all]
-    for span in spans {
-      guard try writable.lock(span.range, isExclusive: false) == nil else {
-        throw .NFS4ERR_DELAY
-      }
-    }
+    try writable.lockShared(whole == .no ? held().map(\.span) : [.all])
     locks = writable
     // The old description is still open, and its read locks would conflict with the write lock.
     try previous.unlock(FileLocks.Span.all.range)
-    do throws(Nfsstat4) {
-      return try writable.lock(request.range, isExclusive: true)
-    } catch {
-      // Linux would repeat the request without end after NFS4ERR_OPENMODE.
-      throw error == .NFS4ERR_OPENMODE ? .NFS4ERR_ACCESS : error
-    }
+    return try writable.lockOrRefuse(request.range, isExclusive: true)
   }
 
   /// Records that a lock state has taken its first lock.
@@ -155,10 +147,24 @@ extension HostLocks {
   mutating func release(
     _ spans: [FileLocks.Span], of file: NfsFh4, _ server: ServerState<some VirtualFileSystem>
   ) {
+    guard locks != nil else { return }
     let due = spans + pendingUnlocks
     let vacant = server.withState { $0.locks.vacancies(in: due, of: file) }
     unlockVacant(vacant.spans)
     shorten(vacant.heldCount) { server.withState { $0.locks.lockedRuns(of: file) } }
+  }
+
+  /// Like `release`, for the description of one lock-owner.
+  mutating func release(
+    _ spans: [FileLocks.Span], of owner: StateidOther, on file: NfsFh4,
+    _ server: ServerState<some VirtualFileSystem>
+  ) {
+    guard locks == nil else { return release(spans, of: file, server) }
+    for span in spans {
+      owners.release(span, of: owner) { owner in
+        server.withState { $0.locks.spans(of: owner, on: file) }
+      }
+    }
   }
 
   /// Compacts the kernel's lock list after a lock was taken. The caller must be inside `withFile`.

@@ -55,7 +55,7 @@ public final class LockWaiterPoller<FileSystem: VirtualFileSystem>: StateAccess 
   private func conflictingProcess(
     of waiter: FileLocks.Waiter, _ file: NfsFh4, _ caller: Caller
   ) throws(Nfsstat4) -> RangeConflict? {
-    if let locks = rangeLocks.locks(on: file) {
+    if let locks = rangeLocks.locks(of: waiter.held, on: file) {
       return try locks.conflict(
         with: waiter.span.range, isExclusive: waiter.isExclusive)
     }

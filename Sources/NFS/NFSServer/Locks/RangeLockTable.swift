@@ -51,10 +51,10 @@ final class RangeLockTable: Sendable {
   /// Whether clients hold or are acquiring locks on a file.
   func isInUse(_ handle: NfsFh4) -> Bool { files.withLock { $0[handle] != nil } }
 
-  /// Returns the lock set that represents all clients' locks on a file; nil if there are none.
-  func locks(on handle: NfsFh4) -> (any RangeLockHolder)? {
+  /// Returns the lock set that contains an owner's locks on a file; nil if there is none.
+  func locks(of owner: StateidOther?, on handle: NfsFh4) -> (any RangeLockHolder)? {
     guard isInUse(handle) else { return nil }
-    return try? withFile(handle) { $0.locks }
+    return try? withFile(handle) { file in file.locks ?? owner.flatMap { file.owners.holders[$0] } }
   }
 }
 

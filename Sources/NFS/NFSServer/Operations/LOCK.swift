@@ -154,31 +154,43 @@ extension MetadataOperations {
       return (state, table.locks.conflict(request, file: file, owner: state.lock.holder))
     }
     let other = state.lock.stateid.other
+    let owner = state.lock.holder
     do throws(Nfsstat4) {
       let needed =
         request.isExclusive ? OPEN4.SHARE_ACCESS_WRITE : OPEN4.SHARE_ACCESS_READ
       guard state.access & needed != 0 else { throw .NFS4ERR_OPENMODE }
       var conflictingLock = conflict
       if conflictingLock == nil {
+        let locking = try capabilities.locking()
+        let isSeparate = locking.separatesOwners(of: state.openFile)
+        let opensFile = isSeparate && locks.owners.holders[owner] == nil
         guard
           withState({
             $0.locks.hasCapacityForLock(
-              on: file, clientid: clientid, isReclaim: isReclaim, delegations: $0.delegations,
-              in: &$0.index)
+              on: file, clientid: clientid, isReclaim: isReclaim, opensFile: opensFile,
+              delegations: $0.delegations, in: &$0.index)
           })
         else { throw .NFS4ERR_DELAY }
-        conflictingLock = try locks.lock(
-          request, through: state.openFile, of: capabilities.locking()
-        ) {
-          withState { $0.locks.lockedRuns(of: file) }
-        }.map { self.denied(by: $0) }
+        let foreign: RangeConflict?
+        if isSeparate {
+          foreign = try locks.owners.lock(request, for: owner) { owner in
+            withState { $0.locks.spans(of: owner, on: file) }
+          } makeHolder: { () throws(Nfsstat4) in
+            try locking.makeLockHolder(on: state.openFile)
+          }
+        } else {
+          foreign = try locks.lock(request, through: state.openFile, of: locking) {
+            withState { $0.locks.lockedRuns(of: file) }
+          }
+        }
+        conflictingLock = foreign.map { self.denied(by: $0) }
       }
       if isReclaim,
         try !capabilities.locking().confirmReclaim(
           on: state.openFile, isLocked: conflictingLock == nil)
       {
         guard conflictingLock == nil else { throw .NFS4ERR_RECLAIM_CONFLICT }
-        locks.release([request.span], of: file, serverState)
+        locks.release([request.span], of: owner, on: file, serverState)
         throw .NFS4ERR_RECLAIM_BAD
       }
       guard let conflictingLock else {
@@ -189,7 +201,7 @@ extension MetadataOperations {
         }
         guard let stateid = withState({ $0.locks.recordLock(request, other, in: &$0.index) }) else {
           // The open was closed concurrently, so release the kernel lock again.
-          locks.release([request.span], of: file, serverState)
+          locks.release([request.span], of: owner, on: file, serverState)
           throw .NFS4ERR_BAD_STATEID
         }
         if state.isNew { locks.addState() }

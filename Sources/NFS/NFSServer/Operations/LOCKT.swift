@@ -40,7 +40,7 @@ extension MetadataOperations {
       throw .NFS4ERR_DENIED
     }
     let conflictingLock: RangeConflict?
-    if let locks = rangeLocks.locks(on: file) {
+    if let locks = rangeLocks.locks(of: withState({ owner($0) }), on: file) {
       conflictingLock = try locks.conflict(
         with: request.range, isExclusive: request.isExclusive)
     } else {

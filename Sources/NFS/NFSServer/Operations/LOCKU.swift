@@ -10,16 +10,16 @@ extension MetadataOperations {
     let stateid = try context.resolve(arguments.lockStateid)
     let (file, clientid) = (object.handle, context.clientid)
     let unlocked = try rangeLocks.withFile(file) { locks throws(Nfsstat4) in
-      let (unlocked, spans) = try withState { table throws(Nfsstat4) in
+      let (unlocked, owner, spans) = try withState { table throws(Nfsstat4) in
         let lock = try table.locks.find(stateid, clientid: clientid, file: file)
         let held = table.locks.extents(of: lock.holder, in: request.span, on: file)
         guard let unlocked = table.locks.recordUnlock(request, lock.stateid.other, in: &table.index)
         else {
           throw .NFS4ERR_BAD_STATEID
         }
-        return (unlocked, held)
+        return (unlocked, lock.holder, held)
       }
-      locks.release(spans, of: file, serverState)
+      locks.release(spans, of: owner, on: file, serverState)
       return unlocked
     }
     context.currentStateid = unlocked

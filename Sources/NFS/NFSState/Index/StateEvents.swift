@@ -3,6 +3,7 @@ import NFSv4
 /// The ranges that a removed lock state held.
 public struct ReleasedLocks: Sendable {
   public let file: NfsFh4
+  public let owner: StateidOther
   public let spans: [FileLocks.Span]
 }
 

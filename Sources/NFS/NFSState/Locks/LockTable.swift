@@ -110,6 +110,11 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
     fileLocks[file]?.extents(of: holder, in: span) ?? []
   }
 
+  /// All ranges that a lock-owner has locked, in ascending order.
+  public func spans(of holder: StateidOther, on file: NfsFh4) -> [FileLocks.Span] {
+    fileLocks[file]?.held(by: holder).map(\.span) ?? []
+  }
+
   /// The number of lock states under an open.
   public func count(under open: StateidOther) -> Int { locksByOpen[open]?.count ?? 0 }
 
@@ -156,25 +161,27 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Whether the state limits allow a client to lock another range of the file.
+  /// - Parameter opensFile: whether the lock takes a descriptor even if it is not the file's first.
   public func hasCapacityForLock(
-    on file: NfsFh4, clientid: Clientid4, isReclaim: Bool = false,
+    on file: NfsFh4, clientid: Clientid4, isReclaim: Bool = false, opensFile: Bool = false,
     delegations: DelegationTable<OpenFile>, in index: inout StateIndex<OpenFile>
   ) -> Bool {
     fileLocks[file]?.heldCount ?? 0 < FileLocks.heldLimit
       && admitsLock(
-        on: file, by: clientid, isReclaim: isReclaim, delegations: delegations, in: &index)
+        on: file, by: clientid, isReclaim: isReclaim, opensFile: opensFile,
+        delegations: delegations, in: &index)
   }
 
-  /// Only a file's first lock takes a descriptor. A client already holds the locks that it reclaims
+  /// A file's first lock takes a descriptor. A client already holds the locks that it reclaims
   /// or has cached under a delegation, and Linux returns no delegations while it retries one.
   private func admitsLock(
-    on file: NfsFh4, by clientid: Clientid4, isReclaim: Bool,
+    on file: NfsFh4, by clientid: Clientid4, isReclaim: Bool, opensFile: Bool = false,
     delegations: DelegationTable<OpenFile>, in index: inout StateIndex<OpenFile>
   ) -> Bool {
     let isHeld = isReclaim || delegations.hasDelegation(file, clientid: clientid)
     let isFirst = fileLocks[file]?.heldCount ?? 0 == 0
     return index.clients.hasCapacity(
-      for: clientid, times: isHeld ? 2 : 1, needsDescriptor: isFirst && !isHeld)
+      for: clientid, times: isHeld ? 2 : 1, needsDescriptor: (isFirst || opensFile) && !isHeld)
   }
 
   /// Records a granted lock.
@@ -307,7 +314,8 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
     // A state that never held a lock has nothing to release in the kernel.
     if lock.isKnown {
       let spans = fileLocks[lock.file]?.extents(of: lock.holder, in: .all) ?? []
-      index.events.releasedLocks.append(ReleasedLocks(file: lock.file, spans: spans))
+      index.events.releasedLocks.append(
+        ReleasedLocks(file: lock.file, owner: lock.holder, spans: spans))
     }
     guard fileLocks[lock.file]?.holds(lock.holder) == true else { return }
     changeLocks(of: lock.file, by: lock.clientid, in: &index) {

@@ -36,26 +36,17 @@ struct RangeLocker: ByteRangeLocking {
       let opened = try host.reopen(proxy.descriptor, flags: O_RDWR | O_CLOEXEC, as: nil)
       return PosixRangeLocks(opened, file: nil, proxy: proxy)
     }
-    // The server usually has more permissions than the opener, except on an NFS mount with
-    // `root_squash`.
-    let (first, second) = file.backing.mount.isLocal ? (nil, file.writer) : (file.writer, nil)
+    if remote.covers(file) { return try makeRemoteHolder(on: file) }
     // A write lock needs a writable descriptor, which counts as a writer and so keeps the file from
-    // peers. Only a filer gets one in advance, because it may refuse to open the file later.
-    let mayWrite = file.access.contains(.write) || !file.backing.mount.showsWriters
+    // peers.
     let isWatched = WriterWatch.isWatched(file.object.handle)
-    let modes =
-      mayWrite && file.backing.export.isWritable && !isWatched ? [O_RDWR, O_RDONLY] : [O_RDONLY]
-    for mode in modes {
-      for identity in [first, second] {
+    let mayWrite = file.access.contains(.write) && file.backing.export.isWritable && !isWatched
+    for mode in mayWrite ? [O_RDWR, O_RDONLY] : [O_RDONLY] {
+      // The server usually has more permissions than the opener.
+      for identity in [nil, file.writer] {
         do {
           let opened = try host.reopen(
             file.backing, flags: mode | FileOpener.openFlags, as: identity)
-          if remote.covers(file) {
-            let holder = PosixFile(
-              opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : [],
-              writer: identity, opener: opener)
-            return PosixRangeLocks(opened, file: holder, remote: remote)
-          }
           guard mode == O_RDWR else { return PosixRangeLocks(opened, file: nil) }
           let writing = PosixFile(
             opened, file.object, file.backing, access: .write, writer: identity, opener: opener)
@@ -63,16 +54,31 @@ struct RangeLocker: ByteRangeLocking {
         } catch {
           // A delegation's lease blocks opening for writing, but a read-only open still works.
           if error == .NFS4ERR_DELAY, mode == O_RDWR { continue }
-          // The file has been replaced, or its mode refuses what the client's open already has.
-          let isWritable = fcntl(file.descriptor.number, F_GETFL) & O_ACCMODE != O_RDONLY
-          if remote.covers(file), isWritable == (mode == O_RDWR) {
-            return PosixRangeLocks(file.descriptor, file: file, remote: remote, isShared: true)
-          }
           let passing: [Nfsstat4] = [
             .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_ROFS, .NFS4ERR_SHARE_DENIED, .NFS4ERR_STALE,
           ]
           guard passing.contains(error) else { throw error }
         }
+      }
+    }
+    throw .NFS4ERR_ACCESS
+  }
+
+  /// Opens a description as the user of `file`. It is writable in advance if possible, because the
+  /// filer may refuse to open the file later.
+  private func makeRemoteHolder(on file: PosixFile) throws(Nfsstat4) -> PosixRangeLocks {
+    let mayWrite = file.writer != nil && file.backing.export.isWritable
+    for mode in mayWrite ? [O_RDWR, O_RDONLY] : [O_RDONLY] {
+      let flags = mode | FileOpener.openFlags
+      if let opened = try? host.reopen(file.backing, flags: flags, as: file.writer) {
+        let holder = PosixFile(
+          opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : [],
+          writer: file.writer, opener: opener)
+        return PosixRangeLocks(opened, file: holder, remote: remote)
+      }
+      // The file has been replaced, or its mode refuses what the client's open already has.
+      if let shared = mode == O_RDWR ? file.writing : file.reading {
+        return PosixRangeLocks(shared, file: file, remote: remote)
       }
     }
     throw .NFS4ERR_ACCESS
@@ -92,14 +98,15 @@ struct RangeLocker: ByteRangeLocking {
 
   func awaitsReclaims(_ file: NfsFh4) -> Bool { remote.awaitsReclaims(file) }
 
+  func separatesOwners(of file: PosixFile) -> Bool { remote.covers(file) }
+
   /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
-  func lockedFile(for file: PosixFile) -> PosixFile? {
-    guard !file.backing.mount.isLocal, file.writing != nil, let holder = remote.holder(of: file),
-      holder.access.contains([.read, .write])
+  func lockedFile(of holder: any RangeLockHolder, for file: PosixFile) -> PosixFile? {
+    // A process can use the opens of several users, and the filer must see the right one.
+    guard file.writing != nil, let locked = (holder as? PosixRangeLocks)?.file,
+      locked.access.contains([.read, .write]), locked.writer?.uid == file.writer?.uid
     else { return nil }
-    // The filer sees the credential of the first user who locked the file. That of root would let
-    // another user exceed quotas and keep a set-user-ID bit.
-    return holder.writer?.uid ?? 0 != 0 || holder.writer == file.writer ? holder : nil
+    return locked
   }
 }
 
@@ -130,28 +137,26 @@ public struct LocalLockWaiters {
 final class PosixRangeLocks: RangeLockHolder {
   let descriptor: Descriptor
   /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
-  private let file: PosixFile?
+  fileprivate let file: PosixFile?
   private let remote: RemoteLocks?
-  /// Whether a client's open has the same description, so that it outlasts the locks.
-  private let isShared: Bool
   private let proxy: LockProxies.Reference?
 
   init(
     _ descriptor: Descriptor, file: PosixFile?, proxy: LockProxies.Reference? = nil,
-    remote: RemoteLocks? = nil, isShared: Bool = false
+    remote: RemoteLocks? = nil
   ) {
     self.proxy = proxy
     self.descriptor = descriptor
     self.file = file
     self.remote = remote
-    self.isShared = isShared
     if let file { remote?.add(file) }
   }
 
   deinit {
-    if isShared { try? unlock(LockRange(offset: 0, count: .max)) }
     if let file { remote?.remove(file) }
   }
+
+  var descriptionID: ObjectIdentifier { ObjectIdentifier(descriptor) }
 
   func lock(
     _ range: LockRange, isExclusive: Bool

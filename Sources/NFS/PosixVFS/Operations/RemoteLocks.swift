@@ -32,7 +32,7 @@ public final class RemoteLocks: Sendable {
   /// The document is rewritten as a whole, and takes about 200 bytes for each file.
   private static let fileLimit = 16_384
 
-  /// The descriptions that hold each file's locks. There are two while one replaces the other.
+  /// The descriptions that hold each file's locks, with one entry for each lock-owner.
   private let files = Mutex<[NfsFh4: [PosixFile]]>([:])
   /// The records of the previous run, for as long as locks may be reclaimed.
   private let reclaimable: Mutex<Versions>
@@ -63,13 +63,11 @@ public final class RemoteLocks: Sendable {
   func remove(_ holder: PosixFile) {
     let handle = holder.object.handle
     files.withLock { files in
-      files[handle]?.removeAll { $0 === holder }
+      guard let index = files[handle]?.firstIndex(where: { $0 === holder }) else { return }
+      files[handle]?.remove(at: index)
       if files[handle]?.isEmpty == true { files[handle] = nil }
     }
   }
-
-  /// The description that holds the locks of a file.
-  func holder(of file: PosixFile) -> PosixFile? { files.withLock { $0[file.object.handle]?.last } }
 
   func awaitsReclaims(_ file: NfsFh4) -> Bool { record(of: file) != nil }
 

@@ -22,14 +22,22 @@ public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
   /// Whether a change to a file would make `confirmReclaim` fail. Never blocks.
   func awaitsReclaims(_ file: NfsFh4) -> Bool
 
-  /// Returns the file to use instead of `file` for I/O under a lock, so that the I/O fails if the
-  /// file system has revoked the lock; nil if there is none. Never blocks.
-  func lockedFile(for file: OpenFile) -> OpenFile?
+  /// Whether each lock-owner needs a holder of its own, because the file system can revoke locks
+  /// and knows who has taken them. Never blocks.
+  func separatesOwners(of file: OpenFile) -> Bool
+
+  /// Returns the file to use instead of `file` for I/O under a holder's locks, so that the I/O
+  /// fails if the file system has revoked them; nil if there is none. Never blocks.
+  func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile?
 }
 
 /// One owner's byte-range locks on one file, comparable to an open file description with OFD locks.
 /// Releasing the holder releases its locks.
 public protocol RangeLockHolder: AnyObject, Sendable {
+  /// Holders with the same value share their locks, which outlast them. That happens only with
+  /// `separatesOwners`, if a file cannot be opened again.
+  var descriptionID: ObjectIdentifier { get }
+
   /// Locks, upgrades or downgrades a range. Never waits for another lock.
   /// - Returns: the conflicting lock of a local process or another holder, or nil on success.
   /// - Throws: NFS4ERR_BAD_RANGE beyond 2^63 - 1 bytes, or NFS4ERR_OPENMODE if the file cannot be
@@ -44,6 +52,10 @@ public protocol RangeLockHolder: AnyObject, Sendable {
   /// - Throws: NFS4ERR_INVAL or NFS4ERR_BAD_RANGE for an invalid range, or NFS4ERR_DELAY if the
   ///   host has no lock available to split a range.
   func unlock(_ range: LockRange) throws(Nfsstat4)
+}
+
+extension RangeLockHolder {
+  public var descriptionID: ObjectIdentifier { ObjectIdentifier(self) }
 }
 
 /// A byte range in the form that LOCK uses.

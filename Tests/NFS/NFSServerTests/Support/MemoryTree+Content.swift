@@ -79,7 +79,8 @@ extension MemoryTree {
 
   func confirmReclaim(on file: OpenFile, isLocked: Bool) -> Bool { isLocked }
   func awaitsReclaims(_ file: NfsFh4) -> Bool { false }
-  func lockedFile(for file: OpenFile) -> OpenFile? { nil }
+  func separatesOwners(of file: OpenFile) -> Bool { false }
+  func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile? { nil }
 
   func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder {
     let owner = nextLocks.withLock { next in
