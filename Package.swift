@@ -58,7 +58,7 @@ let package = Package(
     .library("Sources/NFS/RPC", ["Kerberos", "ONCRPC", .deque, .nioPosix, .nioSSL, .nioTLS]),
     .library("Sources/NFS/NFSClient", ["NFSv4", "RPC"]),
     .library("Sources/NFS/NFSServer", ["Coherence", "NFSState"], .hotPath + .testable),
-    .library("Sources/NFS/PosixVFS", ["Kerberos", "VFS", .crypto, .deque, .grdb, .nioPosix]),
+    .library("Sources/NFS/PosixVFS", ["NFSClient", "VFS", .crypto, .deque, .grdb, .nioPosix]),
 
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
     .library("Sources/Cluster/Availability", ["Support"]),

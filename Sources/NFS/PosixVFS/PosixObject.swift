@@ -1,3 +1,5 @@
+import CLinux
+import Glibc
 import NFSv4
 import Support
 import Synchronization
@@ -22,7 +24,7 @@ public final class PosixObject: FileObject {
     /// When the last uncached read of its attributes began, if the mount is remote.
     let revalidatedAt = Mutex<Instant?>(nil)
     /// Held while one of its descriptors is switched to `O_DIRECT`.
-    let directWrites = Mutex(())
+    private let directIO = Mutex(())
     /// The version to which its cached pages belong. See `FileOpener.dropOutdatedPages`.
     let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
     /// The version for which `SilentChanges.protect` has last dropped its cached pages.
@@ -35,6 +37,20 @@ public final class PosixObject: FileObject {
       self.export = export
       self.mount = mount
       self.identity = identity
+    }
+
+    /// Runs `body` while one of its descriptors is switched to `O_DIRECT`.
+    func bypassingCache(of descriptor: Descriptor, _ body: () throws(Errno) -> Int) throws(Errno)
+      -> Int
+    {
+      try directIO.withLock { _ throws(Errno) in
+        let flags = fcntl(descriptor.number, F_GETFL)
+        guard fcntl(descriptor.number, F_SETFL, flags | Int32(CLINUX_O_DIRECT)) == 0 else {
+          throw Errno(errno)
+        }
+        defer { _ = fcntl(descriptor.number, F_SETFL, flags) }
+        return try body()
+      }
     }
 
     /// Identifies a file independently of the export through which it is reached.

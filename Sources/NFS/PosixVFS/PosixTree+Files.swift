@@ -59,9 +59,14 @@ extension PosixTree: FileReading {
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))
     opener.dropOutdatedPages(of: file)
+    let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
     do throws(Errno) {
-      return try Linux.read(
-        reading, at: start, into: UnsafeMutableRawBufferPointer(rebasing: buffer[..<count]))
+      if opener.mayReadCachedPages(of: file) {
+        return try Linux.read(reading, at: start, into: part)
+      }
+      return try file.backing.bypassingCache(of: reading) { () throws(Errno) in
+        try Linux.read(reading, at: start, into: part)
+      }
     } catch {
       throw error.code == EINVAL ? .NFS4ERR_IO : Nfsstat4(error)
     }

@@ -318,10 +318,15 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     }
   }
 
+  private var filerACLs: [FilerACLs] {
+    registry.exports.flatMap(\.knownMounts).compactMap(\.filerACLs)
+  }
+
   /// Releases expired lookups and access checks.
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
+    for acls in filerACLs { acls.expire() }
     names.expire(now: now)
     visibility.expire(now: now)
   }
@@ -330,6 +335,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public var tableSizes: [TableSize] {
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
+      TableSize("filer_acls", filerACLs.reduce(0) { $0 + $1.count }),
       TableSize("kernel_leases", WriterWatch.leaseCount),
       TableSize("known_readers", host.readers.withLock { $0.count }),
       TableSize("name_locks", mutator.nameLocks.deviceCount),

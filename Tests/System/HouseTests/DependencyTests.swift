@@ -24,7 +24,7 @@ import Testing
     "RPC": [],
     "NFSClient": ["RPC"],
     "VFS": [],
-    "PosixVFS": ["VFS"],
+    "PosixVFS": ["NFSClient", "RPC", "VFS"],
     "NFSSessions": ["ClusterWire", "VFS"],
     "Coherence": ["ClusterWire", "VFS"],
     "NFSState": ["NFSSessions", "Placement", "VFS"],

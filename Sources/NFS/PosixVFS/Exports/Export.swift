@@ -38,6 +38,7 @@ public final class Export: Sendable {
   /// The filehandle of the export's root, once it is known.
   let rootHandle = Mutex<NfsFh4?>(nil)
   private let mounts: Mutex<[UInt32: FileSystemMount]>
+  private let hasFilerBelow = Atomic<Bool>(false)
 
   init(
     definition: ExportDefinition, forcesIndex: Bool, generations: FileSystemGenerations
@@ -103,8 +104,14 @@ public final class Export: Sendable {
   /// - Throws: see `NameService.user`.
   func identity(of caller: Caller, accounts: NameService) throws(Nfsstat4) -> CallerIdentity {
     let rule = rules.withLock { $0 }.identityRule
-    guard rule.squash != .all else { return CallerIdentity(.none, rule) }
-    return CallerIdentity(try accounts.user(caller, managesGroups: rule.managesGroups), rule)
+    guard rule.squash != .all else { return identity(of: .none, rule) }
+    return identity(of: try accounts.user(caller, managesGroups: rule.managesGroups), rule)
+  }
+
+  func identity(of user: RPCPrincipal, _ rule: ExportDefinition.IdentityRule) -> CallerIdentity {
+    var identity = CallerIdentity(user, rule)
+    if rootMount.type == .nfs || hasFilerBelow.load(ordering: .relaxed) { identity.salt = 0 }
+    return identity
   }
 
   /// Applies new rules.
@@ -177,7 +184,8 @@ public final class Export: Sendable {
   /// Adds a mount, replacing any previous one at the same mount point.
   /// - Returns: the mount now in use there, and the one that it replaced.
   func add(_ mount: FileSystemMount) -> (current: FileSystemMount, replaced: FileSystemMount?) {
-    mounts.withLock { mounts in
+    if mount.type == .nfs { hasFilerBelow.store(true, ordering: .relaxed) }
+    return mounts.withLock { mounts in
       if let known = mounts[mount.id], known.kernelID == mount.kernelID { return (known, nil) }
       return (mount, mounts.updateValue(mount, forKey: mount.id))
     }

@@ -34,6 +34,8 @@ package final class FileSystemMount: Sendable {
   let isLocal: Bool
   /// Set if its files can change without this kernel's knowledge.
   let remote: RemoteMount?
+  /// Set if the kernel can have outdated ACLs of its files.
+  let filerACLs: FilerACLs?
   /// The maximum number of hard links per file.
   let linkLimit: UInt32
   /// Whether it supports POSIX ACLs.
@@ -71,6 +73,7 @@ package final class FileSystemMount: Sendable {
     isLocal = probe.type.isLocal
     let isRemote = (probe.info?.isChangedElsewhere ?? !isLocal) && !probe.type.isImage
     remote = isRemote ? RemoteMount(probe.info, root: status) : nil
+    filerACLs = FilerACLs(probe.info, remote, root: root)
     kernelID = status.mnt_id
     device = status.device
     rootIdentity = Self.identity(

@@ -30,6 +30,24 @@ final class RemoteMount: Sendable {
     return clock.withLock { $0.isSettled(changed, now: now, uptime: uptime) }
   }
 
+  /// A state of an object. One that is not settled can still change, for at most a few seconds.
+  struct Version: Hashable {
+    let inode: UInt64
+    let changed: Int64
+    let isSettled: Bool
+  }
+
+  /// Returns the version of a file or directory if it may have changed within a time.
+  func version(_ status: FileStatus, ifChangedWithin time: Duration) -> Version? {
+    let now = HostClock.coarse
+    let age = Double(now.seconds) - Double(status.ctime.seconds)
+    guard status.type == .NF4REG || status.isDirectory,
+      age <= time / .seconds(1) + RemoteClock.skewLimit
+    else { return nil }
+    return Version(
+      inode: status.ino, changed: status.changed, isSettled: isSettled(status, now: now))
+  }
+
   /// Returns a change attribute that has never been reported, and is higher than any ctime.
   ///
   /// statx(2) hides a filer's own change attribute, and two changes can share a ctime. Until an
@@ -43,7 +61,7 @@ final class RemoteMount: Sendable {
 struct RemoteClock: Sendable {
   /// How far that clock may be behind this machine's, in seconds. A file that has changed within
   /// this time can be unsettled when it is first seen.
-  private static let skewLimit = 3600.0
+  fileprivate static let skewLimit = 3600.0
   /// Its lowest speed relative to this machine's.
   private static let rate = 0.999
   /// The bound at uptime zero. Ctimes in the future have one of their own, because they may stem

@@ -105,6 +105,15 @@ package final class HostFiles: Sendable {
     file.revalidatedAt.withLock { $0 = now }
   }
 
+  /// Asks the kernel whether a user has all of `mode` (`R_OK`, `W_OK`, `X_OK`).
+  func isAccessible(
+    _ object: Descriptor, on mount: FileSystemMount?, mode: Int32, to user: CallerIdentity
+  ) throws(Nfsstat4) -> Bool {
+    try callers.run(as: user.salted(for: object, on: mount)) { () throws(Errno) in
+      try Linux.isAccessible(object, mode: mode)
+    }
+  }
+
   /// Records that a user may read or search an object, for `asReader`.
   func recordReader(
     _ identity: CallerIdentity, of descriptor: Descriptor, on mount: FileSystemMount?
@@ -114,9 +123,12 @@ package final class HostFiles: Sendable {
   }
 
   /// Runs `body` as the server and, while it is refused, as each of the object's `KnownReaders`.
-  /// - Parameter serverFirst: false to try the server last.
+  /// - Parameters:
+  ///   - mount: needed if the kernel checks `body` against its cached rights to the object.
+  ///   - serverFirst: false to try the server last.
   func asReader<R>(
-    of descriptor: Descriptor, serverFirst: Bool = true, _ body: () throws(Errno) -> R
+    of descriptor: Descriptor, on mount: FileSystemMount? = nil, serverFirst: Bool = true,
+    _ body: () throws(Errno) -> R
   ) throws(Errno) -> R {
     func attempt(as identity: CallerIdentity?) throws(Errno) -> R? {
       do throws(Errno) {
@@ -129,7 +141,7 @@ package final class HostFiles: Sendable {
     if serverFirst, let result = try attempt(as: nil) { return result }
     let status = try Linux.status(of: descriptor, asLastSeen: true)
     for user in readers.withLock({ $0.users(for: status) }) {
-      if let result = try attempt(as: user) { return result }
+      if let result = try attempt(as: user.salted(for: descriptor, on: mount)) { return result }
     }
     if serverFirst { throw Errno(EACCES) }
     return try body()
@@ -139,7 +151,8 @@ package final class HostFiles: Sendable {
   func open(
     _ name: [UInt8], _ file: PosixObject.File, as identity: CallerIdentity?, flags: Int32 = 0
   ) throws(Nfsstat4) -> Descriptor {
-    let opened = try open(for: file.descriptor, as: identity) { () throws(Errno) in
+    let user = identity?.salted(for: file.descriptor, on: file.mount)
+    let opened = try open(for: file.descriptor, as: user) { () throws(Errno) in
       try Linux.open(name, in: file.descriptor, flags: Linux.pathFlags | flags)
     }
     if let identity { recordReader(identity, of: file.descriptor, on: file.mount) }
@@ -187,9 +200,11 @@ package final class HostFiles: Sendable {
     throws(Nfsstat4) -> SecurityAttributes
   {
     let mount = export.mount(kernelID: status.mnt_id)
+    // A file that is a class of its own inherits no verdict from an outdated ACL.
+    let filer = export.definition.checksEachFile ? nil : mount?.filerACLs
     do throws(Errno) {
       return try asReader(of: file) { () throws(Errno) in
-        try SecurityAttributes(of: file, on: mount)
+        try SecurityAttributes(of: file, on: mount, acls: filer?.values(of: file, status))
       }
     } catch {
       throw Nfsstat4(error)
@@ -201,7 +216,8 @@ package final class HostFiles: Sendable {
     throws(Nfsstat4) -> Descriptor
   {
     revalidateName(of: file, as: identity)
-    return try reopen(file.descriptor, flags: flags, as: identity)
+    return try reopen(
+      file.descriptor, flags: flags, as: identity?.salted(for: file.descriptor, on: file.mount))
   }
 
   /// Reopens a regular file with `asReader`.
@@ -210,7 +226,8 @@ package final class HostFiles: Sendable {
       file.mount.remote != nil ? try lastSeenStatus(of: file.descriptor).mode & 0o004 == 0 : false
     revalidateName(of: file, as: nil)
     return try cache.withDescriptors { () throws(Errno) in
-      try asReader(of: file.descriptor, serverFirst: !isPrivate) { () throws(Errno) in
+      try asReader(of: file.descriptor, on: file.mount, serverFirst: !isPrivate) {
+        () throws(Errno) in
         try Linux.open(Array("\(file.descriptor.number)".utf8), in: procFD, flags: flags)
       }
     }

@@ -48,14 +48,12 @@ final class FileOpener: Sendable {
     try permissions.checkAllowed(object, caller)
     if access.contains(.write), !file.export.isWritable(for: caller) { throw .NFS4ERR_ROFS }
     let identity = try permissions.identity(of: caller, in: file.export)
-    var opener: CallerIdentity? = identity
     // A filer checks the permissions itself, and its reply has the file's current attributes.
     if file.mount.type == .nfs, case .switching = host.callers {
       do throws(Nfsstat4) {
         return try open(object, file, access, as: identity, for: identity, extending: other)
       } catch {
         guard error == .NFS4ERR_ACCESS else { throw error }
-        opener = nil
       }
     }
     let status = try host.liveStatus(of: object, file)
@@ -70,11 +68,48 @@ final class FileOpener: Sendable {
       return try openShared(object, file, writer: identity, extending: other)
     }
     do throws(Nfsstat4) {
-      return try open(object, file, access, as: opener, for: identity, extending: other)
+      return try open(object, file, access, as: identity, for: identity, extending: other)
     } catch {
-      guard error == .NFS4ERR_ACCESS, opener != nil else { throw error }
+      guard error == .NFS4ERR_ACCESS else { throw error }
+      if object.isRemote {
+        guard try exceedsOpen(access, of: file, for: identity, ownerOverride: ownerOverride) else {
+          throw error
+        }
+      }
       return try open(object, file, access, as: nil, for: identity, extending: other)
     }
+  }
+
+  /// Whether a filer allows a user I/O for which open(2) gives that user no descriptor: reading an
+  /// execute-only program, or an owner's continued use of an open file whose mode forbids it. Any
+  /// other refusal is final. No cached result counts here.
+  private func exceedsOpen(
+    _ access: FileAccess, of file: PosixObject.File, for identity: CallerIdentity,
+    ownerOverride: Bool
+  ) throws(Nfsstat4) -> Bool {
+    try host.revalidate(file, maxAge: .zero)
+    let status = try host.status(of: file.descriptor)
+    let mode = (access.contains(.read) ? R_OK : 0) | (access.contains(.write) ? W_OK : 0)
+    if ownerOverride, status.uid == identity.uid, !identity.isGranted(mode, by: status) {
+      return true
+    }
+    guard mode == R_OK else { return false }
+    var user = identity
+    if user.salt != nil { user.salt = .random(in: 1...Int.max) }
+    return try host.callers.run(as: user) { () throws(Errno) in
+      try Linux.isAccessible(file.descriptor, mode: X_OK)
+    }
+  }
+
+  /// Whether the user who opened a file may read the pages that others have brought into the cache.
+  /// If not, the filer must decide: some honor an open, and others check each READ.
+  func mayReadCachedPages(of file: PosixFile) -> Bool {
+    let backing = file.backing
+    guard backing.mount.type == .nfs, let user = file.writer,
+      (try? host.lastSeenStatus(of: file.descriptor).uid) != user.uid
+    else { return true }
+    return (try? host.isAccessible(file.descriptor, on: backing.mount, mode: R_OK, to: user))
+      == true
   }
 
   /// Opens a file with a descriptor of its own. On a remote mount, the server also reads through
@@ -128,9 +163,10 @@ final class FileOpener: Sendable {
   /// See `FileWriting.prepareWriting`.
   func prepareWriting(_ file: PosixFile) throws(Nfsstat4) -> PosixFile {
     guard file.writing == nil else { return file }
+    let user = file.object.isRemote ? file.writer : nil
     do throws(Nfsstat4) {
       return PosixFile(
-        try reopen(file.backing, access: .write, as: nil), file.object, file.backing,
+        try reopen(file.backing, access: .write, as: user), file.object, file.backing,
         access: .write, writer: file.writer, extending: file, opener: self)
     } catch {
       // I/O operations may not return these errors (RFC 8881 §15.2).

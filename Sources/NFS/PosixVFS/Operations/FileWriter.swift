@@ -92,13 +92,8 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
       isPartial = end < (try Linux.status(of: descriptor, asLastSeen: true).size)
     }
     guard isPartial else { return try Linux.write(descriptor, at: start, data) }
-    return try file.directWrites.withLock { _ throws(Errno) in
-      let flags = fcntl(descriptor.number, F_GETFL)
-      guard fcntl(descriptor.number, F_SETFL, flags | Int32(CLINUX_O_DIRECT)) == 0 else {
-        throw Errno(errno)
-      }
-      defer { _ = fcntl(descriptor.number, F_SETFL, flags) }
-      return try Linux.write(descriptor, at: start, data)
+    return try file.bypassingCache(of: descriptor) { () throws(Errno) in
+      try Linux.write(descriptor, at: start, data)
     }
   }
 

@@ -185,9 +185,7 @@ final class AccessControl: Sendable {
   private func askKernel(
     _ mode: Int32, as identity: CallerIdentity, _ file: PosixObject.File
   ) throws(Nfsstat4) -> Bool {
-    let isGranted = try host.callers.run(as: identity) { () throws(Errno) in
-      try Linux.isAccessible(file.descriptor, mode: mode)
-    }
+    let isGranted = try host.isAccessible(file.descriptor, on: file.mount, mode: mode, to: identity)
     if isGranted, mode != W_OK { host.recordReader(identity, of: file.descriptor, on: file.mount) }
     return isGranted
   }

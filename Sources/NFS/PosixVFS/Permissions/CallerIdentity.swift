@@ -2,12 +2,15 @@ import CLinux
 import Glibc
 import NFSv4
 import ONCRPC
+import Support
 
 /// A caller's credentials after applying the export's squash rule.
 struct CallerIdentity: Hashable, Sendable {
   var uid: UInt32
   var gid: UInt32
   var groups: [UInt32]
+  /// Set in an export that has an NFS mount. See ``CredentialSalt``.
+  var salt: Int?
 
   /// - Parameter principal: mapped to the anonymous user if it is not AUTH_SYS or has the reserved
   ///   ID 2^32-1. Root's group is squashed together with root.
@@ -151,6 +154,7 @@ extension CallerIdentity {
   /// return.
   fileprivate func enter() -> Bool {
     clinux_forgo_reserves()
+    let groups = CredentialSalt.groups(of: self, now: MonotonicClock.now())
     guard clinux_setgroups(groups.count, groups) == 0 else { return false }
     _ = clinux_setfsgid(gid)
     _ = clinux_setfsuid(uid)

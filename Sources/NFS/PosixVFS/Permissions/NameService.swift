@@ -50,6 +50,7 @@ public final class NameService: Sendable {
     groups.invalidate()
     users.invalidate()
     owners.invalidate()
+    CredentialSalt.renew()
   }
 
   /// Returns a caller's IDs before squashing, or `none` for the anonymous user.

@@ -26,12 +26,14 @@ struct SecurityAttributes {
   /// Whether the object certainly has no attribute that clients can see.
   let lacksUserAttributes: Bool
 
-  init(of file: Descriptor, on mount: FileSystemMount?) throws(Errno) {
+  /// - Parameter acls: used instead of those that the kernel has cached.
+  init(of file: Descriptor, on mount: FileSystemMount?, acls: FilerACLs.Values?) throws(Errno) {
     var names: [String] = []
     if mount?.type == .nfs {
       // Listing them would cost a request, and NFS has no other kinds of ACL.
       let hasLabels = mount?.info?.superblockOptions.contains("seclabel") == true
-      names = Self.comparable.filter { hasLabels || $0.hasPrefix("system.") }
+      names = Self.comparable.filter { $0.hasPrefix("system.") ? acls == nil : hasLabels }
+      values = acls ?? [:]
     } else {
       do throws(Errno) {
         names = try Linux.extendedAttributes(of: file).map { String(decoding: $0, as: UTF8.self) }

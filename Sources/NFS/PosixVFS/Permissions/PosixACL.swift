@@ -30,7 +30,7 @@ struct PosixACL: Hashable {
 
   // MARK: Encoding: a version, then entries of tag, permissions and ID, little-endian
 
-  private static let version: UInt32 = 2
+  static let version: UInt32 = 2
   private static let headerBytes = 4
   private static let entryBytes = 8
 

@@ -158,8 +158,13 @@ package final class Visibility: Sendable {
       guard let opened = try open(above, in: file.export) else { throw .NFS4ERR_DELAY }
       guard let digest = try guardDigest(of: opened, file.export) else { continue }
       let seen = try host.status(of: opened)
-      if try allows(identity, X_OK, opened, seen) {
-        host.recordReader(identity, of: opened, on: file.export.mount(kernelID: seen.mnt_id))
+      let mount = file.export.mount(kernelID: seen.mnt_id)
+      // The kernel's cached rights must not be older than the ACL.
+      if let age = mount?.filerACLs?.age(of: seen), age < RemoteMount.cacheTime {
+        _ = try? Linux.revalidate(opened)
+      }
+      if try allows(identity, X_OK, opened, seen, file.export) {
+        host.recordReader(identity, of: opened, on: mount)
       } else {
         isReachable = false
       }
@@ -261,19 +266,19 @@ package final class Visibility: Sendable {
     let rule = export.definition.identityRule
     // The anonymous user is the export's only user.
     if rule.squash == .all {
-      return try allows(CallerIdentity(.none, rule), wanted, descriptor, status)
+      return try allows(export.identity(of: .none, rule), wanted, descriptor, status, export)
     }
     return try WorldRights(of: descriptor, status, in: export, host).isSuperset(
       of: WorldRights(rawValue: wanted))
   }
 
   private func allows(
-    _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus
+    _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus,
+    _ export: Export
   ) throws(Nfsstat4) -> Bool {
     if case .checking = host.callers { return identity.isGranted(wanted, by: status) }
-    return try host.callers.run(as: identity) { () throws(Errno) in
-      try Linux.isAccessible(descriptor, mode: wanted)
-    }
+    return try host.isAccessible(
+      descriptor, on: export.mount(kernelID: status.mnt_id), mode: wanted, to: identity)
   }
 
   func expire(now: Instant) { directories.withLock { $0.expire(now: now) } }

@@ -46,6 +46,9 @@ public final class ExportMonitor: Sendable {
           let detail = options.joined(separator: "; ")
           problems.append(Problem(.filerMountOptions, subject: subject, detail: detail))
         }
+        if let reason = mount.filerACLs?.failure, !definition.checksEachFile {
+          problems.append(Problem(.filerACLsUnreadable, subject: subject, detail: reason))
+        }
         if let image = mount.generation.checkImage() {
           fileSystemGenerations.recordOverwritten(mount.generation)
           problems.append(Problem(.imageOverwritten, subject: subject, detail: image))

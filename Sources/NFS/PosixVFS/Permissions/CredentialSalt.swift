@@ -1,0 +1,57 @@
+import Support
+import Synchronization
+
+/// Makes the kernel's NFS client ask a filer again for a user's rights.
+///
+/// Linux keeps the result of an ACCESS until it sees the object change. It therefore never notices
+/// a change of the filer's groups or export options, nor a new ACL of a file that this host has
+/// open for writing. Its cache is keyed by all of a user's groups, but AUTH_SYS carries only the
+/// lowest 16. Further groups with random IDs thus start a new entry, and the filer never sees them.
+enum CredentialSalt {
+  /// How long the kernel's results are used. Each renewal costs one ACCESS for each user and object
+  /// in use.
+  static let lifetime = Duration.seconds(60)
+  /// The first of 3 × 65,536 group IDs that no account may have.
+  private static let firstGroup: UInt32 = 0xfff0_0000
+  private static let current = Mutex<(value: Int, end: Instant)?>(nil)
+
+  /// Ends the use of all results that the kernel has cached.
+  static func renew() { current.withLock { $0 = nil } }
+
+  /// Returns the supplementary groups that a thread needs to act as a user.
+  static func groups(of user: CallerIdentity, now: @autoclosure () -> Instant) -> [UInt32] {
+    guard let version = user.salt else { return user.groups }
+    let now = now()
+    let salt = current.withLock { current in
+      if let current, now < current.end { return current.value ^ version }
+      let value = Int.random(in: 0...Int.max)
+      current = (value, now + lifetime)
+      return value ^ version
+    }
+    var groups = user.groups
+    // The kernel sorts the list, so padding would displace a higher ID, such as -2 for "nogroup".
+    if groups.allSatisfy({ $0 < firstGroup }) {
+      groups += repeatElement(groups.first ?? user.gid, count: max(0, 16 - groups.count))
+    }
+    for part in 0..<3 {
+      let bits = UInt16(truncatingIfNeeded: salt >> (16 * part))
+      groups.append(firstGroup + UInt32(part << 16) + UInt32(bits))
+    }
+    return groups
+  }
+}
+
+extension CallerIdentity {
+  /// Returns this user with a salt that excludes the results for an object's earlier versions.
+  func salted(for object: Descriptor, on mount: FileSystemMount?) -> CallerIdentity {
+    guard let mount, mount.type == .nfs,
+      let status = try? Linux.status(of: object, asLastSeen: true),
+      // The kernel notices a change of a directory, unless it shares a timestamp with another.
+      !status.isDirectory || status.ctime.nanoseconds == 0,
+      let version = mount.remote?.version(status, ifChangedWithin: CredentialSalt.lifetime)
+    else { return self }
+    var user = self
+    user.salt = version.hashValue
+    return user
+  }
+}

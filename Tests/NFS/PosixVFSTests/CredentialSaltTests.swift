@@ -1,0 +1,24 @@
+import Support
+import Testing
+
+@testable import PosixVFS
+
+@Suite struct CredentialSaltTests {
+  @Test("a filer sees the same groups with a salt", arguments: [0, 1, 15, 16, 20] as [UInt32])
+  func invisible(count: UInt32) {
+    var user = CallerIdentity(uid: 7, gid: 8, groups: Array(100..<100 + count))
+    #expect(CredentialSalt.groups(of: user, now: MonotonicClock.now()) == user.groups)
+    user.salt = 0
+    let sent = CredentialSalt.groups(of: user, now: MonotonicClock.now()).sorted().prefix(16)
+    #expect(Set(sent + [8]) == Set(user.groups.prefix(16) + [8]))
+  }
+
+  @Test("the salt ends after its lifetime")
+  func lifetime() {
+    var user = CallerIdentity(uid: 7, gid: 8, groups: [])
+    user.salt = 0
+    let now = MonotonicClock.now() + .seconds(3600)
+    let first = CredentialSalt.groups(of: user, now: now)
+    #expect(CredentialSalt.groups(of: user, now: now + .seconds(60)) != first)
+  }
+}
