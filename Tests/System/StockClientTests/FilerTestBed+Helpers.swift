@@ -37,17 +37,19 @@ extension FilerTestBed {
 
   /// Runs `before` on the first node, and returns a function that runs `after` in the same shell
   /// and returns its output and errors.
-  func hold(_ before: String, then after: String, in share: Share) async throws
+  func hold(
+    _ before: String, then after: String, in share: Share, as user: Guest.User = FilerTestBed.user
+  ) async throws
     -> () async throws -> String
   {
     let client = clients[0]
     let pipe = "/tmp/\(UUID())"
     let job = try client.start(
       "exec 2>&1; cd \(share.path); \(before); mkfifo \(pipe); read x < \(pipe); \(after)",
-      as: Self.user)
+      as: user)
     try await client.wait(for: pipe)
     return {
-      try await client.check("echo > \(pipe)", as: Self.user)
+      try await client.check("echo > \(pipe)", as: user)
       return try await job.output(within: .seconds(180)).output
     }
   }
