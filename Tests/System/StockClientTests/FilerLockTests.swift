@@ -83,7 +83,7 @@ extension WaitingClients {
           // The filer drops the state of the MDS's host, as it does after the end of its lease.
           try await bed.filer.guest.check(
             "cd /proc/fs/nfsd/clients; "
-              + "echo expire > $(dirname $(grep -lF '\"\(bed.mds.address):' */info))/ctl")
+              + "echo expire > $(dirname $(grep -l 'Linux NFS.* mds' */info))/ctl")
           try await intrude()
         }
         #expect(results == ["EIO EIO "])
