@@ -168,7 +168,7 @@ final class WaitingCall: @unchecked Sendable {
   ///   - cancel: stops the wait, or returns false if the call may already have had an effect.
   ///   - giveUp: called if the call has to free its slot.
   func limitStalls(
-    cancel: @escaping @Sendable () -> Bool = { true },
+    cancel: @escaping @Sendable () -> Bool,
     giveUp: @escaping @Sendable (inout Call) -> Void
   ) {
     guard let mount = call?.context.requester.mount else { return }

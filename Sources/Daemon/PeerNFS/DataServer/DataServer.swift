@@ -160,23 +160,48 @@ package final class DataServer: RPCService {
     mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
       guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
       guard isForMount else { return start(request, by: caller, on: connection) }
-      let relay = relay(for: connection)
       var compound = compound
       try? compound.translate { stateid, _ in stateid }
       // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has an open file.
       if compound.operations.first?.opnum == .OP_DESTROY_SESSION { mounts.lease.reopener.flush() }
-      relay.sessionlessCount += 1
-      mounts.send(compound, as: request.relayedCredential, by: caller, on: relay, .session) {
-        [self] reply in
-        relay.sessionlessCount -= 1
-        mounts.store.whenSaved { connection.reply(to: request, with: reply) }
+      relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
+    }
+  }
+
+  private func relayWithoutSlot(
+    _ compound: RelayedCompound, of request: RPCCall, by caller: Caller,
+    on connection: RPCConnection, _ reason: RelayReason
+  ) {
+    let relay = relay(for: connection)
+    relay.sessionlessCount += 1
+    mounts.send(compound, as: request.relayedCredential, by: caller, on: relay, reason) {
+      [self] reply in
+      relay.sessionlessCount -= 1
+      mounts.store.whenSaved { connection.reply(to: request, with: reply) }
+    }
+  }
+
+  /// Sends the session layer's reply to a call, unless the MDS may have a better one. A new leader
+  /// replies to the changes that its predecessor has made, although their session has ended. After
+  /// NFS4ERR_BADSESSION from the peer, the client would make such a change a second time.
+  private func reply(
+    _ results: [ByteBuffer], to request: RPCCall, by caller: Caller, on connection: RPCConnection
+  ) {
+    guard results.first?.peekInteger(as: UInt32.self) == Nfsstat4.NFS4ERR_BADSESSION.rawValue,
+      caller.member == nil, let compound = RelayedCompound(request.arguments),
+      compound.outlastsSession, let id = compound.sessionid
+    else { return connection.reply(to: request, .success, results: results) }
+    mounts.isFormerSession(id, on: connection) { [self] isFormer in
+      guard isFormer, connection.channel.isActive else {
+        return connection.reply(to: request, .success, results: results)
       }
+      relayWithoutSlot(compound, of: request, by: caller, on: connection, .endedSession)
     }
   }
 
   private func start(_ request: RPCCall, by caller: Caller, on connection: RPCConnection) {
     switch sessions.open(request.arguments, caller: caller, connection: connection.id) {
-    case .reply(let results): connection.reply(to: request, .success, results: results)
+    case .reply(let results): reply(results, to: request, by: caller, on: connection)
     case .garbage: connection.reply(to: request, .garbageArgs)
     case .run(let run):
       guard let ticket = run.ticket else { return connection.reply(to: request, .systemErr) }
@@ -458,7 +483,13 @@ package final class DataServer: RPCService {
         divert(&call, .fallBack(.timeout))
       }
     }
-    if needsNetwork { waiting.limitStalls { [self] in delay(&$0) } }
+    guard needsNetwork else { return }
+    // The MDS may have run a change that is being retried; see `relay`.
+    waiting.limitStalls { [ticket = call.run.ticket, arguments = call.request.arguments] in
+      ticket?.isRetry == false || RelayedCompound(arguments)?.isChange != true
+    } giveUp: { [self] in
+      delay(&$0)
+    }
   }
 
   /// Continues a call that has waited. If its session has ended meanwhile, SEQUENCE says so.

@@ -16,6 +16,7 @@ package enum ReadFallback: String, CaseIterable, Sendable {
 /// Why a mount's call was relayed to the MDS. docs/guides/troubleshooting.md explains each value.
 package enum RelayReason: String, CaseIterable, Sendable {
   case session
+  case endedSession = "ended_session"
   case operation
   case firstUse = "first_use"
   case noLease = "no_lease"

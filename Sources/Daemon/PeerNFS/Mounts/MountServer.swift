@@ -129,6 +129,16 @@ package final class MountServer: Sendable {
     check(connection, otherwise: isKnown, completion)
   }
 
+  /// Decides whether a session may be one that a mount on this node has had and the peer has
+  /// forgotten.
+  /// - Parameter completion: called on the connection's event loop.
+  func isFormerSession(
+    _ id: Sessionid4, on connection: RPCConnection, completion: @escaping @Sendable (Bool) -> Void
+  ) {
+    guard sessions.withTable({ $0.clientid(of: id) == nil }) else { return completion(false) }
+    check(connection, otherwise: owner(of: id.high) != nil, completion)
+  }
+
   /// - Parameter otherwise: the result if the MDS cannot be asked about the client's address.
   private func check(
     _ connection: RPCConnection, otherwise: Bool, _ completion: @escaping @Sendable (Bool) -> Void

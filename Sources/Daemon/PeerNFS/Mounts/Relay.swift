@@ -48,7 +48,7 @@ final class Relay: @unchecked Sendable {
   let connection: RPCConnection
   /// The client's calls that are parked or relayed.
   var waiting: [ObjectIdentifier: WaitingCall] = [:] { didSet { watchForOutage() } }
-  /// The number of relayed calls outside a session.
+  /// The number of relayed calls outside a session, or in one that has ended.
   var sessionlessCount = 0 { didSet { watchForOutage() } }
   /// Whether the peer has answered a call from its cache since the last check for an outage.
   var hasAnswered = false

@@ -107,6 +107,23 @@ struct RelayedCompound: Sendable {
     operations.contains { $0.opnum.isChange || $0.arguments(OPEN.self)?.isChange == true }
   }
 
+  /// The session that the COMPOUND is sent in.
+  var sessionid: Sessionid4? { operations.first?.arguments(SEQUENCE.self)?.sessionid }
+
+  /// Whether the COMPOUND is a change whose reply a new leader can give from its journal of
+  /// intents. Such a COMPOUND uses no stateid and creates no state.
+  var outlastsSession: Bool {
+    isChange
+      && operations.allSatisfy {
+        switch $0.opnum {
+        case .OP_SEQUENCE, .OP_PUTFH, .OP_SAVEFH, .OP_RESTOREFH, .OP_GETFH, .OP_GETATTR, .OP_CREATE,
+          .OP_LINK, .OP_REMOVE, .OP_RENAME, .OP_SETXATTR, .OP_REMOVEXATTR:
+          true
+        default: false
+        }
+      }
+  }
+
   /// Whether the COMPOUND opens a file or reclaims a lock. It must not wait for PROXY_REOPEN, which
   /// a restarted MDS can delay until the client has reclaimed everything.
   var mayReclaim: Bool {

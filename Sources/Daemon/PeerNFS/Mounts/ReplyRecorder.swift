@@ -138,9 +138,7 @@ struct ReplyRecorder {
 
   private func failed(at position: Int, _ status: Nfsstat4) {
     // Leave the session's calls to the MDS until it has accepted one again.
-    if position == 0, let id = compound.operations[0].arguments(SEQUENCE.self)?.sessionid {
-      mounts.session(id)?.doubt()
-    }
+    if position == 0, let id = compound.sessionid { mounts.session(id)?.doubt() }
     // The client will look the name up again, and must not get the same file.
     if status == .NFS4ERR_STALE { mounts.lease.recordConsistencyPoint() }
     // A client does not repeat a CLOSE after these errors.
@@ -161,7 +159,8 @@ struct ReplyRecorder {
   }
 
   private func record(_ files: [(NfsFh4, FileAttributes)]) {
-    if let session { mounts.lease.record(files, for: session.clientid, sentAt: sentAt) }
+    // The session may have ended. Its ID starts with the client ID.
+    if let id = compound.sessionid { mounts.lease.record(files, for: id.high, sentAt: sentAt) }
   }
 
   /// Records the properties of a file system, and removes those that the client has not asked for.

@@ -53,6 +53,25 @@ import Testing
     }
   }
 
+  @Test("only the MDS refuses a change in a session that has ended, also after a peer's restart")
+  func endedSession() async throws {
+    try await withMount { cluster, first in
+      let (directory, peer) = (try first.lookup("rw"), cluster.peers[0])
+      try cluster.mds.restart()
+      #expect(try nfsStatus { try first.lookup("rw") } == .NFS4ERR_BADSESSION)
+      for restarts in [false, true] {
+        if restarts { try peer.restart() }
+        let client = RawClient(try connect(to: peer), sharing: first)
+        let before = try peer.counter("mount_forwarded_calls")
+        let status = try nfsStatus {
+          try client.perform(REMOVE.self, REMOVE4args(target: Array("file".utf8)), on: directory)
+        }
+        #expect(status == .NFS4ERR_BADSESSION)
+        #expect(try peer.counter("mount_forwarded_calls") == before + 1)
+      }
+    }
+  }
+
   @Test("the MDS's callbacks reach the client")
   func callback() async throws {
     try await withMount { cluster, client in

@@ -71,7 +71,9 @@ struct FailoverClients: Sendable {
     var program = ""
     for guest in guests {
       program = try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise")
-      try await guest.mount(server, path: "/export")
+      // The writer's later mounts inherit this. Its retries then arrive at different times.
+      let options = guest.name == guests[1].name ? "vers=4.2,nconnect=4" : "vers=4.2"
+      try await guest.mount(server, path: "/export", options: options)
     }
     for (guest, name) in zip(guests, ["software", "env"]) {
       // The client's name cache would hide a peer that does not respond.

@@ -5,6 +5,9 @@ public enum FailoverFault: String, CaseIterable, Codable, Sendable {
   case handover
   /// The leader and its supervisor get SIGKILL.
   case kill
+  /// The leader's replies are dropped for 0.7 seconds before it is killed, so that clients repeat
+  /// changes that it has made.
+  case lostReplies = "lost-replies"
   /// The leader's host loses its link.
   case cut
   /// The leader gets SIGSTOP, and SIGCONT once its successor serves.

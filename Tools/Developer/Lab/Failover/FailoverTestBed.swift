@@ -11,7 +11,8 @@ import Glibc
 /// ```
 ///
 /// Every operation of the clients' applications goes into a ``FailoverHistory``. Both MDS hosts
-/// export the same local directory, so a failed host does not lose its page cache.
+/// export the same local directory, so a failed host does not lose its page cache. As in the Helm
+/// chart, the peers cannot see their clients' mounts, and so treat them as soft ones.
 public final class FailoverTestBed {
   private typealias Leader = FailoverServers.Leader
 
@@ -129,7 +130,7 @@ public final class FailoverTestBed {
   /// - Parameters:
   ///   - fault: what fails.
   ///   - variant: from 0 to 1. It selects the etcd members that fail, where 0 includes etcd's
-  ///     leader, and the moment of a second failure.
+  ///     leader, the moment of a second failure, and the length of the outage after lost replies.
   /// - Throws: ``LabError`` with the servers' logs if the test bed does not recover.
   public func inject(_ fault: FailoverFault, variant: Double = 0) async throws -> FailoverRound {
     var old = try await settle()
@@ -144,6 +145,7 @@ public final class FailoverTestBed {
     switch fault {
     case .handover: try await host.run([try Daemon.program("p2pnfs"), "failover"])
     case .kill: await servers.candidates[old.host].kill()
+    case .lostReplies: try await loseReplies(of: old, outageSeconds: 8.5 - variant * 3)
     case .cut: try await host.cut()
     case .freeze: servers.freeze(old)
     case .etcdPartition: try await isolate(host, from: etcdNodes.map(\.address))
@@ -170,6 +172,8 @@ public final class FailoverTestBed {
       // A frozen leader that still exists now goes into the history after its successor.
       _ = await servers.leaders()
       servers.thaw()
+      // This fault needs many rounds, and `kill` measures the wait for an idle client.
+      if fault == .lostReplies { try await renewIdleLease() }
     }
     try await waitForProgress()
     try await repair(fault, on: old.host, members: members)
@@ -215,6 +219,26 @@ public final class FailoverTestBed {
     try await host.setFirewall(input: ["ip saddr \(list) drop"], output: ["ip daddr \(list) drop"])
   }
 
+  /// Drops the leader's replies and kills it. The writer's peer reaches no MDS for some time,
+  /// because it cuts its client off only after five seconds, and many takeovers are quicker.
+  private func loseReplies(of leader: Leader, outageSeconds: Double) async throws {
+    let host = servers.nodes[leader.host]
+    // Changes wait for their intents, so that the lost replies are theirs and not those of lookups.
+    try await host.setFirewall(output: ["tcp dport 2379 drop"])
+    try await Task.sleep(for: .milliseconds(400))
+    // Bare acknowledgements pass, or TCP would soon hold back further calls.
+    try await host.setFirewall(output: ["tcp sport 2049 ip length > 80 drop"])
+    try await Task.sleep(for: .milliseconds(700))
+    await servers.candidates[leader.host].kill()
+    // The kernel would go on trying to deliver those replies, and only then close the connections.
+    _ = try await host.attempt(["ss", "--kill", "--tcp", "sport = :2049"])
+    let node = cluster.peers[1].node
+    let all = servers.nodes.map(\.address).joined(separator: ", ")
+    try await node.setFirewall(output: ["ip daddr { \(all) } tcp dport 2049 reject with tcp reset"])
+    try await watch(seconds: outageSeconds)
+    try await node.setFirewall()
+  }
+
   /// Kills the leader, and then its successor, which is returned.
   private func failTwice(_ first: Leader, after seconds: Double) async throws -> Leader {
     // The grace period continues until this client has reclaimed its lock.
@@ -234,6 +258,9 @@ public final class FailoverTestBed {
     switch fault {
     case .handover, .freeze, .replacement, .peerUpgrade, .upgrade: break
     case .kill, .secondFailure: try await servers.candidates[host].start()
+    case .lostReplies:
+      try await servers.nodes[host].setFirewall()
+      try await servers.candidates[host].start()
     case .cut: try await servers.nodes[host].restore()
     case .etcdPartition, .clientPartition: try await servers.nodes[host].setFirewall()
     case .etcdMember, .etcdQuorum:
