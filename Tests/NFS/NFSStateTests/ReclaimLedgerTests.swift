@@ -152,6 +152,18 @@ import Testing
     #expect(ledger.grace.isOver)
   }
 
+  @Test("a fenced client ends the grace period, unless the previous run has cut another one off")
+  func fencedInGrace() {
+    for inherited in [[], [ReclaimRecord(key: .cutOff, isRevoked: true)]] {
+      var ledger = ledger([ReclaimRecord(key: one)] + inherited)
+      let client = Predecessor(clientid: 1, key: one, address: [10, 0, 0, 1])
+      ledger.gone(one, knows: .seconds(95), as: client)
+      #expect(!ledger.grace.isOver)
+      ledger.fenced([client])
+      #expect(ledger.grace.isOver == inherited.isEmpty && ledger.count == inherited.count)
+    }
+  }
+
   @Test("a client that was cut off stays on record until its lease ends, across a restart")
   func cutOff() throws {
     var ledger = ledger()

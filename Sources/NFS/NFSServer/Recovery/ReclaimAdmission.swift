@@ -382,6 +382,25 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
       recovery.holdNothing(idle.filter { directories.leaseEnd(of: $0.clientid) == nil }.map(\.key))
     }
     clearReleasedExclusions()
+    recovery.forgetPredecessors(fenced)
+  }
+
+  /// Returns the dropped clients that have a successor, and for which no change has to wait any
+  /// more. A restarted server need not wait for them either.
+  private func fenced(among clients: [Predecessor]) -> [Predecessor] {
+    let succeeded = sessions.withTable { table in
+      clients.filter { client in
+        let next = table.quietClient(client.key, ignoringRequestsAfter: .zero).flatMap(table.client)
+        return next?.address == client.address && next?.hasReclaimed == true
+      }
+    }
+    return withState { state in
+      let unfenced = state.grants.unfencedClients
+      // A client's state becomes revocations only some time after its record was removed.
+      return succeeded.filter {
+        state.index.clients.holdsNothing($0.clientid) && !unfenced.contains($0.clientid)
+      }
+    }.filter { directories.leaseEnd(of: $0.clientid) == nil }
   }
 
   /// Updates the records of clients that have released all state that excludes readers, so that

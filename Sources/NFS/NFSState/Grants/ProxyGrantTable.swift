@@ -250,6 +250,11 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     voidRevocations.insert(id)
   }
 
+  /// The clients whose leases must expire before some file may change.
+  public var unfencedClients: Set<Clientid4> {
+    Set(voidRevocations.compactMap { revocations[$0]?.server })
+  }
+
   /// Returns the revocations that have expired. The caller must settle them.
   mutating func takeVoidRevocations(now: Instant) -> [UInt64] {
     takeVoidRevocations { revocation in revocation?.voidAt.map { now >= $0 } ?? true }

@@ -15,6 +15,14 @@ public enum ReclaimChange: Hashable, Sendable {
   }
 }
 
+/// A client ID that was dropped while its client may still rely on it. A later client ID with the
+/// same key and address is its successor.
+public struct Predecessor: Hashable, Sendable {
+  public let clientid: Clientid4
+  public let key: ReclaimKey
+  public let address: HostAddress
+}
+
 /// Tracks which clients may reclaim now and after the next restart, and which of these records are
 /// on stable storage (RFC 8881 §8.4.3).
 ///
@@ -35,6 +43,9 @@ public struct ReclaimLedger: Sendable {
     var isAskingToIdle = true
   }
 
+  /// The maximum size of `predecessors`. Further clients are awaited until their leases expire.
+  private static let predecessorLimit = 16_384
+
   public private(set) var grace: GracePeriod
   /// The previous run noticed all changes to delegated files up to this change attribute.
   public let seenChanges: Changeid4
@@ -52,8 +63,10 @@ public struct ReclaimLedger: Sendable {
   private var lastExcludersLoss: UInt64 = 0
   /// Clients that got state during the grace period and have not sent RECLAIM_COMPLETE.
   private var returning: Set<ReclaimKey> = []
-  /// When the last lease of the cut-off clients expires.
+  /// When the last lease of the cut-off clients expires, apart from those in `predecessors`.
   private var cutOffUntil: Instant?
+  /// The cut-off clients that a successor may prove to be gone, and when their leases expire.
+  private(set) var predecessors: [Predecessor: Instant] = [:]
   /// When `takeQuietExcluders` was last called.
   private var excludersTakenAt = Instant.zero
 
@@ -72,7 +85,7 @@ public struct ReclaimLedger: Sendable {
     for record in history.records { records[record.key] = Known(record: record) }
     // One shared record stands in for the lost ones, so that another restart also has a grace
     // period.
-    if history.isLost { cutOff(until: grace.end) }
+    if history.isLost || records[.cutOff] != nil { cutOff(until: grace.end) }
   }
 
   /// The number of recovery records.
@@ -123,18 +136,38 @@ public struct ReclaimLedger: Sendable {
   public var barrier: UInt64 { lastLoss }
 
   /// Removes the record of a client that expired, was destroyed or restarted.
-  /// - Parameter until: the time by which the client is certain to know; nil if it already does.
-  public mutating func gone(_ key: ReclaimKey, knows until: Instant? = nil) {
-    if let until { cutOff(until: until) }
-    if until != nil, grace.isWaiting(for: key) { grace.awaitCutOff() }
+  /// - Parameters:
+  ///   - until: the time by which the client is certain to know; nil if it already does.
+  ///   - predecessor: names the client in `fenced`.
+  public mutating func gone(
+    _ key: ReclaimKey, knows until: Instant? = nil, as predecessor: Predecessor? = nil
+  ) {
+    if let until {
+      let isAwaited = grace.isWaiting(for: key)
+      cutOff(until: isAwaited ? max(until, grace.end) : until, predecessor)
+      if isAwaited { grace.awaitCutOff() }
+    }
     grace.withdraw(key)
     returning.remove(key)
     remove(key)
   }
 
-  private mutating func cutOff(until: Instant) {
-    cutOffUntil = max(until, cutOffUntil ?? until)
+  private mutating func cutOff(until: Instant, _ predecessor: Predecessor? = nil) {
+    if let predecessor, predecessors.count < Self.predecessorLimit {
+      predecessors[predecessor] = until
+    } else {
+      cutOffUntil = max(until, cutOffUntil ?? until)
+    }
     put(ReclaimRecord(key: .cutOff, isRevoked: true))
+  }
+
+  /// Records that these clients no longer rely on their state. Once that holds for all cut-off
+  /// clients, neither this grace period nor the next one has to run its full length.
+  mutating func fenced(_ clients: [Predecessor]) {
+    for client in clients { predecessors[client] = nil }
+    guard predecessors.isEmpty, cutOffUntil == nil else { return }
+    grace.withdraw(.cutOff)
+    remove(.cutOff)
   }
 
   /// Records that some of the client's state was revoked.
@@ -158,13 +191,13 @@ public struct ReclaimLedger: Sendable {
 
   /// Ends the grace period if its time is up.
   public mutating func advance(now: Instant) {
-    for key in grace.advance(now: now) where key != .cutOff || cutOffUntil == nil {
+    for key in grace.advance(now: now) where key != .cutOff {
       // A partly recovered client keeps what it reclaimed, but others may now take the rest.
       if returning.contains(key) { setRevoked(true, key) } else { remove(key) }
     }
     if let until = cutOffUntil, now >= until {
       cutOffUntil = nil
-      remove(.cutOff)
+      fenced([])
     }
   }
 
@@ -296,7 +329,7 @@ public struct ReclaimLedger: Sendable {
 extension ReclaimLedger {
   var tableSizes: [TableSize] {
     [
-      TableSize("recovery_records", records.count),
+      TableSize("recovery_records", records.count + predecessors.count),
       TableSize("recovery_changes", unstored.count),
       TableSize("reclaiming_clients", grace.pendingCount + returning.count),
     ]

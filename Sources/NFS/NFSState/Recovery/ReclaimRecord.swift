@@ -5,8 +5,8 @@ import NFSSessions
 ///
 /// A client that expired, was destroyed or missed a grace period has no record and may not reclaim,
 /// because its state may have been granted to others since. Clients that were cut off and may not
-/// know it share one record until their leases expire, so that a restart does not let others change
-/// files that they may still be reading.
+/// know it share one record until their leases expire or their successors have fenced them, so that
+/// a restart does not let others change files that they may still be reading.
 public struct ReclaimRecord: Hashable, Sendable {
   /// What a client's state can keep other readers from doing. Each case includes the earlier ones.
   public enum Exclusion: Comparable, Hashable, Sendable {

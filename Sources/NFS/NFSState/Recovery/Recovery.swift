@@ -151,7 +151,19 @@ public final class Recovery: Sendable {
 
   /// See `ReclaimLedger.gone`.
   public func gone(_ client: ClientRecord, knows until: Instant? = nil) {
-    ledger.withLock { $0.gone(ReclaimKey(client), knows: until) }
+    let key = ReclaimKey(client)
+    let predecessor = Predecessor(clientid: client.clientid, key: key, address: client.address)
+    ledger.withLock { $0.gone(key, knows: until, as: predecessor) }
+  }
+
+  /// Stops waiting for the cut-off clients whose leases have expired, and for those that `select`
+  /// returns. That closure is called without the lock. Call it about once a second.
+  public func forgetPredecessors(_ select: ([Predecessor]) -> [Predecessor]) {
+    let all = ledger.withLock { $0.predecessors }
+    guard !all.isEmpty else { return }
+    let now = now()
+    let fenced = select(Array(all.keys)) + all.filter { $0.value <= now }.keys
+    ledger.withLock { $0.fenced(fenced) }
   }
 
   /// Counts a reclaimed open.

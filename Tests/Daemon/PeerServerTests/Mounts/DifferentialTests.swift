@@ -63,9 +63,6 @@ import Testing
       reference = mounts[6]
       clients = [0, 2, 4].map { (mounts[$0], mounts[$0 + 1]) }
       paths = (cluster.directory.path + "/tree", cluster.directory.path + "/mirror")
-      for mount in mounts {
-        mount.onDelay = { [unowned self] in for other in self.mounts { other.renew() } }
-      }
     }
 
     func forwardedCalls(of node: Int) throws -> Int {

@@ -49,9 +49,6 @@ final class RawMount: HistoryClient {
   private var states: [OpenState] = []
   /// The file that is open in each directory.
   private var files: [Int: OpenState] = [:]
-  private var lastSent = ContinuousClock.now
-  /// Called whenever the server tells this client to wait, which can last for a whole lease.
-  var onDelay: () -> Void = {}
 
   init(
     _ export: String, from server: InProcessNode, in cluster: InProcessCluster, writes: Bool = false
@@ -156,7 +153,6 @@ final class RawMount: HistoryClient {
           })
       client.session = session
       unanswered = call
-      lastSent = .now
       do {
         reply = try client.connection.results(of: call)
       } catch let failure as RawConnection.Failure where !failure.isTimeout {
@@ -172,7 +168,6 @@ final class RawMount: HistoryClient {
       if (try? results.next(PUTFH.self)) != nil, (try? results.next(OPEN.self)) != nil {
         return true
       }
-      if [.NFS4ERR_DELAY, .NFS4ERR_GRACE].contains(results.status) { onDelay() }
       return ![.NFS4ERR_DELAY, .NFS4ERR_GRACE, .NFS4ERR_RETRY_UNCACHED_REP].contains(results.status)
     }
     var results = try CompoundResults(reply)
@@ -193,11 +188,6 @@ final class RawMount: HistoryClient {
     let changesState = ![.OP_READ, .OP_READDIR, .OP_GETATTR].contains(Op.opnum)
     var results = try send(on: handle, changesState: changesState) { $0.append(Op.self, arguments) }
     return try results.next(Op.self)
-  }
-
-  /// Renews the lease of an idle client, as Linux does. Its next request shows any failure.
-  func renew() {
-    if .now - lastSent > .seconds(10) { _ = try? send(on: nil) { _ in } }
   }
 
   /// Waits until the session is lost, and reclaims all opens and locks in a new one.

@@ -358,6 +358,22 @@ import Testing
     #expect(status { try writer.write(file) } == .NFS4_OK)
   }
 
+  @Test("a restart would wait for a replaced data server only until it is fenced")
+  func fencedDataServer() throws {
+    func isAwaited() -> Bool {
+      server.operations.admission.forgetIdleClients()
+      // The other record is the reader's.
+      return server.operations.recovery.standing.recorded > 1
+    }
+    server.sessions.withTable { _ = $0.connectionClosed(peer.connection) }
+    let next = try TestClient(server, "peer", verifier: 2, uid: 0, address: [10, 0, 0, 9])
+    _ = status { try next.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }
+    try next.register(200)
+    #expect(isAwaited())
+    try next.register(9)
+    #expect(!isAwaited())
+  }
+
   @Test("if another host takes a data server's ID, writes wait until its lease ends")
   func duplicateID() throws {
     #expect(status { try writer.write(file) } == .NFS4ERR_DELAY)
