@@ -147,6 +147,7 @@ struct PeerProcess {
       settings: settings.admin, source: status, access: adminAccess, logger: logger,
       onServing: { host, port in
         adminAddress.value = "\(Endpoint(host: host, port: port))"
+        problems.resolve(.configurationRejected, subject: "admin")
         ready.set(admin: adminAddress.value)
       })
     var worker = JobWorker(
@@ -211,17 +212,31 @@ struct PeerProcess {
   private func listenOnConfiguredPort(_ server: DataServer) async throws -> MountPort.Listening {
     do {
       return try await listen(server, port: settings.listen.port)
-    } catch let error as PeerListenError {
+    } catch let error as PeerListenError where error.isPortInUse {
       // An advertised port would still lead to the other server.
-      guard error.isPortInUse, settings.hasDefaultListen,
-        settings.advertise.allSatisfy({ $0.port == nil }),
+      if settings.hasDefaultListen, settings.advertise.allSatisfy({ $0.port == nil }),
         let fallback = try? await listen(server, port: MountPort.fallbackNumber)
+      {
+        logger.warning(
+          "port 2049 is in use, so this peer uses another; set 'listen' to it and check firewalls",
+          metadata: ["port": "\(MountPort.fallbackNumber)"])
+        return fallback
+      }
+      guard mustStart(server), settings.hasDefaultListen || settings.listen.port != MountPort.number
       else { throw error }
-      logger.warning(
-        "port 2049 is in use, so this peer uses another; set 'listen' to it and check firewalls",
-        metadata: ["port": "\(MountPort.fallbackNumber)"])
-      return fallback
+      let free = try await listen(server, port: 0)
+      let detail = "using TCP port \(free.listener.localAddress?.port ?? 0)"
+      problems.report(
+        Problem(.portTaken, subject: "listen", detail: detail), for: .seconds(Int32.max))
+      return free
     }
+  }
+
+  /// Whether mounts wait for this process, which then runs without the ports that they do not
+  /// need. Any user can take those during a restart.
+  private func mustStart(_ server: DataServer) -> Bool {
+    (RuntimeDirectory.hasWaitingMounts || server.mounts.mayBeInUse)
+      && !LastConfiguration.hasAlternative
   }
 
   private func listen(
@@ -274,14 +289,16 @@ struct PeerProcess {
       }
       if settings.serve { tasks.addTask(executorPreference: control) { try await reporter.run() } }
       tasks.addTask(executorPreference: control) { try await reporter.mdsCheck.run() }
-      tasks.addTask { [problems, ready] in
-        do {
-          try await admin.run()
-        } catch  where RuntimeDirectory.hasWaitingMounts && !Task.isCancelled {
-          if LastConfiguration.hasAlternative { throw error }
-          let problem = Problem(.configurationRejected, subject: "admin", detail: "\(error)")
-          problems.report(problem, for: .seconds(Int32.max))
-          ready.set(admin: "none")
+      tasks.addTask { [problems, ready, mayRetry = mustStart(server)] in
+        while !Task.isShuttingDownGracefully {
+          do {
+            return try await admin.run()
+          } catch  where mayRetry && !Task.isCancelled {
+            let problem = Problem(.configurationRejected, subject: "admin", detail: "\(error)")
+            problems.report(problem, for: .seconds(Int32.max))
+            ready.set(admin: "none")
+          }
+          try await Task.sleep(for: .seconds(2))
         }
       }
       tasks.addTask { [threads] in

@@ -20,37 +20,64 @@ package enum MountSocket {
   /// Returns a listening socket, which the caller must close.
   /// - Throws: `IOError` if the address cannot be bound.
   static func listening(at address: SocketAddress) throws -> Int32 {
-    guard address.hostAddress?.isUnspecified == true else {
-      return try make(SOCK_STREAM, at: address, isShared: address.isMountAddress)
-    }
+    guard !address.isMountAddress else { return try listeningAlone(at: address) }
+    guard address.hostAddress?.isUnspecified == true else { return try make(at: address) }
     // Two wildcard sockets would each get half of the connections. This socket conflicts with any
     // other wildcard, and keeps a second peer out until the real one listens.
     var probe: Int32 = -1
     do {
-      probe = try make(SOCK_STREAM, at: unusedAddress)
+      probe = try make(at: unusedAddress)
     } catch let error as IOError where error.errnoCode == EADDRNOTAVAIL {
-      return try make(SOCK_STREAM, at: address)
+      return try make(at: address)
     }
     defer { close(probe) }
     set(SO_REUSEPORT, on: probe)
-    return try make(SOCK_STREAM, at: address, isShared: true)
+    return try make(at: address, isShared: true)
   }
 
-  /// Returns a bound socket, which listens if it is a stream socket.
-  package static func make(
-    _ type: __socket_type, at address: SocketAddress, isShared: Bool = false
-  ) throws -> Int32 {
+  /// Listens on a mount address, unless a second peer of the same cluster does. SO_REUSEPORT would
+  /// allow that, and any user could take a port or a name that served as a lock.
+  private static func listeningAlone(at address: SocketAddress) throws -> Int32 {
+    if try listenerCount(at: address) == 0 {
+      let socket = try make(at: address, isShared: true)
+      // The other peer may have started at the same moment.
+      if (try? listenerCount(at: address)) == 1 { return socket }
+      close(socket)
+    }
+    throw IOError(errnoCode: EADDRINUSE, reason: "bind")
+  }
+
+  /// Returns the number of TCP sockets that listen on exactly this IPv4 address and port.
+  private static func listenerCount(at address: SocketAddress) throws -> Int {
+    guard case .v4(let wanted) = address else { throw IOError(errnoCode: EINVAL, reason: "bind") }
+    guard let table = fopen("/proc/thread-self/net/tcp", "re") else {
+      throw IOError(errnoCode: errno, reason: "/proc/net/tcp")
+    }
+    defer { fclose(table) }
+    var line = [CChar](repeating: 0, count: 256)
+    var count = 0
+    while fgets(&line, 256, table) != nil {
+      // The row's number, the local address and port, the remote ones, and the state.
+      let fields = String(decoding: line.map(UInt8.init(bitPattern:)), as: UTF8.self)
+        .split { $0 == " " || $0 == ":" }.prefix(6).compactMap { Int($0, radix: 16) }
+      guard fields.count == 6 else { continue }
+      // Listeners (TCP_LISTEN) precede the connections, of which there may be very many.
+      guard fields[5] == 10 else { break }
+      if fields[1] == wanted.address.sin_addr.s_addr, fields[2] == address.port { count += 1 }
+    }
+    return count
+  }
+
+  private static func make(at address: SocketAddress, isShared: Bool = false) throws -> Int32 {
     try address.withSockAddr { address, size in
       let family = Int32(address.pointee.sa_family)
-      let socket = Glibc.socket(family, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0)
+      let socket = Glibc.socket(family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
       guard socket >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
-      if type == SOCK_STREAM { set(SO_REUSEADDR, on: socket) }
+      set(SO_REUSEADDR, on: socket)
       if isShared { set(SO_REUSEPORT, on: socket) }
       var off: Int32 = 0
       if family == AF_INET6 { setsockopt(socket, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &off, 4) }
-      guard bind(socket, address, socklen_t(size)) == 0,
-        type != SOCK_STREAM || listen(socket, SOMAXCONN) == 0
-      else {
+      guard bind(socket, address, socklen_t(size)) == 0, listen(socket, SOMAXCONN) == 0 else {
         let error = IOError(errnoCode: errno, reason: "bind")
         close(socket)
         throw error

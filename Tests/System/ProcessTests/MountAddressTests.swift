@@ -96,6 +96,71 @@ extension ProcessTests {
         certified.map { $0.map(String.init).joined(separator: ".") }.contains(mounts[0].address))
     }
 
+    @Test("a second peer of the same cluster does not share the mount address")
+    func secondPeer() async throws {
+      let (cluster, _, _) = try await Cluster.start { $0.serveMetadata() }
+      _ = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+      let second = try await cluster.makePeer("second", on: cluster.peerNode).start {
+        $0.locality.node = "second"
+        $0.listen = "0.0.0.0:2051"
+        $0.gossip.listen = "0.0.0.0:7947"
+      }
+      #expect(try await Self.problems(of: second).contains("mount_port_unavailable"))
+    }
+
+    /// Upgrades a peer, takes its ports, and keeps them while a file exists. To win the race, it
+    /// stops the supervisor as soon as that has sent SIGINT to the old child.
+    private static let squatter = """
+      import os, signal, socket, sys, time
+      flag, supervisor, child, held = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), []
+      assert os.readlink('/proc/self/ns/net') == os.readlink(f'/proc/{child}/ns/net')
+      def wait_for(text):
+          while text not in open(f'/proc/{child}/status').read(): time.sleep(0.01)
+      os.kill(child, signal.SIGSTOP)
+      os.kill(supervisor, signal.SIGUSR2)
+      wait_for('ShdPnd:\\t0000000000000002')
+      os.kill(supervisor, signal.SIGSTOP)
+      os.kill(child, signal.SIGCONT)
+      wait_for('Threads:\\t1\\n')
+      for kind, port in (word.split('/') for word in sys.argv[4:]):
+          held.append(socket.socket() if kind == 'tcp' else socket.socket(type=socket.SOCK_DGRAM))
+          held[-1].setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == 'tcp')
+          while True:
+              try: held[-1].bind(('', int(port))); break
+              except OSError: time.sleep(0.01)
+          if kind == 'tcp': held[-1].listen()
+      os.kill(supervisor, signal.SIGCONT)
+      open(flag, 'w').close()
+      while os.path.exists(flag): time.sleep(0.05)
+      """
+
+    @Test(
+      "mounts continue if another program takes the peer's other ports during an upgrade",
+      arguments: [["udp/2049"], ["udp/7946"], ["tcp/2050", "tcp/9702"]])
+    func takenPorts(ports: [String]) async throws {
+      let (cluster, _) = try await Cluster.startMDS { $0.serveMetadata() }
+      let peer = try await cluster.peer.start {
+        $0.listen = "0.0.0.0:2050"
+        $0.gossip.listen = "0.0.0.0:7946"
+        $0.admin.listen = "127.0.0.1:9702"
+      }
+      let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+      let file = try await Self.mount(address, cluster)
+      let flag = cluster.directory + "/taken"
+      let arguments = [Self.squatter, flag, "\(peer.supervisorPID)", "\(peer.pid)"] + ports
+      async let squatting = cluster.peerNode.run(
+        ["python3", "-c"] + arguments, within: .seconds(90))
+      try await eventually("the ports are taken") { access(flag, F_OK) == 0 }
+      #expect(try await Self.mount(address, cluster) == file)
+      unlink(flag)
+      _ = try await squatting
+      try await eventually("the peer lists the ports that it lacks") {
+        let problems = try? await Self.problems(of: peer)
+        return problems?.contains("port_taken") == (ports != ["udp/2049"])
+          && problems?.contains("configuration_rejected") == false
+      }
+    }
+
     @Test("after SIGTERM a peer serves until it is unmounted, and SIGINT does not wait")
     func terminate() async throws {
       let (cluster, _, first) = try await Cluster.start { $0.serveMetadata() }

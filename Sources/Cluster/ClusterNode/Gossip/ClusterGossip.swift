@@ -1,6 +1,7 @@
 import Availability
 import ClusterRPC
 import ClusterWire
+import Glibc
 import GossipCipher
 import Logging
 import Membership
@@ -169,16 +170,17 @@ public final class ClusterGossip: Sendable {
       try node.update(record: record)
       return record.gossip
     }
-    if let endpoint = GossipEndpoint(
-      address: record.gossip.address, port: UInt16(clamping: port))
-    {
-      record.gossip = endpoint
+    let node: GossipNode
+    do {
+      node = try await start(record, port: port)
+    } catch let error as IOError where error.errnoCode == EADDRINUSE {
+      // Any user can take the port during a restart. Members learn the new one from the record,
+      // and use TCP if a firewall blocks it.
+      node = try await start(record, port: 0)
+      let detail = "using UDP port \(node.localEndpoint.port) instead of \(port)"
+      tracker?.report(
+        Problem(.portTaken, subject: "gossip.listen", detail: detail), for: .seconds(Int32.max))
     }
-    let node = try await GossipNode.start(
-      host: record.gossip.bindHost(configured: host), port: port, record: record,
-      keys: keys.withLock { $0 }, settings: settings,
-      tunnel: tunnel, control: control, logger: logger
-    ) { [weak self] event in self?.handle(event) }
     let ticks = control.repeating(every: AnnouncementBudget.interval) { [weak self] in
       self?.tick()
     }
@@ -189,6 +191,18 @@ public final class ClusterGossip: Sendable {
     }
     applyTrust()
     return node.localEndpoint
+  }
+
+  private func start(_ record: MemberRecord, port: Int) async throws -> GossipNode {
+    var record = record
+    if let endpoint = GossipEndpoint(address: record.gossip.address, port: UInt16(clamping: port)) {
+      record.gossip = endpoint
+    }
+    return try await GossipNode.start(
+      host: record.gossip.bindHost(configured: host), port: port, record: record,
+      keys: keys.withLock { $0 }, settings: settings,
+      tunnel: tunnel, control: control, logger: logger
+    ) { [weak self] event in self?.handle(event) }
   }
 
   /// Announces whether this member is draining and should receive no new work.

@@ -9,6 +9,10 @@ extension Problem.Kind {
     remedy: "allow UDP to this port between all nodes in both directions; behind NAT, forward "
       + "the port and set advertise")
 
+  package static let portTaken = Problem.Kind(
+    "port_taken", summary: "another program has a configured port, so this daemon uses a free one",
+    remedy: "find the program with 'ss -tulpn', stop it, and restart the daemon")
+
   static let peerConnectionsFail = Problem.Kind(
     .addressUnreachable,
     summary: "TCP connections to a live peer fail, so blocks come from the metadata server")

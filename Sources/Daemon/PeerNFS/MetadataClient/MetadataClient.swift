@@ -200,10 +200,7 @@ package final class MetadataClient: Sendable {
       case ConnectionFault.wrongMember:
         "a peer listens at the address in 'mds', trying again; set it to the metadata server"
       case ConnectionFailure.noGossip:
-        """
-        cannot open the gossip socket, trying again; check that gossip.listen is a local address \
-        and that its port is free
-        """
+        "cannot open the gossip socket, trying again; check that gossip.listen is a local address"
       case ConnectionFailure.outdatedEpoch:
         "rejected an MDS that another one has replaced, trying again"
       case ConnectionFailure.registrationRefused:

@@ -72,7 +72,7 @@ package final class MountPort: Sendable {
   package func run(main: Int32?, onSettled: () -> Void) async {
     let lease = mounts.lease
     var (node, hasTriedNode) = (Listening?.none, main != nil)
-    var loopback: (listening: Listening, lock: Int32, address: HostAddress)?
+    var loopback: (listening: Listening, address: HostAddress)?
     var retryAt = Instant.zero
     func open(node wantsNode: Bool, loopback address: HostAddress?) async throws {
       defer {
@@ -90,13 +90,11 @@ package final class MountPort: Sendable {
         MonotonicClock.now() >= retryAt
       else { return }
       retryAt = MonotonicClock.now() + .seconds(10)
-      let (previous, (listening, lock)) = (loopback, try await bindLoopback(address))
-      loopback = (listening, lock, address)
+      let previous = loopback
+      loopback = (try await listen(address.map(String.init).joined(separator: ".")), address)
       retryAt = .zero
       problems.resolve(.mountPortUnavailable, subject: Self.subject)
-      guard let previous else { return }
-      await previous.listening.listener.close()
-      close(previous.lock)
+      await previous?.listening.listener.close()
     }
     // Bind at once: clients of the previous peer process may be waiting to reconnect.
     let inherited = keeper.inheritedAddresses
@@ -110,7 +108,7 @@ package final class MountPort: Sendable {
       let wantsLoopback = servesMetadata || main != nil || mounts.hasMounts
       do {
         try await open(node: servesMetadata, loopback: wantsLoopback ? lease.mountAddress : nil)
-      } catch  where servesMetadata {
+      } catch  where servesMetadata || mounts.hasMounts {
         let reason = (error as? PeerListenError)?.reason ?? "\(error)"
         problems.report(Problem(.mountPortUnavailable, subject: Self.subject, detail: reason))
       } catch {}
@@ -122,7 +120,6 @@ package final class MountPort: Sendable {
     mounts.setListeners([])
     await node?.listener.close()
     await loopback?.listening.listener.close()
-    if let loopback { close(loopback.lock) }
   }
 
   /// Follows a drain and the node's mounts. Call it about once a second.
@@ -153,24 +150,6 @@ package final class MountPort: Sendable {
         "cannot listen on port 2049 of 'listen', so only clients on this host can mount this peer",
         metadata: ["reason": "\((error as? PeerListenError)?.reason ?? "\(error)")"])
       return nil
-    }
-  }
-
-  /// The TCP port allows SO_REUSEPORT, so the UDP port serves as a lock against a second peer of
-  /// the same cluster.
-  private func bindLoopback(_ address: HostAddress) async throws -> (Listening, lock: Int32) {
-    let host = address.map(String.init).joined(separator: ".")
-    let lock: Int32
-    do {
-      lock = try MountSocket.make(SOCK_DGRAM, at: SocketAddress(ipAddress: host, port: Self.number))
-    } catch {
-      throw PeerListenError(Endpoint(host: host, port: Self.number), error)
-    }
-    do {
-      return (try await listen(host), lock)
-    } catch {
-      close(lock)
-      throw error
     }
   }
 

@@ -276,7 +276,7 @@ package final class MountServer: Sendable {
   }
 
   /// Whether any client has a session, or is recovering from the loss of one.
-  var mayBeInUse: Bool { store.withTable { !$0.clients.isEmpty } }
+  package var mayBeInUse: Bool { store.withTable { !$0.clients.isEmpty } }
 
   // MARK: Relaying
 
