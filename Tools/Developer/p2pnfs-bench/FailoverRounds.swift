@@ -84,6 +84,7 @@ struct FailoverRounds: Sendable {
       result.failures = try await testBed.finish()
     } catch {
       result.failures = ["after \(result.rounds.count) rounds: \(error)"]
+      result.failures += testBed.history.violations()
     }
     result.operationCount = testBed.history.operations.count { $0.kind != .lead }
     return result
