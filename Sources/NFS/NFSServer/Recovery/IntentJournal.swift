@@ -254,7 +254,7 @@ extension MetadataOperations {
     }
     if hasRun, let value { return value }
     context.awaited = object.handle
-    context.isSettling = true
+    context.isSettling = context.mayWait
     throw .NFS4ERR_DELAY
   }
 

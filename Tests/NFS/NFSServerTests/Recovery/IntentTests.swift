@@ -16,6 +16,8 @@ import XDR
 
     let bytes = Mutex(ByteBuffer())
     let fault = Mutex(Fault.none)
+    /// Runs during the next write.
+    let interlude = Mutex<ChangesTests.Late?>(nil)
 
     var inheritedIntents: [IntentRecord] {
       var (decoder, records) = (XDRDecoder(bytes.withLock { $0 }), [IntentRecord]())
@@ -24,6 +26,7 @@ import XDR
     }
 
     func write(_ records: [IntentRecord], replacing: Bool) -> Bool {
+      interlude.withLock { $0.take() }?.run()
       let fault = fault.withLock { $0 }
       guard fault != .failsBeforeWrite else { return false }
       bytes.withLock { bytes in
@@ -143,6 +146,17 @@ import XDR
     let next = nextLeader()
     #expect(try send(loser, to: next) == .NFS4ERR_BADSESSION)
     #expect(try send(winner, to: next) == .NFS4_OK)
+  }
+
+  @Test("a change of a busy name is polled only while it has no reply", arguments: [true, false])
+  func busyName(mayWait: Bool) throws {
+    let server = client.server
+    let other = try TestClient(server, "other")
+    var work = try #require(server.begin(request(.mkdir, by: other), other))
+    let late = ChangesTests.Late { _ = server.operations.advance(&work, mayWait: mayWait) }
+    store.interlude.withLock { $0 = late }
+    #expect(try send(request(.mkdir, by: client), to: server) == .NFS4_OK)
+    #expect(work.isSettling == mayWait && work.isDone != mayWait)
   }
 
   @Test("a change is remembered after another client has undone it, also by a later leader")
