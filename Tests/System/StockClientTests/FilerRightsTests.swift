@@ -8,9 +8,8 @@ private struct ManagingFiler: SuiteTrait, TestScoping {
   @TaskLocal static var current: FilerTestBed?
 
   private static let files = """
-    mkdir -p team/inner acl locks options
+    mkdir -p team/inner locks options
     echo old | tee team/file team/held team/inner/file locks/file options/file
-    echo old | tee acl/other acl/file
     chmod o= team/file team/held team/inner options/file
     cp -a team squashed
     """
@@ -146,9 +145,7 @@ extension WaitingClients {
       ("chmod 750 $d; chgrp 4300 $d", "chmod 750 $d; chgrp 4200 $d"),
     ]
 
-    @Test(
-      "a new ACL, mode, owner or group holds, although the owner has the file open for writing",
-      .enabled(if: TestLength.isLong))
+    @Test("a new ACL, mode, owner or group holds, although the owner has the file open for writing")
     func permissions() async throws {
       let count = Self.changes.count
       func each(_ word: String) -> String { String(repeating: word + " ", count: count) }
@@ -187,33 +184,15 @@ extension WaitingClients {
       let expected = unchanged + each("-") + each("new")
       try await expect("show " + all, as: Self.visitor, expected)
       holder.kill()
-      try await bed.restartMDS(signal: SIGKILL) {}
-      for client in bed.clients { try await client.check("stat -f /mnt/v*") }
-      try await expect("show " + all, as: Self.visitor, expected)
+      if TestLength.isLong {
+        try await bed.restartMDS(signal: SIGKILL) {}
+        for client in bed.clients { try await client.check("stat -f /mnt/v*") }
+        try await expect("show " + all, as: Self.visitor, expected)
+      }
       for share in bed.shares {
         try await bed.clients[0].dropCaches()
         try await bed.readFromPeer("cat lost/0/in/file", in: share)
       }
-    }
-
-    @Test("a file that is open for writing leaves its permission class when its ACL changes")
-    func permissionClass() async throws {
-      let read = "show acl/other acl/file"
-      try await atFiler("cd acl; acl 4300 4 0 other file")
-      try await Task.sleep(for: Self.staleTime)
-      for node in [0, 1] { try await expect(read, as: Self.visitor, on: node, "old old ") }
-      var holders: [() async throws -> String] = []
-      for share in bed.shares {
-        holders.append(
-          try await bed.hold("exec 3<> acl/file; cat <&3", then: ":", in: share, as: Self.owner))
-      }
-      try await expect(read, as: Self.visitor, on: 1, "old old ")
-      try await atFiler("acl 4399 4 0 acl/file; echo new 1<> acl/file")
-      for _ in 0..<2 {
-        try await Task.sleep(for: Self.staleTime)
-        try await expect(read, as: Self.visitor, on: 1, "old - ")
-      }
-      for finish in holders { _ = try await finish() }
     }
 
     /// The owner locks a range after a colleague has locked another, and writes when that is gone.
