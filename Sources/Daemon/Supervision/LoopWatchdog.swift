@@ -9,20 +9,30 @@ import Synchronization
 ///
 /// A dedicated thread asks the loops for a sign of life about once per second. While the peer is
 /// idle it asks each at every 32nd check only, so that they can sleep. The thread counts checks
-/// instead of elapsed time, so pausing the whole process does not trigger it. While all loops
-/// respond, it sends heartbeats to the supervisor, if any, which does detect a pause.
+/// instead of elapsed time, so pausing the whole process does not trigger it. It sends heartbeats
+/// to the supervisor, if any, which does detect a pause. `Stall` has the time limits.
 package final class LoopWatchdog: Sendable {
-  /// The number of consecutive checks without a response after which the process is killed.
-  static let checkLimit = SupervisorState.checkLimit
-  /// The number of checks without a response after which heartbeats stop. It tolerates a late one.
-  static let quietAfter = 2
+  private struct Watched {
+    /// Nil unless the loop has been asked and has yet to respond.
+    var stall: Stall?
+    /// Nil until the loop's first response.
+    var clock: ProgressClock?
+
+    /// Returns whether the loop hangs.
+    mutating func check() -> Bool {
+      guard stall != nil else { return false }
+      let isSlow = clock?.isSlow() ?? true
+      return stall?.check(isSlow: isSlow) == true
+    }
+  }
+
   /// Just under a second, so that a heartbeat arrives before the supervisor's timer wakes it.
   private static let checkMicroseconds: UInt32 = 950_000
 
   private let loops: [any EventLoop]
   private let control: ControlLoop
-  /// For each loop that has yet to respond, the number of checks since it was asked.
-  private let missed = Mutex<[Int: Int]>([:])
+  /// The state of each of `loops`.
+  private let watched: Mutex<[Watched]>
   private let heartbeat: Heartbeat?
   private let logger: Logger
   private let isStopped = Mutex(false)
@@ -30,6 +40,7 @@ package final class LoopWatchdog: Sendable {
   private init(loops: [any EventLoop], control: ControlLoop, heartbeat: Heartbeat?, logger: Logger)
   {
     self.loops = loops + [control.loop]
+    watched = Mutex(Array(repeating: Watched(), count: loops.count + 1))
     self.control = control
     self.heartbeat = heartbeat
     self.logger = logger
@@ -78,23 +89,23 @@ package final class LoopWatchdog: Sendable {
 
   /// - Returns: false if the process is being killed.
   private func check(_ number: Int) -> Bool {
-    let late = missed.withLock { missed in
-      missed = missed.mapValues { $0 + 1 }
-      return missed
-    }
-    if let (index, _) = late.first(where: { $0.value >= Self.checkLimit }) {
-      logger.critical(
-        "an event loop is stalled; killing the process", metadata: ["loop": "\(index)"])
+    let hung = watched.withLock { watched in watched.indices.first { watched[$0].check() } }
+    if let hung {
+      // A blocked log may be what has stalled the loop.
+      within(.seconds(1)) { [logger] in
+        logger.critical(
+          "an event loop is stalled; killing the process", metadata: ["loop": "\(hung)"])
+      }
       // Use SIGKILL, because connections would stay open while a core dump is written.
       kill(getpid(), SIGKILL)
       return false
     }
-    if late.values.allSatisfy({ $0 < Self.quietAfter }) { heartbeat?.beat() }
+    heartbeat?.beat()
     let isIdle = control.isIdle
-    for (index, loop) in loops.enumerated()
-    where late[index] == nil && (!isIdle || number % 32 == index % 32) {
-      missed.withLock { $0[index] = 0 }
-      loop.execute { self.missed.withLock { $0[index] = nil } }
+    for (index, loop) in loops.enumerated() where !isIdle || number % 32 == index % 32 {
+      guard watched.withLock({ $0[index].stall == nil }) else { continue }
+      watched.withLock { $0[index].stall = Stall() }
+      loop.execute { self.watched.withLock { $0[index] = Watched(clock: ProgressClock()) } }
     }
     return true
   }

@@ -84,6 +84,7 @@ public struct Supervisor {
     var child = try inherited.child ?? start(sockets)
     defer { child.heartbeat.close() }
     var firstEvents: [SupervisorState.Event]? = inherited.child == nil ? nil : [.adopted]
+    var clock: ProgressClock?
     while true {
       onCheck()
       for var event in firstEvents.take() ?? wait(for: child, signals, sockets) {
@@ -93,6 +94,9 @@ public struct Supervisor {
         {
           event = .ended(.code(0))
         }
+        // Only progress between two consecutive checks counts.
+        clock = event == .check ? clock ?? ProgressClock(process: child.pid) : nil
+        if clock?.isSlow() == true { event = .slowCheck }
         if case .ended = event { onReaped() }
         for directive in supervision.handle(event) {
           switch directive {
@@ -102,7 +106,7 @@ public struct Supervisor {
           case .kill:
             logger.error(
               "the \(role) process stopped sending heartbeats; killing it",
-              metadata: ["pid": "\(child.pid)", "timeout_seconds": "\(SupervisorState.checkLimit)"])
+              metadata: ["pid": "\(child.pid)"])
             kill(child.pid, SIGKILL)
           case .restarting(.code, _): child.heartbeat.close()
           case .restarting(let ending, let checks):

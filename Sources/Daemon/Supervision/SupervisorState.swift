@@ -20,6 +20,8 @@ struct SupervisorState {
     case beat
     /// One second passed without another event.
     case check
+    /// The same, but the child has made progress or may be waiting for memory.
+    case slowCheck
     /// The child closed its heartbeat pipe because it is shutting down.
     case shuttingDown
     /// The supervisor has started or stopped holding the child's listening socket for NFS mounts.
@@ -44,15 +46,10 @@ struct SupervisorState {
     case finish(Int32)
   }
 
-  /// The number of checks without a heartbeat after which the child is killed. It leaves time to
-  /// restart before a mount has waited for ten seconds.
-  static let checkLimit = 6
   /// The number of heartbeats after which the child is considered stable and the backoff is reset.
   static let stableBeats = 60
   /// The maximum restart delay, in checks. It is at most one while mounts may be waiting.
   static let longestDelay = 32
-  /// The number of checks that an adopted child has to end after it has closed its heartbeat pipe.
-  static let replacementLimit = 30
 
   private enum Phase {
     case running
@@ -61,7 +58,7 @@ struct SupervisorState {
 
   private var phase = Phase.running
   private var beats = 0
-  private var missedChecks = 0
+  private var stall = Stall()
   private var isShuttingDown = false
   private var isReloadPending = false
   private(set) var isStopping = false
@@ -80,10 +77,10 @@ struct SupervisorState {
     switch event {
     case .beat:
       beats += 1
-      missedChecks = 0
+      stall = Stall()
       if beats == Self.stableBeats { nextDelay = 0 }
       return exchange(&isReloadPending, with: false) ? [.forward(SIGHUP)] : []
-    case .check: return check()
+    case .check, .slowCheck: return check(isSlow: event == .slowCheck)
     case .shuttingDown:
       isShuttingDown = true
       return []
@@ -107,7 +104,7 @@ struct SupervisorState {
     }
   }
 
-  private mutating func check() -> [Directive] {
+  private mutating func check(isSlow: Bool) -> [Directive] {
     switch phase {
     case .waiting(let checks) where checks > 1:
       phase = .waiting(checks: checks - 1)
@@ -116,14 +113,12 @@ struct SupervisorState {
       begin()
       return [.start]
     case .running where isReplacing:
-      missedChecks += 1
-      return missedChecks == (isShuttingDown ? Self.replacementLimit : Self.checkLimit)
-        ? [.kill] : []
+      return stall.check(isSlow: isSlow || isShuttingDown) ? [.kill] : []
     case .running:
       // There is no timeout before the first heartbeat, because opening a large cache is slow.
       guard beats > 0, !isShuttingDown else { return [] }
-      missedChecks += 1
-      return missedChecks == Self.checkLimit ? [.kill] : []
+      // A slow MDS gets no extra time, because a standby can take its place.
+      return stall.check(isSlow: isSlow && restartStatus == nil) ? [.kill] : []
     }
   }
 
@@ -158,7 +153,7 @@ struct SupervisorState {
   private mutating func begin() {
     phase = .running
     beats = 0
-    missedChecks = 0
+    stall = Stall()
     isShuttingDown = false
     isReplacing = false
   }

@@ -27,6 +27,22 @@ import Testing
         == [.restarting(.signal(SIGKILL), afterChecks: 0), .start])
   }
 
+  @Test("a slow peer is killed six checks after its last progress, or after thirty in all")
+  func slow() {
+    var supervision = after(.beat, .check, .check, .check, .check, .check, .slowCheck)
+    #expect(checks(5, &supervision).isEmpty)
+    #expect(supervision.handle(.check) == [.kill])
+    supervision = after(.beat)
+    #expect((1...60).filter { _ in supervision.handle(.slowCheck) == [.kill] } == [30])
+  }
+
+  @Test("a slow MDS is killed after six checks")
+  func slowServer() {
+    var supervision = SupervisorState(restartStatus: 75)
+    _ = supervision.handle(.beat)
+    #expect((1...60).filter { _ in supervision.handle(.slowCheck) == [.kill] } == [6])
+  }
+
   @Test("with a restart status, a child that asks for it or is killed is replaced without backoff")
   func replaced() {
     var supervision = SupervisorState(restartStatus: 75)
@@ -45,9 +61,9 @@ import Testing
   func upgraded() {
     var supervision = SupervisorState()
     #expect(supervision.handle(.adopted) == [.forward(SIGINT)])
-    #expect(checks(SupervisorState.checkLimit, &supervision) == [.kill])
+    #expect(checks(Stall.checkLimit, &supervision) == [.kill])
     supervision = after(.adopted, .shuttingDown)
-    #expect(checks(SupervisorState.replacementLimit - 1, &supervision).isEmpty)
+    #expect(checks(Stall.slowCheckLimit - 1, &supervision).isEmpty)
     #expect(supervision.handle(.check) == [.kill])
     #expect(supervision.handle(.ended(.signal(SIGKILL))).last == .start)
     #expect(supervision.handle(.ended(.code(0))) == [.finish(0)])

@@ -49,6 +49,27 @@ import Testing
         """) == 8)
   }
 
+  @Test("a child in an endless loop is restarted")
+  func spins() throws {
+    #expect(try run("test -e second && exit 7; touch second; beat; while :; do :; done") == 7)
+  }
+
+  @Test("a thread or a process that uses CPU time counts as slow")
+  func progress() throws {
+    for observed in [ProgressClock(), ProgressClock(process: getpid())] {
+      var clock = try #require(observed)
+      while !clock.isSlow() { try Task.checkCancellation() }
+    }
+  }
+
+  @Test("memory is short below a quarter of a small host, or 512 MiB of a large one")
+  func memory() throws {
+    #expect(HostMemory(totalBytes: 384 << 20, availableBytes: 30 << 20).spareBytes == -66 << 20)
+    #expect(!HostMemory(totalBytes: 1 << 40, availableBytes: 512 << 20).isShort)
+    let host = try #require(HostMemory.read())
+    #expect(host.availableBytes > 1 << 20 && host.availableBytes < host.totalBytes)
+  }
+
   @Test("the child is given the supervisor's PID and default signal dispositions")
   func child() throws {
     #expect(
