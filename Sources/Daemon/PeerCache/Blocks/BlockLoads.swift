@@ -23,14 +23,42 @@ final class BlockLoads: Sendable {
     var fetchingSince: Instant?
   }
 
+  /// The loads of one export. They wait in the same queues, here and at their sources.
+  private struct Export: Sendable {
+    var count = 0
+    /// The number of loads that started as a prefetch.
+    var prefetchCount = 0
+    /// When a load last succeeded, and when one last did so over the network.
+    var loadedAt = Instant.zero
+    var fetchedAt = Instant.zero
+  }
+
   private struct State: Sendable {
     var loads: [BlockKey: Load] = [:]
-    /// The number of loads that started as a prefetch, by export.
-    var prefetchCounts: [UInt32: Int] = [:]
+    /// The exports that have loads.
+    private var exports: [UInt32: Export] = [:]
 
-    mutating func countPrefetch(of key: BlockKey, _ change: Int) {
-      let count = prefetchCounts[key.version.file.export, default: 0] + change
-      prefetchCounts[key.version.file.export] = count > 0 ? count : nil
+    subscript(exportOf key: BlockKey) -> Export {
+      get { exports[key.version.file.export] ?? Export() }
+      set { exports[key.version.file.export] = newValue.count > 0 ? newValue : nil }
+    }
+
+    mutating func add(_ load: Load, for key: BlockKey) {
+      loads[key] = load
+      self[exportOf: key].count += 1
+      if load.isPrefetch { self[exportOf: key].prefetchCount += 1 }
+    }
+
+    /// - Parameter source: where the block came from, or nil if the load has failed.
+    mutating func remove(_ key: BlockKey, source: BlockSource?, now: Instant) -> Load? {
+      guard let load = loads.removeValue(forKey: key) else { return nil }
+      var export = self[exportOf: key]
+      export.count -= 1
+      if load.isPrefetch { export.prefetchCount -= 1 }
+      if source != nil { export.loadedAt = now }
+      if source == .peer || source == .mds { export.fetchedAt = now }
+      self[exportOf: key] = export
+      return load
     }
   }
 
@@ -50,6 +78,15 @@ final class BlockLoads: Sendable {
     state.withLock { $0.loads[key]?.fetchingSince != nil }
   }
 
+  /// Returns when the queue in which a block's load waits last moved, or nil if it has no load.
+  /// Reads from disk say nothing about a load that waits for the network.
+  func lastProgress(of key: BlockKey) -> Instant? {
+    state.withLock { state in
+      let export = state[exportOf: key]
+      return state.loads[key].map { $0.fetchingSince == nil ? export.loadedAt : export.fetchedAt }
+    }
+  }
+
   /// Adds a waiter to a block's load, unless the result is `fail`.
   func join(_ key: BlockKey, of file: BlockFile, isDemand: Bool, _ waiter: @escaping Completion)
     -> Step
@@ -63,9 +100,8 @@ final class BlockLoads: Sendable {
         return load.fetchingSince == nil ? .wait : .promoteFetch
       }
       guard state.loads.count < Self.loadLimit else { return .fail }
-      state.loads[key] = Load(
-        waiters: [waiter], expectedBytes: file.expectedBytes(ofBlock: key.index), isDemand: isDemand
-      )
+      let size = file.expectedBytes(ofBlock: key.index)
+      state.add(Load(waiters: [waiter], expectedBytes: size, isDemand: isDemand), for: key)
       return .start
     }
   }
@@ -74,11 +110,10 @@ final class BlockLoads: Sendable {
   func addPrefetch(_ key: BlockKey, of file: BlockFile) -> Bool {
     state.withLock { state in
       guard state.loads[key] == nil, state.loads.count < Self.loadLimit / 2,
-        state.prefetchCounts[key.version.file.export, default: 0] < Self.prefetchLimit
+        state[exportOf: key].prefetchCount < Self.prefetchLimit
       else { return false }
-      state.loads[key] = Load(
-        expectedBytes: file.expectedBytes(ofBlock: key.index), isPrefetch: true)
-      state.countPrefetch(of: key, 1)
+      let size = file.expectedBytes(ofBlock: key.index)
+      state.add(Load(expectedBytes: size, isPrefetch: true), for: key)
       return true
     }
   }
@@ -96,11 +131,8 @@ final class BlockLoads: Sendable {
 
   /// Removes a load and calls its waiters. The caller must not hold a lock.
   func finish(_ key: BlockKey, _ result: Result<LoadedBlock, BlockFailure>) {
-    let load = state.withLock { state in
-      let load = state.loads.removeValue(forKey: key)
-      if load?.isPrefetch == true { state.countPrefetch(of: key, -1) }
-      return load
-    }
+    let now = MonotonicClock.now()
+    let load = state.withLock { $0.remove(key, source: try? result.get().source, now: now) }
     guard let load else { return }
     var result = result
     // If the block was signed for a different file size than the grant's, the file was growing.

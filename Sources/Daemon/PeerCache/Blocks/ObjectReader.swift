@@ -310,6 +310,11 @@ package final class ObjectReader: Sendable {
     return exchange.state.withLock { state in keys.contains { state.exchange.awaitsPeer(for: $0) } }
   }
 
+  /// Returns when a read that is loading last came closer to its end.
+  package func lastProgress(of read: ObjectRead) -> Instant {
+    read.missingKeys.compactMap(exchange.loads.lastProgress).min() ?? MonotonicClock.now()
+  }
+
   /// Loads the blocks that a read lacks.
   /// - Parameter completion: called once, on any thread, possibly before this method returns.
   package func load(

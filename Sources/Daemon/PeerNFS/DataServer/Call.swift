@@ -62,6 +62,8 @@ struct Call: Sendable {
     let began: Instant
     /// When the call arrived or was last resumed.
     var now: Instant
+    /// When the call last got data that it had waited for.
+    var loadedAt: Instant?
     /// The current filehandle, which is checked only when an operation uses it.
     var handle: NfsFh4?
     /// Whether `handle` comes from a layout.
@@ -147,16 +149,18 @@ final class WaitingCall: @unchecked Sendable {
     }
   }
 
-  /// Continues with the call after a delay, unless it has ended by then.
-  /// - Parameter more: called at the end of the delay. Its result extends the delay once.
+  /// Continues with the call at a deadline, unless it has ended by then.
+  /// - Parameter postponed: called whenever the deadline is reached, and returns the new one.
   func resume(
-    after delay: Duration, extendedBy more: (@Sendable () -> Duration)? = nil,
+    at deadline: Instant, postponedTo postponed: @escaping @Sendable () -> Instant,
     _ body: @escaping @Sendable (inout Call) -> Void
   ) {
     // `limitStalls` expects its own timer to be the last.
     timers.insert(
-      loop.scheduleTask(in: TimeAmount(delay)) {
-        if let more = more?(), more > .zero { return self.resume(after: more, body) }
+      loop.scheduleTask(in: TimeAmount(deadline - MonotonicClock.now())) {
+        if self.call != nil, case let next = postponed(), next > MonotonicClock.now() {
+          return self.resume(at: next, postponedTo: postponed, body)
+        }
         guard var call = self.take() else { return }
         body(&call)
       }, at: 0)
@@ -165,7 +169,7 @@ final class WaitingCall: @unchecked Sendable {
   /// Keeps calls that wait for the network from taking all slots of a mount's session, which would
   /// stop the node's cached reads too.
   /// - Parameters:
-  ///   - cancel: stops the wait, or returns false if the call may already have had an effect.
+  ///   - cancel: stops the wait, or returns false if the call has to keep waiting.
   ///   - giveUp: called if the call has to free its slot.
   func limitStalls(
     cancel: @escaping @Sendable () -> Bool,

@@ -32,9 +32,12 @@ import XDR
 /// which make the client return an error, sleep, or send every READ twice.
 package final class DataServer: RPCService {
   struct Limits: Sendable {
-    /// How long a call may wait for grants and data before it falls back to the MDS. A client never
+    /// How long a call may wait without progress before it falls back to the MDS. A client never
     /// times out on a data server that keeps the connection open.
     var preparation = Duration.seconds(6)
+    /// How long a call may wait in all. It leaves time to relay a mount's call within Linux's
+    /// default `timeo` of 60 seconds.
+    var longestWait = Duration.seconds(40)
     /// The further time for blocks that responsive peers are passing along. If the end of a long
     /// chain fell back instead, the MDS would send a copy to each of those readers.
     var chainWait = Duration.seconds(10)
@@ -437,6 +440,7 @@ package final class DataServer: RPCService {
         switch result {
         case .success(let loaded):
           call.context.loaded = loaded
+          if loaded != nil { call.context.loadedAt = call.context.now }
           if case .reopening(let key) = awaited { call.context.asked.append(key) }
           proceed(&call)
         case .failure(let detour): divert(&call, detour)
@@ -470,25 +474,36 @@ package final class DataServer: RPCService {
       mayTimeOut = false
       if let ticket = call.run.ticket { mounts.reopen(key, for: ticket) { resume(.success(nil)) } }
     }
-    if mayTimeOut {
-      let deadline = call.context.began + limits.preparation
-      let more: @Sendable () -> Duration = { [self] in
-        guard case .data(let read) = awaited, reader.awaitsPeers(read) else {
-          return control.slack
-        }
-        return control.slack + limits.chainWait
-      }
-      waiting.resume(after: deadline - call.context.now, extendedBy: more) { [self] call in
-        counters.timedOut.wrappingAdd(1, ordering: .relaxed)
-        divert(&call, .fallBack(.timeout))
-      }
-    }
+    if mayTimeOut { limitWait(of: waiting, for: awaited, call.context) }
     guard needsNetwork else { return }
-    // The MDS may have run a change that is being retried; see `relay`.
-    waiting.limitStalls { [ticket = call.run.ticket, arguments = call.request.arguments] in
-      ticket?.isRetry == false || RelayedCompound(arguments)?.isChange != true
+    waiting.limitStalls { [reader, ticket = call.run.ticket, arguments = call.request.arguments] in
+      // The MDS may have run a change that is being retried; see `relay`.
+      guard ticket?.isRetry == false || RelayedCompound(arguments)?.isChange != true else {
+        return false
+      }
+      guard case .data(let read) = awaited else { return true }
+      return MonotonicClock.now() - reader.lastProgress(of: read) >= MountSession.stallTime
     } giveUp: { [self] in
       delay(&$0)
+    }
+  }
+
+  /// Makes a call fall back when its wait stops making progress. If a READ gave up while blocks
+  /// still arrive, the MDS would send its data twice over a link that is already the limit.
+  private func limitWait(of waiting: WaitingCall, for awaited: Awaited, _ context: Call.Context) {
+    let earliest = (context.loadedAt ?? context.began) + limits.preparation
+    let latest = context.began + limits.longestWait
+    let deadline: @Sendable () -> Instant = { [self] in
+      var deadline = earliest
+      if case .data(let read) = awaited {
+        deadline = max(deadline, reader.lastProgress(of: read) + limits.preparation)
+        if reader.awaitsPeers(read) { deadline += limits.chainWait }
+      }
+      return min(latest, deadline + control.slack)
+    }
+    waiting.resume(at: min(earliest, latest), postponedTo: deadline) { [self] call in
+      counters.timedOut.wrappingAdd(1, ordering: .relaxed)
+      divert(&call, .fallBack(.timeout))
     }
   }
 

@@ -49,6 +49,24 @@ import Testing
     }
   }
 
+  @Test("a fetch makes progress when another one succeeds, but not through failures or the disk")
+  func progress() async throws {
+    try await RunningExchange.with(Self.script()) { running in
+      let loads = running.exchange.loads
+      let waiting = running.key(1)
+      #expect(loads.addPrefetch(waiting, of: running.file))
+      loads.beginFetch(waiting, now: .zero)
+      let cached = LoadedBlock(bytes: ByteBuffer(), source: .disk)
+      for result in [Result.success(cached), .failure(BlockFailure.unavailable)] {
+        #expect(loads.addPrefetch(running.key(0), of: running.file))
+        loads.finish(running.key(0), result)
+        #expect(loads.lastProgress(of: waiting) == .zero)
+      }
+      _ = try await running.fetch(0)
+      #expect(try #require(loads.lastProgress(of: waiting)) > .zero)
+    }
+  }
+
   @Test("a peer lends data only to the member and for the digests that the MDS has signed")
   func loans() async throws {
     try await RunningExchange.with(Self.script()) { running in
