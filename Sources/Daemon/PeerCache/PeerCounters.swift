@@ -45,6 +45,8 @@ package final class PeerCounters: Sendable {
   package let signedGrants = Atomic<Int>(0)
   /// The number of READs that timed out waiting for a grant or blocks.
   package let timedOut = Atomic<Int>(0)
+  /// The number of blocks whose fetch waited for space in the write queue.
+  package let delayedBlocks = Atomic<Int>(0)
   /// `downloadedBytes` broken down by the sender's rack.
   private let downloadedByRack = Mutex<[String: Int]>([:])
   /// READ latency histograms, by the most distant source of each READ's data.

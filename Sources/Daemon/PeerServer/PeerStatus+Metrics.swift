@@ -180,6 +180,9 @@ extension PeerStatus {
         "cache_corrupt_blocks_total", "Corrupt blocks found in the disk cache.", .counter,
         Int(clamping: disk.corrupt)),
       .single(
+        "cache_delays_total", "Blocks whose fetch waited because the cache disk was too slow.",
+        .counter, counters.delayedBlocks.load(ordering: .relaxed)),
+      .single(
         "cache_drops_total", "Blocks not cached because the disk was full, failing or too slow.",
         .counter, Int(clamping: disk.drops)),
       .single(

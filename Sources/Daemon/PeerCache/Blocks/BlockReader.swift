@@ -17,6 +17,10 @@ import Swarm
 ///                                                       ▼
 ///                                   BlockExchange, which verifies and caches it ─▶ waiters
 package final class BlockReader: Sendable {
+  /// How long a reader's fetch may wait for space in the write queue. A longer time gets more blocks
+  /// onto a slow disk, and so to other peers; a shorter one lets the reader outrun that disk.
+  private static let backlogWait = Duration.milliseconds(500)
+
   package let blockBytes: Int
   package let memory: BlockMemory
   private let store: BlockStore
@@ -119,12 +123,14 @@ package final class BlockReader: Sendable {
     }
   }
 
-  /// Starts loading blocks that a reader is likely to need soon.
+  /// Starts loading blocks that a reader is likely to need soon. None is fetched while the disk
+  /// is behind.
   func prefetch(_ indices: [UInt32], of file: BlockFile) {
+    let mayFetch = !isDiskBehind
     var started: [BlockKey] = []
     for index in indices {
       let key = BlockKey(version: file.version, index: index)
-      guard !memory.contains(key), decompressesAhead || !isHeld(key) else { continue }
+      guard !memory.contains(key), isHeld(key) ? decompressesAhead : mayFetch else { continue }
       if exchange.loads.addPrefetch(key, of: file) { started.append(key) }
     }
     start(started, of: file)
@@ -143,7 +149,23 @@ package final class BlockReader: Sendable {
   }
 
   private func start(_ keys: [BlockKey], of file: BlockFile) {
-    exchange.fetch(keys.filter { !startFromCache($0, of: file) }, of: file)
+    let missing = keys.filter { !startFromCache($0, of: file) }
+    guard !missing.isEmpty, isDiskBehind else { return exchange.fetch(missing, of: file) }
+    exchange.counters.delayedBlocks.wrappingAdd(missing.count, ordering: .relaxed)
+    fetch(missing, of: file, by: MonotonicClock.now() + Self.backlogWait)
+  }
+
+  private var isDiskBehind: Bool { store.backlogBytes > memory.budget.backlogBytes }
+
+  /// Fetches blocks when the disk has caught up, or at a deadline.
+  private func fetch(_ keys: [BlockKey], of file: BlockFile, by deadline: Instant) {
+    exchange.control.loop.scheduleTask(in: .milliseconds(10)) { [self] in
+      // Without the blocks in transit, all waiting fetches would start together.
+      let coming = exchange.state.withLock { $0.exchange.wantedCount } * blockBytes
+      let isFull = store.backlogBytes + coming > memory.budget.backlogBytes
+      guard isFull, MonotonicClock.now() < deadline else { return exchange.fetch(keys, of: file) }
+      fetch(keys, of: file, by: deadline)
+    }
   }
 
   /// Starts loading a block from the local cache, and returns false if it is not there.

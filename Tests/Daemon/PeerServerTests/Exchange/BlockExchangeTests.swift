@@ -14,6 +14,7 @@ import TestPKI
 import TestSupport
 import Testing
 
+@testable import BlockStore
 @testable import PeerCache
 @testable import PeerServer
 @testable import TestMember
@@ -92,6 +93,32 @@ import Testing
         }.get()
         #expect(try BORROW1res(xdr: reply).pieces.count { $0.uncompressedBytes > 0 } == count)
       }
+    }
+  }
+
+  @Test("a full write queue stops prefetching, and only delays a reader")
+  func fullWriteQueue() async throws {
+    try await RunningExchange.with(Self.script()) { running in
+      let exchange = running.exchange
+      let reader = BlockReader(exchange: exchange)
+      exchange.store.writer.dispatchQueue.suspend()
+      var filler = StoredBlock(
+        encoding: .plain, uncompressedBytes: 1, bytes: ByteBuffer(bytes: [0]))
+      filler.bytes.reserveCapacity(16 << 20)
+      exchange.store.enqueue(filler, for: running.key(9))
+      reader.prefetch([1], of: running.file)
+      let result = await withCheckedContinuation { done in
+        reader.load([0], of: running.file) { done.resume(returning: $1) }
+      }
+      #expect(running.server.seen.withLock { $0.blocks } == [0])
+      exchange.store.writer.dispatchQueue.resume()
+      let block = try result.get()
+      #expect(block.source == .mds)
+      let delayed = exchange.counters.delayedBlocks.load(ordering: .relaxed)
+      #expect(delayed == 1)
+      await running.eventually { exchange.store.statistics.waitingBytes == 0 }
+      reader.prefetch([1], of: running.file)
+      await running.eventually { exchange.store.contains(running.key(1)) }
     }
   }
 
