@@ -72,12 +72,13 @@ let package = Package(
     .library("Sources/Cluster/ClusterRPC", ["ClusterWire", "GossipCipher", "NodeIdentity"]),
     .library("Sources/Cluster/ClusterNode", ["BlockCache", "ClusterRPC", "Swarm"]),
 
+    .target(name: "CMemoryLock", path: "Sources/Daemon/CMemoryLock"),
     .target(name: "CResources", path: "Sources/Daemon/CResources"),
     .library("Sources/Daemon/HTTPClient", [.nioCore, .nioHTTP1, .nioPosix, .nioSSL]),
     .library("Sources/Daemon/Etcd", ["HTTPClient"]),
     .library("Sources/Daemon/Settings", ["CResources", "Placement", .yams]),
     .library("Sources/Daemon/AdminAPI", ["HTTPClient", "Placement", "Telemetry"]),
-    .library("Sources/Daemon/Supervision", ["NFSv4", "RPC", "Settings"]),
+    .library("Sources/Daemon/Supervision", ["CMemoryLock", "NFSv4", "RPC", "Settings"]),
     .library(
       "Sources/Daemon/AdminServer",
       [

@@ -43,7 +43,7 @@ public struct RecentBlocks: Sendable {
     }
   }
 
-  private let limitBytes: Int
+  private var limitBytes: Int
   /// The minimum number of bytes charged for a block, which bounds the number of blocks.
   private let leastBytes: Int
   private var blocks: [BlockKey: (block: StoredBlock, insertion: Insertion, isSent: Bool)] = [:]
@@ -80,6 +80,16 @@ public struct RecentBlocks: Sendable {
     let insertion = Insertion(key: key, number: insertionCount, bytes: bytes)
     blocks[key] = (block, insertion, isSent: false)
     arrived.append(insertion)
+    return evict()
+  }
+
+  /// Changes the capacity, and returns the evicted blocks.
+  public mutating func setLimit(bytes: Int) -> [BlockKey] {
+    limitBytes = bytes
+    return evict()
+  }
+
+  private mutating func evict() -> [BlockKey] {
     var gone: [BlockKey] = []
     while let old = sent.takeOldest(beyond: limitBytes / 16)
       ?? arrived.takeOldest(beyond: limitBytes)

@@ -314,11 +314,13 @@ struct PeerProcess {
       let cacheDirectory = CacheDirectoryMonitor(
         path: settings.cache.path, exchange: exchange, identity: identity,
         service: reporter.status.service, problems: problems)
+      let memory = MemoryMonitor(exchange: exchange, threads: threads, problems: problems)
       let maintenance = control.repeating(every: .seconds(1)) {
         server.mounts.expire(now: MonotonicClock.now())
         exchange.maintainLinks()
         exchange.expire(now: MonotonicClock.now())
         server.reader.expire(now: MonotonicClock.now())
+        memory.tick(hasMounts: server.mounts.hasMounts)
         cacheDirectory.tick()
         mountPort.tick()
         ready.tick(now: MonotonicClock.now())

@@ -192,8 +192,9 @@ extension PeerStatus {
       .single(
         "memory_bytes", "Bytes of decompressed blocks in the memory cache.", .gauge, memory.bytes),
       .single(
-        "memory_limit_bytes", "Size limit of the memory cache (cache.memory_bytes).", .gauge,
-        settings.cache.memoryBytes),
+        "memory_limit_bytes",
+        "Size limit of the memory cache: cache.memory_bytes, or less while memory is short.",
+        .gauge, exchange.memory.limitBytes),
     ]
   }
 }

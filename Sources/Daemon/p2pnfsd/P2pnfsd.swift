@@ -251,6 +251,10 @@ struct P2pnfsd: AsyncParsableCommand {
   /// Runs this program as a child process under the watchdog.
   /// - Returns: the exit status.
   private func supervise(_ settings: NodeSettings) throws -> Int32 {
+    ResidentCode.allow()
+    // The service manager's watchdog would kill a supervisor that waits for its own code. The child
+    // has the same limit, and reports a failure.
+    try? ResidentCode.lock()
     IOFlusher.enable()
     ServiceManager.notify("STATUS=Starting")
     var arguments = CommandLine.arguments

@@ -83,6 +83,19 @@ import Testing
         """) == 42)
   }
 
+  @Test("only the readable parts of programs and libraries are locked in memory")
+  func residentCode() {
+    let maps = """
+      1000-2000 r--p 00000000 fe:00 7    /usr/bin/p2pnfsd (deleted)
+      2000-a000 r-xp 00001000 fe:00 7    /usr/bin/p2pnfsd (deleted)
+      a000-b000 ---p 00009000 fe:00 7    /usr/bin/p2pnfsd (deleted)
+      b000-c000 rw-p 00000000 00:00 0
+      c000-d000 r--s 00000000 fe:00 8    /var/lib/sss/mc/passwd
+      d000-e000 r-xp 00000000 00:00 0    [vdso]
+      """
+    #expect(ResidentCode.ranges(in: maps) == [0x1000..<0x2000, 0x2000..<0xa000])
+  }
+
   @Test("a missing executable causes a SupervisorError")
   func missing() {
     let supervisor = Supervisor(

@@ -50,7 +50,7 @@ import Testing
     "Etcd": ["HTTPClient"],
     "AdminAPI": ["HTTPClient", "Placement"],
     "AdminServer": ["AdminAPI", "CResources", "Placement", "Settings", "Swarm"],
-    "Supervision": ["RPC", "Settings"],
+    "Supervision": ["CMemoryLock", "RPC", "Settings"],
     "Origin": [
       "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
       "Coherence", "NFSServer", "NFSState", "Placement", "PosixVFS", "RPC", "Swarm", "VFS",

@@ -67,6 +67,8 @@ extension LongWritingTests {
         let capabilities = try await guest.check(
           "grep CapPrm /proc/$(pgrep -n -x p2pnfsd)/status")
         #expect(capabilities == "CapPrm:\t0000000000000000\n")
+        try await guest.check(
+          "until grep -E 'VmLck:.*[0-9]{5}' /proc/$(pgrep -n -x p2pnfsd)/status; do sleep 1; done")
         // With the default limits, the peer would rarely have to reclaim memory itself.
         try await guest.check(
           """

@@ -3,6 +3,7 @@ import NIOCore
 import ONCRPC
 import RPC
 import Support
+import Synchronization
 
 /// A peer's memory cache, and the division of the one budget for all block bytes in RAM.
 ///
@@ -15,7 +16,7 @@ public final class BlockMemory: Sendable {
     /// The limit of the memory cache: the setting, but at most half of what the process may use.
     package let cacheBytes: Int
     /// The limit of the `BufferPool`. Transfers need 32 MiB even without a memory cache.
-    public var poolBytes: Int { max(cacheBytes, 32 << 20) }
+    public fileprivate(set) var poolBytes: Int
     var recentBytes: Int { min(RecentBlocks.peerLimitBytes, poolBytes / 8 * 3) }
     package var writeQueueBytes: Int { min(160 << 20, poolBytes / 8 * 5) }
     /// The size of the write queue from which fetching slows down. The rest is for blocks in transit.
@@ -24,20 +25,44 @@ public final class BlockMemory: Sendable {
 
     public init(configuredBytes: Int) {
       cacheBytes = min(configuredBytes, MachineMemory.bytes.map { $0 / 2 } ?? .max)
+      poolBytes = max(cacheBytes, 32 << 20)
     }
+
+    /// Returns the pool's limit on a host that can spare `bytes` for it. Transfers get at least
+    /// 16 MiB, with which the write queue still holds whole batches.
+    func poolBytes(within bytes: Int) -> Int { min(poolBytes, max(bytes, 16 << 20)) }
   }
 
-  let budget: Budget
+  private let configured: Budget
+  private let poolBytes: Atomic<Int>
   private let shards: [TableLock<MemoryTier>]
 
-  var limitBytes: Int { budget.cacheBytes }
+  /// The current limits, which are below the configured ones while the host is short of memory.
+  var budget: Budget {
+    var budget = configured
+    budget.poolBytes = poolBytes.load(ordering: .relaxed)
+    return budget
+  }
+
+  /// The current limit of the memory cache.
+  package var limitBytes: Int { min(configured.cacheBytes, budget.poolBytes) }
 
   /// - Parameter limitBytes: `cache.memory_bytes`. A small cache uses a single shard.
   package init(limitBytes: Int) {
-    budget = Budget(configuredBytes: limitBytes)
-    let bytes = budget.cacheBytes
+    configured = Budget(configuredBytes: limitBytes)
+    poolBytes = Atomic(configured.poolBytes)
+    let bytes = configured.cacheBytes
     let count = bytes >= 256 << 20 ? 8 : bytes >= 64 << 20 ? 2 : 1
     shards = (0..<count).map { _ in TableLock(MemoryTier(limitBytes: bytes / count)) }
+  }
+
+  /// Lets the pool grow by at most `spareBytes`, or makes it shrink if that is negative.
+  /// - Returns: whether the budget has changed.
+  func fit(spareBytes: Int) -> Bool {
+    let bytes = configured.poolBytes(within: BufferPool.usedBytes + spareBytes)
+    guard poolBytes.exchange(bytes, ordering: .relaxed) != bytes else { return false }
+    BufferPool.setLimit(bytes: bytes)
+    return true
   }
 
   /// Evicts blocks until the pool is within its limit. Call it whenever a block has entered memory.

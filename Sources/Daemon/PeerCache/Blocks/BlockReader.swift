@@ -26,7 +26,7 @@ package final class BlockReader: Sendable {
   private let store: BlockStore
   private let exchange: BlockExchange
   private let threads: NIOThreadPool
-  private let decompressesAhead: Bool
+  private let predecompressBytes: Int
   private let readAhead: TableLock<ReadAhead>
 
   /// - Parameter predecompressBytes: the minimum memory cache size at which prefetching also
@@ -37,7 +37,7 @@ package final class BlockReader: Sendable {
     memory = exchange.memory
     store = exchange.store
     threads = exchange.threads
-    decompressesAhead = memory.limitBytes >= predecompressBytes
+    self.predecompressBytes = predecompressBytes
     readAhead = TableLock(ReadAhead(blockBytes: blockBytes))
   }
 
@@ -126,6 +126,7 @@ package final class BlockReader: Sendable {
   /// Starts loading blocks that a reader is likely to need soon. None is fetched while the disk
   /// is behind.
   func prefetch(_ indices: [UInt32], of file: BlockFile) {
+    let decompressesAhead = memory.limitBytes >= predecompressBytes
     let mayFetch = !isDiskBehind
     var started: [BlockKey] = []
     for index in indices {

@@ -237,6 +237,13 @@ package final class BlockExchange: Sendable {
     verifier?.expire(now: now)
   }
 
+  /// Adapts the memory for blocks to what the host can spare, which is negative in a shortage.
+  package func fitMemory(spareBytes: Int) {
+    guard memory.fit(spareBytes: spareBytes) else { return }
+    forget(recent.withLock { $0.setLimit(bytes: memory.budget.recentBytes) })
+    memory.shed()
+  }
+
   /// Calls `body` on the exchange with the lock held and returns its directives.
   func change(
     _ body: (inout Exchange, Instant) -> [ExchangeDirective]
