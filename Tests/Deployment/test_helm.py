@@ -105,9 +105,9 @@ def test_the_mds_has_the_capabilities_of_its_systemd_unit():
     assert set(mds["securityContext"]["capabilities"]["add"]) == set(needed) - {"NET_BIND_SERVICE"}
 
 
-def test_only_a_peer_that_relays_writes_has_a_capability():
-    for export, added in ("models", None), ("home", ["SYS_RESOURCE"]):
-        objects = render("--set", f"exports.{export}.options.serve.metadata=true")
+def test_only_a_peer_that_serves_mounts_has_a_capability():
+    for value, added in ("false", None), ("true", ["SYS_RESOURCE"]):
+        objects = render("--set", f"exports.models.options.serve.metadata={value}")
         peer = objects["DaemonSet", "p2pnfs-peer"]["spec"]["template"]["spec"]["containers"][0]
         assert peer["securityContext"]["capabilities"].get("add") == added
 

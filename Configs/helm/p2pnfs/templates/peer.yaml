@@ -3,10 +3,10 @@
 {{- $mdsAddress := printf "$(%s_MDS_SERVICE_HOST)" (upper $name | replace "-" "_") }}
 {{- $krb5Conf := get .Values.kerberos.files "krb5.conf" }}
 {{- $labels := include "p2pnfs.podLabels" (list . "peer") }}
-{{- /* A peer that relays writes needs the capability for PR_SET_IO_FLUSHER. */}}
+{{- /* A peer that serves mounts needs the capability to lock its code in memory, and for PR_SET_IO_FLUSHER. */}}
 {{- $privileges := list . 990 }}
 {{- range .Values.exports }}
-{{- if and (include "p2pnfs.isWritable" .) (regexMatch `[".]metadata":true` (toJson .options)) }}
+{{- if regexMatch `[".]metadata":true` (toJson .options) }}
 {{- $privileges = list $ 990 "SYS_RESOURCE" }}
 {{- end }}
 {{- end }}
