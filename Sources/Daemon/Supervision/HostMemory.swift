@@ -6,7 +6,7 @@ package struct HostMemory: Equatable, Sendable {
   let availableBytes: Int
 
   /// The available memory beyond a reserve, which is negative if memory is short. A larger reserve
-  /// absorbs faster allocations of other programs; a smaller one leaves the peer more for its cache.
+  /// absorbs faster allocations of other programs; a smaller one leaves more for the cache.
   package var spareBytes: Int { availableBytes - min(totalBytes / 4, 512 << 20) }
 
   package var isShort: Bool { spareBytes < 0 }

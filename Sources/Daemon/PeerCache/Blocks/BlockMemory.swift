@@ -19,7 +19,7 @@ public final class BlockMemory: Sendable {
     public fileprivate(set) var poolBytes: Int
     var recentBytes: Int { min(RecentBlocks.peerLimitBytes, poolBytes / 8 * 3) }
     package var writeQueueBytes: Int { min(160 << 20, poolBytes / 8 * 5) }
-    /// The size of the write queue from which fetching slows down. The rest is for blocks in transit.
+    /// Fetching slows down at this size of the write queue. The rest is for blocks in transit.
     var backlogBytes: Int { writeQueueBytes / 8 * 5 }
     var windowBytes: Int { poolBytes / 4 }
 

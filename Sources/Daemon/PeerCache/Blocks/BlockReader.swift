@@ -17,7 +17,7 @@ import Swarm
 ///                                                       ▼
 ///                                   BlockExchange, which verifies and caches it ─▶ waiters
 package final class BlockReader: Sendable {
-  /// How long a reader's fetch may wait for space in the write queue. A longer time gets more blocks
+  /// How long a reader's fetch may wait for the write queue. A longer time gets more blocks
   /// onto a slow disk, and so to other peers; a shorter one lets the reader outrun that disk.
   private static let backlogWait = Duration.milliseconds(500)
 
