@@ -133,7 +133,9 @@ import Testing
     let old = try first.tree.change(of: first.file)
     try first.tree.silentChanges.endVersion(of: first.file)
     #expect(try first.tree.change(of: first.file) > old)
+    let stopped = HostClock.change()
     let second = try start()
+    #expect(try second.tree.version(of: second.file).changedAt > stopped)
     #expect(try second.tree.change(of: second.file) == first.tree.change(of: first.file))
   }
 

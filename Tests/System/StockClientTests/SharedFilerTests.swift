@@ -267,7 +267,16 @@ extension WaitingClients {
       let client = bed.clients[0]
       try await client.mountFromPeer(bed.mds.address, path: path, at: "/mnt" + path)
       // The path is absolute, so any share can be the working directory.
-      try await bed.readFromPeer("cat /mnt\(path)/*", in: bed.shares[0])
+      let script = "cat /mnt\(path)/*"
+      // Peers get files on ramfs only if the kernel has leases there.
+      let lease = "import fcntl; fcntl.fcntl(0, fcntl.F_SETLEASE, fcntl.F_RDLCK)"
+      if path == "/ramfs",
+        try await bed.mds.run("python3 -c '\(lease)' < /mnt/ramfs/old").error.contains("Errno 22")
+      {
+        #expect(try await bed.seen(script, in: bed.shares[0]) == "old\n")
+      } else {
+        try await bed.readFromPeer(script, in: bed.shares[0])
+      }
       try await bed.mds.check("echo new > /mnt\(path)/new")
       try await eventually("the file is found", within: .seconds(10)) {
         try await client.dropCaches()

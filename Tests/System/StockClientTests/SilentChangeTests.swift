@@ -3,11 +3,11 @@ import Lab
 import Testing
 
 extension SharedCluster {
-  /// Mounts a tmpfs, an overlay and a thin volume below the export, for the MDS alone.
+  /// Mounts a tmpfs, two overlays and a thin volume below the export, for the MDS alone.
   fileprivate static func withFileSystems(mountsPeers: Bool) -> Self {
     let script = """
       set -e
-      mkdir -p "$0.parts"; cd "$0.parts"; mkdir pool layers "$0/tmpfs" "$0/overlay" "$0/thin"
+      mkdir -p "$0.parts"; cd "$0.parts"; mkdir pool layers "$0/tmpfs" "$0/thin"
       mount -t tmpfs -o mode=755 none "$0/tmpfs"
       mount -t tmpfs -o size=16m none pool
       for image in layers.image pool/image; do
@@ -15,8 +15,12 @@ extension SharedCluster {
       done
       mount -o loop layers.image layers
       mount -o loop pool/image "$0/thin"
-      mkdir layers/l layers/u layers/w
-      d=$PWD/layers; mount -t overlay -o lowerdir=$d/l,upperdir=$d/u,workdir=$d/w none "$0/overlay"
+      overlay() {
+        mkdir -p $1/l $1/u $1/w $2
+        mount -t overlay -o lowerdir=$1/l,upperdir=$1/u,workdir=$1/w none $2
+      }
+      overlay $PWD/layers "$0/overlay"
+      overlay $PWD/pool "$0/unshared"
       exec "$@"
       """
     return SharedCluster(
@@ -72,7 +76,8 @@ extension WaitingClients {
       try await cluster.onHost(
         """
         \(enter); umask 022
-        for f in \(Self.files); do head -c 500K /dev/urandom > $f; done
+        echo small > unshared/small
+        for f in \(Self.files) unshared/f; do head -c 500K /dev/urandom > $f; done
         head -c 1548K /dev/zero >> thin/f; sync -f thin
         fallocate --dig-holes \(pool)/image; cat /dev/zero > \(pool)/filler
         ! dd if=/dev/urandom of=thin/f bs=1M seek=1 count=1 conv=notrunc,fsync && rm \(pool)/filler
@@ -100,6 +105,10 @@ extension WaitingClients {
         return seen == expected
       }
       #expect(seen == expected)
+      // Peers are refused these files, so clients must get them from the MDS.
+      let refused = "md5sum unshared/*"
+      let stored = try await cluster.onHost("\(enter); \(refused)")
+      #expect(try await cluster.seen(refused, by: second, in: ".") == stored)
     }
 
     private func changeUnderLock() async throws {

@@ -318,7 +318,7 @@ package final class BlockExport: Sendable {
     if storesManifest, manifests?.insert(manifest, of: first.version) == false {
       mismatches.add(1)
       for file in files {
-        try? tree.silentChanges.endVersion(of: tree.objectUnchecked(file))
+        _ = try? tree.silentChanges.endVersion(of: tree.objectUnchecked(file))
         directories?.suspect(file: file)
       }
       throw .gone

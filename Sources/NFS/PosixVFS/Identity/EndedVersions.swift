@@ -18,17 +18,17 @@ final class EndedVersions: Sendable {
       var ctime: Changeid4
     }
 
-    private struct Period: Codable, Hashable {
+    fileprivate struct Period: Codable, Hashable {
       var ctimes: ClosedRange<Changeid4>
       var count: UInt64
     }
 
     private var files: [Version: UInt64] = [:]
-    private var periods: [Period] = []
+    fileprivate var periods: [Period] = []
     /// Whether peers may have blocks from the file system.
     var isShared = false
-    /// The earliest ctime of a file whose write-back may have failed.
-    var lostSince: Changeid4?
+    /// The time during which write-backs may have failed.
+    var losses: ClosedRange<Changeid4>?
 
     var size: Int { files.count + periods.count }
 
@@ -36,6 +36,11 @@ final class EndedVersions: Sendable {
       periods.reduce(files[Version(inode: inode, ctime: ctime)] ?? 0) {
         $0 &+ ($1.ctimes.contains(ctime) ? $1.count : 0)
       }
+    }
+
+    /// Whether a file may have cached pages that the disk lacks. A later change keeps such pages.
+    func mayHaveLostPages(_ status: FileStatus) -> Bool {
+      losses.map { status.change >= $0.lowerBound && status.btime.change <= $0.upperBound } ?? false
     }
 
     mutating func end(inode: UInt64, ctime: Changeid4) {
@@ -60,10 +65,13 @@ final class EndedVersions: Sendable {
   private let state: Mutex<(table: Table, isStored: Bool)>
   /// Lets the usual lookup skip the lock.
   private let isEmpty: Atomic<Bool>
+  private let hasNewPeriod = Atomic(false)
+  /// When this process began to use the table, in the format of a change attribute.
+  let loadedAt = HostClock.change()
 
-  init(_ stored: Table) {
-    state = Mutex((stored, true))
-    isEmpty = Atomic(stored.size == 0)
+  init(_ table: Table, isStored: Bool) {
+    state = Mutex((table, isStored))
+    isEmpty = Atomic(table.size == 0)
   }
 
   var table: Table { state.withLock { $0.table } }
@@ -79,11 +87,16 @@ final class EndedVersions: Sendable {
 
   func update(_ body: (inout Table) -> Void) {
     state.withLock { state in
+      let periods = state.table.periods
       body(&state.table)
+      if state.table.periods != periods { hasNewPeriod.store(true, ordering: .releasing) }
       state.isStored = false
       isEmpty.store(state.table.size == 0, ordering: .releasing)
     }
   }
+
+  /// Returns whether the versions of a whole period have ended since the last call.
+  func takeNewPeriod() -> Bool { hasNewPeriod.exchange(false, ordering: .acquiringAndReleasing) }
 
   func recordStored(_ table: Table) { state.withLock { $0.isStored = $0.table == table } }
 }

@@ -186,9 +186,10 @@ final class FileSystemGenerations: Sendable {
   private static func resume(_ stored: EndedVersions.Table?, on type: FileSystemType)
     -> EndedVersions
   {
-    let ended = EndedVersions(stored ?? EndedVersions.Table())
-    if type.isInMemory, stored?.isShared == true { ended.update { $0.end(0...(.max)) } }
-    return ended
+    var table = stored ?? EndedVersions.Table()
+    let wasWatched = type.isInMemory && table.isShared
+    if wasWatched { table.end(0...(.max)) }
+    return EndedVersions(table, isStored: !wasWatched)
   }
 
   /// The number of entries in all ``EndedVersions`` at the last attempt to store them.

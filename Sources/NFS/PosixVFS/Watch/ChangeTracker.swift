@@ -194,11 +194,14 @@ final class ChangeTracker: Sendable {
       mount.remote != nil
       ? change == status.change
       : isSettled(status, mount) || mount.isLocal && isFinished(status, file)
+    // It is not stored when a version ended, so a reclaimed delegation may predate that.
+    let ended = mount.generation.ended
+    let endedAt = ended.count(of: status) > 0 ? ended.loadedAt : 0
     return ContentVersion(
       change: mount.generation.changeAttribute(change, of: status), size: status.size,
       isSettled: hasSettled && !mount.generation.isOverwritten,
       hasName: status.nlink > 0,
-      changedAt: max(mount.remote == nil ? change : status.change, mount.servedSince))
+      changedAt: max(mount.remote == nil ? change : status.change, mount.servedSince, endedAt))
   }
 
   /// Ends the shared version of a file on tmpfs that has a writer. See ``CloseWatch``.

@@ -23,6 +23,9 @@ public final class SilentChanges: Sendable {
     /// The uptime in seconds at which the next flush is due; nil if none is needed.
     var due: Int64?
     var isRunning = false
+    /// The mount's root, if there is no `handleMount`. A descriptor reports the errors since it
+    /// was opened, even if other programs have seen them.
+    var root: Descriptor?
     var delaySeconds = SilentChanges.flushDelaySeconds
 
     mutating func request() { due = due ?? HostClock.uptime + delaySeconds }
@@ -38,7 +41,8 @@ public final class SilentChanges: Sendable {
   private let storage: StableStorage
   private let closes: CloseWatch
   private let problems: ProblemTracker
-  private let hasEndedPeriod = Atomic(false)
+  /// The value of `StableStorage.lossCount` at the last tick.
+  private let knownLosses = Atomic<UInt32>(0)
 
   init(
     host: HostFiles, registry: ExportRegistry, generations: FileSystemGenerations,
@@ -67,7 +71,7 @@ public final class SilentChanges: Sendable {
     }
     let count = ended.count(of: status)
     if count > 0 || mount.type.isInMemory, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
-    guard count > 0 || status.change >= ended.table.lostSince ?? .max else { return }
+    guard count > 0 || ended.table.mayHaveLostPages(status) else { return }
     // The cached pages may differ from what the disk or the filer has.
     file.backing.rereadVersion.withLock { version in
       if version != status.change &+ count { Linux.dropPages(of: file.descriptor) }
@@ -95,7 +99,7 @@ public final class SilentChanges: Sendable {
       if try storage.writeBack(file.descriptor) { return }
       if isRecent { try storage.synchronize(file.descriptor) }
     } catch {
-      endVersion(status, on: mount)
+      _ = endVersion(status, on: mount)
       throw error
     }
     // A ctime without nanoseconds comes from an image in a lower layer.
@@ -115,17 +119,19 @@ public final class SilentChanges: Sendable {
   /// Gives a regular file a new change attribute, because its contents may have changed. Blocks on
   /// the file system and the state store.
   /// - Throws: I/O errors, or the status that OPEN returns for another type of object.
-  public func endVersion(of object: PosixObject) throws(Nfsstat4) {
+  /// - Returns: whether the new attribute is stored. If not, that is reported and tried again.
+  @discardableResult
+  public func endVersion(of object: PosixObject) throws(Nfsstat4) -> Bool {
     let file = try object.regularFile()
     if let opened = try? host.reopenAsReader(file, flags: O_RDONLY | FileOpener.openFlags) {
       Linux.dropPages(of: opened)
     }
-    endVersion(try host.status(of: file.descriptor), on: file.mount)
+    return endVersion(try host.status(of: file.descriptor), on: file.mount)
   }
 
-  private func endVersion(_ status: FileStatus, on mount: FileSystemMount) {
+  private func endVersion(_ status: FileStatus, on mount: FileSystemMount) -> Bool {
     mount.generation.ended.update { $0.end(inode: status.ino, ctime: status.change) }
-    save()
+    return save()
   }
 
   /// Starts the flushes that are due and stores the ended versions. Call it about once a second.
@@ -133,9 +139,14 @@ public final class SilentChanges: Sendable {
   /// - Returns: whether many versions may have ended since the last call.
   public func tick() -> Bool {
     closes.readEvents()
+    let losses = storage.lossCount
+    let hasNewLoss = knownLosses.exchange(losses, ordering: .relaxed) != losses
+    var hasNewPeriod = false
     for export in registry.exports {
       for mount in export.knownMounts {
+        if mount.generation.ended.takeNewPeriod() { hasNewPeriod = true }
         let isDue = mount.flushes.withLock { flushes in
+          if hasNewLoss, flushes.due != nil { flushes.due = 0 }
           guard !flushes.isRunning, flushes.due ?? .max <= HostClock.uptime else { return false }
           flushes.isRunning = true
           flushes.due = nil
@@ -145,7 +156,7 @@ public final class SilentChanges: Sendable {
       }
     }
     save()
-    return hasEndedPeriod.exchange(false, ordering: .acquiringAndReleasing)
+    return hasNewPeriod
   }
 
   /// Flushes a file system. If it has lost data, ends all versions since the previous flush.
@@ -158,26 +169,28 @@ public final class SilentChanges: Sendable {
     let covered = HostClock.change(secondsAgo: SettlingClock.settlingNanoseconds / 1_000_000_000)
     let root =
       mount.handleMount
+      ?? mount.flushes.withLock { $0.root }
       ?? (try? host.reopen(mount.root, flags: O_RDONLY | FileOpener.openFlags, as: nil))
     do throws(Errno) {
       if let root { try Linux.synchronizeFileSystem(of: root) }
     } catch {
       storage.recordLoss()
       let start = mount.flushes.withLock { $0.cleanBefore }
+      let end = max(start, HostClock.change())
       mount.generation.ended.update { table in
-        table.lostSince = min(start, table.lostSince ?? .max)
-        table.end(start...max(start, HostClock.change()))
+        table.losses = min(start, table.losses?.lowerBound ?? .max)...end
+        table.end(start...end)
       }
       save()
-      hasEndedPeriod.store(true, ordering: .releasing)
       problems.report(
         Problem(.writeBackFailed, subject: export.definition.path, detail: error.text))
     }
     mount.flushes.withLock { flushes in
       flushes.isRunning = false
+      flushes.root = root
       if root == nil { flushes.request() } else { flushes.cleanBefore = covered }
-      // A busy disk spends at most a fifth of its time on these flushes.
-      flushes.delaySeconds = max(Self.flushDelaySeconds, 4 * (HostClock.uptime - began))
+      // A slow flush is repeated less often.
+      flushes.delaySeconds = min(60, max(Self.flushDelaySeconds, 4 * (HostClock.uptime - began)))
       if flushes.due != nil { flushes.due = HostClock.uptime + flushes.delaySeconds }
     }
   }
