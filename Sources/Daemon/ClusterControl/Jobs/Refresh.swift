@@ -15,15 +15,11 @@ struct Refresh {
     let operations = service.operations
     // Wait until the kernel's cached attributes are newer than this request.
     try? await Task.sleep(for: REVALIDATE1args.cacheTime)
-    let real = try await threads.run(for: [path]) { () throws(AdminRefusal) in
+    let (real, file) = try await threads.run(for: [path]) {
+      () throws(AdminRefusal) -> (String, EndedFile?) in
+      let found: (object: PosixObject, path: String)
       do throws(Nfsstat4) {
-        let (object, real) = try operations.fileSystem.paths.follow(path)
-        if object.type == .NF4REG {
-          try operations.fileSystem.silentChanges.endVersion(of: object)
-          operations.serverState.observe(.max, of: object.handle)
-          service.blocks.directories?.suspect(file: object.handle)
-        }
-        return real
+        found = try operations.fileSystem.paths.follow(path)
       } catch {
         // The filer may hide the path from this server.
         let names = path.split(separator: "/")
@@ -34,22 +30,45 @@ struct Refresh {
         guard error != .NFS4ERR_NOENT else {
           throw .absent("\(path): no such file; if it was removed, refresh its directory")
         }
-        return path
+        return (path, nil)
       }
+      guard found.object.type == .NF4REG else { return (found.path, nil) }
+      return (found.path, try Self.endVersion(of: found.object, in: operations))
     }.get()
     let entries = Set([path, real]).flatMap { service.blocks.directories?.refresh($0) ?? [] }
     // This outlasts a short lease, and ends before the command gives up.
     for _ in 0..<70 {
       let now = operations.currentTime
-      if operations.directories.withLog({ log in
+      let isAcknowledged = operations.directories.withLog { log in
         entries.allSatisfy { log.isAcknowledged($0, now: now) }
-      }) {
-        return
       }
+      let isRevoked = operations.withState { state in
+        file.map { !state.index.files.hasGrants($0.handle, otherThan: $0.change) } ?? true
+      }
+      if isAcknowledged, isRevoked { return }
       try? await Task.sleep(for: .milliseconds(100))
     }
     throw .conflict(
       "a peer does not respond, and may serve old data until its lease ends; see 'p2pnfs peers'"
     )
+  }
+
+  /// A file and its new change attribute.
+  private typealias EndedFile = (handle: NfsFh4, change: Changeid4)
+
+  /// Gives a file a new version, and starts to end the peers' rights to the old one.
+  private static func endVersion(
+    of file: PosixObject, in operations: MetadataOperations<PosixTree>
+  ) throws(AdminRefusal) -> EndedFile {
+    let tree = operations.fileSystem
+    let mask = Bitmap4(attributes: [FATTR4.CHANGE, FATTR4.FILEID])
+    guard (try? tree.silentChanges.endVersion(of: file)) == true,
+      let attributes = try? tree.attributes(of: file, mask: mask),
+      let change = attributes.change, let fileid = attributes.fileid
+    else { throw .conflict("the MDS cannot record a new version of the file; see 'p2pnfs status'") }
+    operations.serverState.observe(change, of: file.handle)
+    let now = operations.currentTime
+    operations.directories.logging { $0.log(describing: [fileid], now: now) }
+    return (file.handle, change)
   }
 }

@@ -601,7 +601,7 @@ package final class DirectoryExport: Sendable {
 
   /// Schedules a check of the objects that list a file, because a peer has an outdated version of
   /// it. May block.
-  package func suspect(file: NfsFh4) {
+  func suspect(file: NfsFh4) {
     let (tree, mask) = (operations.fileSystem, Bitmap4(attributes: [FATTR4.FILEID]))
     guard table.withLock({ !$0.distributed.isEmpty }),
       let fileid = try? tree.attributes(of: tree.objectUnchecked(file), mask: mask).fileid

@@ -113,8 +113,10 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Whether a data server has a grant on a file, or has yet to acknowledge its revocation.
-  public func hasGrants(_ file: NfsFh4) -> Bool {
-    files[file].map { !$0.grants.ids.isEmpty || !$0.grants.revocations.isEmpty } ?? false
+  /// - Parameter change: a version whose grants do not count.
+  public func hasGrants(_ file: NfsFh4, otherThan change: Changeid4? = nil) -> Bool {
+    guard let state = files[file], change == nil || state.served != change else { return false }
+    return !state.grants.ids.isEmpty || !state.grants.revocations.isEmpty
   }
 
   /// Whether only an idle open has waited for the file, and its recalls are complete.
