@@ -31,7 +31,7 @@ struct SecurityAttributes {
     var names: [String] = []
     if mount?.type == .nfs {
       // Listing them would cost a request, and NFS has no other kinds of ACL.
-      let hasLabels = mount?.info?.superblockOptions.contains("seclabel") == true
+      let hasLabels = mount?.info?.superblockOptions.contains("seclabel") ?? true
       names = Self.comparable.filter { $0.hasPrefix("system.") ? acls == nil : hasLabels }
       values = acls ?? [:]
     } else {
