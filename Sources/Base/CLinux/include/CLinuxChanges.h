@@ -232,15 +232,6 @@ static inline int clinux_is_lease_awaited(int fd) {
   return fcntl(fd, clinux_get_lease) != F_RDLCK;
 }
 
-// Returns whether any process has the file open or mapped for writing, by trying to take a lease
-// and releasing it immediately. SIGIO must be ignored, because an open in between raises it.
-// Returns 0 if leases are not supported.
-static inline int clinux_is_open_for_writing(int fd) {
-  if (fcntl(fd, clinux_set_lease, F_RDLCK) != 0) return errno == EAGAIN;
-  clinux_give_lease_back(fd);
-  return 0;
-}
-
 // Extended attributes by path, following symbolic links. Intended for /proc/self/fd/N.
 static inline long clinux_getxattr(
     const char *path, const char *name, void *value, size_t bytes) {
