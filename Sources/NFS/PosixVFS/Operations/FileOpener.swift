@@ -108,8 +108,9 @@ final class FileOpener: Sendable {
     guard backing.mount.type == .nfs, let user = file.writer,
       (try? host.lastSeenStatus(of: file.descriptor).uid) != user.uid
     else { return true }
-    return (try? host.isAccessible(file.descriptor, on: backing.mount, mode: R_OK, to: user))
-      == true
+    return [R_OK, X_OK].contains {
+      (try? host.isAccessible(file.descriptor, on: backing.mount, mode: $0, to: user)) == true
+    }
   }
 
   /// Opens a file with a descriptor of its own. On a remote mount, the server also reads through

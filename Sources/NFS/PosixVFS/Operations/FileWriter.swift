@@ -200,7 +200,13 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     if slice == 0 { return 0 }
     let size = try host.status(of: source.descriptor).size
     if sourceOffset >= size { return 0 }
+    let mayUseCache = opener.mayReadCachedPages(of: source)
     let copied = try changingContent(of: target) { () throws(Errno) in
+      guard mayUseCache else {
+        return try source.backing.bypassingCache(of: reading) { () throws(Errno) in
+          try Self.copyThroughBuffer(from: reading, at: from, to: writing, at: to, count: slice)
+        }
+      }
       do throws(Errno) {
         let copied = try Linux.copy(from: reading, at: from, to: writing, at: to, count: slice)
         if copied > 0 { return copied }
