@@ -196,12 +196,13 @@ package final class HostFiles: Sendable {
 
   /// Returns an object's extended attributes, with the values of those that can affect its
   /// permissions.
-  func securityAttributes(of file: Descriptor, _ status: FileStatus, in export: Export)
-    throws(Nfsstat4) -> SecurityAttributes
-  {
+  /// - Parameter isForAllUsers: whether the result replaces the check of each user.
+  func securityAttributes(
+    of file: Descriptor, _ status: FileStatus, in export: Export, isForAllUsers: Bool = false
+  ) throws(Nfsstat4) -> SecurityAttributes {
     let mount = export.mount(kernelID: status.mnt_id)
     // A file that is a class of its own inherits no verdict from an outdated ACL.
-    let filer = export.definition.checksEachFile ? nil : mount?.filerACLs
+    let filer = export.definition.checksEachFile && !isForAllUsers ? nil : mount?.filerACLs
     do throws(Errno) {
       return try asReader(of: file) { () throws(Errno) in
         try SecurityAttributes(of: file, on: mount, acls: filer?.values(of: file, status))

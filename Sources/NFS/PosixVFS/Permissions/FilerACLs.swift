@@ -70,7 +70,7 @@ final class FilerACLs: Sendable {
   }
 
   private func version(_ status: FileStatus) -> RemoteMount.Version? {
-    guard isVersion3 || !status.isDirectory else { return nil }
+    guard status.type != .NF4LNK, isVersion3 || !status.isDirectory else { return nil }
     var sinceBoot = timespec()
     clock_gettime(CLOCK_BOOTTIME, &sinceBoot)
     return remote.version(status, ifChangedWithin: .seconds(sinceBoot.tv_sec))

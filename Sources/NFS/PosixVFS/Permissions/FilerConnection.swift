@@ -100,15 +100,19 @@ struct FilerConnection: Sendable {
       $0.append(PUTFH.self, PUTFH4args(object: handle))
       $0.append(GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.ACL])))
     }
+    let found: Fattr4
     do {
       _ = try results.next(PUTFH.self)
-      let found = try results.next(GETATTR.self).objAttributes
-      guard found.attrmask.contains(bit: FATTR4.ACL) else { return [:] }
-      return ["system.nfs4_acl": Array(found.attrVals.readableBytesView)]
+      found = try results.next(GETATTR.self).objAttributes
     } catch {
       guard case .status(let status, _) = error else { throw error }
       throw Refusal(status: UInt32(status.rawValue))
     }
+    // The file system has ACLs, so the filer is hiding this one from this user.
+    guard found.attrmask.contains(bit: FATTR4.ACL) else {
+      throw Refusal(status: UInt32(Nfsstat4.NFS4ERR_ACCESS.rawValue))
+    }
+    return ["system.nfs4_acl": Array(found.attrVals.readableBytesView)]
   }
 
   /// GETACL of the NFS_ACL program, version 3 (draft-ietf-nfsv4-nfs-acl).

@@ -36,10 +36,15 @@ extension WorldRights {
     self.init(mode: UInt32(status.mode), acls: [:])
     // An ACL can only remove rights, and that of a private object may be unreadable.
     guard !isEmpty, status.type != .NF4LNK else { return }
-    let acls = try host.securityAttributes(of: file, status, in: export).values.filter {
-      $0.key.hasPrefix("system.")
+    do throws(Nfsstat4) {
+      let all = try host.securityAttributes(of: file, status, in: export, isForAllUsers: true)
+      let acls = all.values.filter { $0.key.hasPrefix("system.") }
+      self = WorldRights(mode: UInt32(status.mode), acls: acls)
+    } catch {
+      // Such an export works without ACLs, by treating the object as private.
+      guard error == .NFS4ERR_ACCESS, export.definition.checksEachFile else { throw error }
+      self = []
     }
-    self = WorldRights(mode: UInt32(status.mode), acls: acls)
   }
 
   /// The mode already covers the owner, the mask and others.
