@@ -72,7 +72,7 @@ struct RangeLocker: ByteRangeLocking {
       let flags = mode | FileOpener.openFlags
       if let opened = try? host.reopen(file.backing, flags: flags, as: file.writer) {
         let holder = PosixFile(
-          opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : [],
+          opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : .read,
           writer: file.writer, opener: opener)
         return PosixRangeLocks(opened, file: holder, remote: remote)
       }
@@ -103,8 +103,8 @@ struct RangeLocker: ByteRangeLocking {
   /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
   func lockedFile(of holder: any RangeLockHolder, for file: PosixFile) -> PosixFile? {
     // A process can use the opens of several users, and the filer must see the right one.
-    guard file.writing != nil, let locked = (holder as? PosixRangeLocks)?.file,
-      locked.access.contains([.read, .write]), locked.writer?.uid == file.writer?.uid
+    guard let locked = (holder as? PosixRangeLocks)?.file,
+      locked.access.isSuperset(of: file.access), locked.writer?.uid == file.writer?.uid
     else { return nil }
     return locked
   }
