@@ -55,7 +55,7 @@ import Testing
     #expect(try tree.content(file, for: reader) == "content")
   }
 
-  @Test("manage_gids replaces the groups, squashes group 0, and refuses if the lookup fails")
+  @Test("manage_gids replaces the groups, squashes group 0, and delays if the lookup fails")
   func manageGroups() throws {
     var definition = ExportDefinition(path: fixture.export, pseudo: "/", anonymousGID: 78)
     definition.managesGroups = true
@@ -67,7 +67,7 @@ import Testing
       limits: limits, problems: problems, failure: .groupLookupFailed, subject: { "\($0)" },
       lookup: { $0 == 1000 ? [0, 5] : nil })
     let accounts = NameService(problems: problems, keytab: nil, groups: groups)
-    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try export.identity(of: bob, accounts: accounts) }
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try export.identity(of: bob, accounts: accounts) }
     let identity = try export.identity(of: alice, accounts: accounts)
     #expect(identity == CallerIdentity(uid: 1000, gid: 1000, groups: [78, 5]))
   }

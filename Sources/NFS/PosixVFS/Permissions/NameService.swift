@@ -10,7 +10,7 @@ import VFS
 extension Problem.Kind {
   static let groupLookupFailed = Problem.Kind(
     .nameLookupFailed,
-    summary: "cannot look up a user's groups for manage_gids, so that user is refused")
+    summary: "cannot look up a user's groups for manage_gids, so that user's calls wait")
   static let nameLookupFailed = Problem.Kind(
     .nameLookupFailed, summary: "cannot look up a Kerberos principal or the name of an owner")
 }
@@ -54,12 +54,12 @@ public final class NameService: Sendable {
   }
 
   /// Returns a caller's IDs before squashing, or `none` for the anonymous user.
-  /// - Throws: NFS4ERR_DELAY during the lookup, or NFS4ERR_ACCESS if it fails.
+  /// - Throws: NFS4ERR_DELAY during the lookup, or NFS4ERR_ACCESS if that of a Kerberos user fails.
   func user(_ caller: Caller, managesGroups: Bool) throws(Nfsstat4) -> RPCPrincipal {
     switch caller.principal {
     case .sys(let uid, let gid, _) where managesGroups:
-      // A missing group can add rights, as with mode 0604.
-      guard let gids = try groups.value(for: uid) else { throw .NFS4ERR_ACCESS }
+      // A missing group can add rights, as with mode 0604. A refusal would lose cached writes.
+      guard let gids = try groups.value(for: uid) else { throw .NFS4ERR_DELAY }
       return .sys(uid: uid, gid: gid, gids: gids)
     case .kerberos(let principal):
       guard let user = try users.value(for: principal.name) else { throw .NFS4ERR_ACCESS }
