@@ -19,7 +19,7 @@ final class ReadyLine: Sendable {
       case .report: "the MDS has not answered this peer's report with its rules"
       case .probe: "the MDS has not verified this peer's addresses"
       case .keytab: "this peer has not read its keytab"
-      case .mounts: "the MDS does not know whether this peer accepts mounts"
+      case .mounts: "the port for mounts is not open, or the MDS has not been told of it"
       }
     }
   }

@@ -115,7 +115,8 @@ package final class MountPort: Sendable {
       let sockets = [main ?? node?.socket, loopback?.listening.socket].compactMap { $0 }
       mounts.setListeners(sockets)
       keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? sockets : [])
-      if lease.hasSentMode { onSettled() }
+      let blocksMounts = loopback == nil && retryAt != .zero && mounts.hasMounts
+      if lease.hasSentMode, !blocksMounts { onSettled() }
     }
     mounts.setListeners([])
     await node?.listener.close()
