@@ -151,7 +151,10 @@ package final class BlockReader: Sendable {
 
   private func start(_ keys: [BlockKey], of file: BlockFile) {
     let missing = keys.filter { !startFromCache($0, of: file) }
-    guard !missing.isEmpty, isDiskBehind else { return exchange.fetch(missing, of: file) }
+    // A program that reads small files in turn would wait for each, and spare the disk little.
+    guard !missing.isEmpty, file.size > 64 << 10, isDiskBehind else {
+      return exchange.fetch(missing, of: file)
+    }
     exchange.counters.delayedBlocks.wrappingAdd(missing.count, ordering: .relaxed)
     fetch(missing, of: file, by: MonotonicClock.now() + Self.backlogWait)
   }
