@@ -44,7 +44,7 @@ final class MemoryMonitor: Sendable {
       problems.report(Problem(.codeNotLocked, subject: "this host", detail: error))
     }
     // The memory cache makes up for the reserve at the next tick.
-    if IOFlusher.isEnabled, MemoryReserve.isEmpty, !host.isShort {
+    if IOFlusher.isEnabled, MemoryReserve.isEmpty, !host.isShort || host.availableBytes > 96 << 20 {
       threads.submit { _ in MemoryReserve.fill() }
     }
   }
