@@ -32,8 +32,8 @@ public final class DistributedFiles: Sendable {
   private let unwritten = Mutex<[Distributed]?>([])
   private let journal = Mutex(Journal())
   private let isLoaded = Atomic<Bool>(false)
-  /// Whether the journal was read, so that `privateExports` covers earlier runs.
-  private let knowsHistory = Atomic<Bool>(false)
+  /// Stands for all exports in `privateExports`, after a journal has been lost. No export has it.
+  private static let anyExport: UInt32 = 0
   private let store: any StateStore
   private let problems: ProblemTracker
 
@@ -67,6 +67,9 @@ public final class DistributedFiles: Sendable {
     var loaded = DistributionTable(limit: limit, position: .random(in: 0...(.max)))
     var decoder = XDRDecoder(bytes ?? ByteBuffer())
     let isValid = (try? decoder.uint32()) == Self.formatVersion
+    if !isValid, bytes?.readableBytes != 0 {
+      loaded.apply(Distributed(id: 0, export: Self.anyExport, privateChange: 0))
+    }
     if isValid {
       var (count, unread) = (0, decoder.remainingBytes)
       while let record = try? Distributed(from: &decoder) {
@@ -82,7 +85,6 @@ public final class DistributedFiles: Sendable {
       table = loaded
       isLoaded.store(true, ordering: .releasing)
     }
-    knowsHistory.store(isValid || bytes?.readableBytes == 0, ordering: .releasing)
   }
 
   /// A number that changes whenever peers must evict something.
@@ -93,7 +95,8 @@ public final class DistributedFiles: Sendable {
 
   /// Whether a peer may still hold private files of the export with this ID.
   public func mayIncludePrivateFiles(of export: UInt32) -> Bool {
-    !knowsHistory.load(ordering: .acquiring) || privateExports.contains(export)
+    !isLoaded.load(ordering: .acquiring)
+      || !privateExports.isDisjoint(with: [export, Self.anyExport])
   }
 
   /// Returns the upper halves of the IDs withdrawn after a `position`; nil if they are not known.
