@@ -105,7 +105,7 @@ package final class BlockOrigin: MemberCallHandler {
   }
 
   /// Decides which member may have which blocks. It needs the NFS server, which is created later.
-  /// Until then, no member may have any.
+  /// Until then, every request for a block is refused.
   package var access: BlockAccess? {
     get { hooks.withLock { $0.access } }
     set { hooks.withLock { $0.access = newValue } }

@@ -25,7 +25,7 @@ struct HostLocks: Sendable {
   /// it.
   private(set) var stateCount = 0
   private(set) var locks: (any RangeLockHolder)?
-  /// Used instead of `locks` if the file system separates owners.
+  /// Used instead of `locks` if each lock-owner needs its own open file, as at a filer.
   var owners = OwnerLocks()
   /// Ranges that the kernel failed to unlock. They are retried with the next unlock.
   private(set) var pendingUnlocks: [FileLocks.Span] = []

@@ -103,7 +103,7 @@ final class FileSystemGenerations: Sendable {
     var mounted: [String: Mounted] = [:]
     /// By export ID, the generations of the previous leader, until the export is first opened.
     var inherited: [UInt32: UInt64]
-    /// By generation. They outlast an unused mount, because the watches on its files do.
+    /// By generation. A table is kept while its mount is unused, because `CloseWatch` updates it.
     var ended: [UInt64: EndedVersions] = [:]
   }
 

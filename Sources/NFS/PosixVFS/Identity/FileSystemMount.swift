@@ -95,7 +95,7 @@ package final class FileSystemMount: Sendable {
     // A read-only export is never modified through this server, so skip the probes.
     grain = Atomic(isWritable ? TimeGrain.probe(root) : .fine)
     longest = Atomic(isWritable ? Linux.maxFileBytes(root) : UInt64(Int64.max))
-    // The previous run may have ended before it had flushed what it shared.
+    // The previous run may have sent files to peers without checking their write-back.
     if generation.ended.table.isShared, !type.isInMemory { flushes.withLock { $0.request() } }
   }
 
