@@ -42,6 +42,9 @@ public protocol HistoryTestBed {
   func descriptors() throws -> [String]
   /// Reads the tree without peers.
   var reference: any HistoryClient { get }
+  /// Returns the mount of a third node, which has read nothing yet.
+  /// - Throws: if the mount fails.
+  func newcomer() throws -> any HistoryClient
   /// Returns how many calls of its mount a node's peer has passed to the MDS.
   /// - Throws: if the peer does not respond.
   func forwardedCalls(of node: Int) async throws -> Int
@@ -97,6 +100,7 @@ public final class HistoryRun {
   }
 
   private let bed: any HistoryTestBed
+  private var newcomer: (any HistoryClient)?
   private var unnoticed: Unnoticed?
   /// The open files of each client, by directory.
   private var openFiles: [[Int: OpenFile]] = [[:], [:], [:]]
@@ -234,6 +238,7 @@ public final class HistoryRun {
       let deadline = bed.filer.map { ContinuousClock.now + .seconds($0.revalidateSeconds + 1) }
       unnoticed = Unnoticed(
         change: change, directory: directory, before: before, deadline: deadline)
+    case .inspect(let directory): try await inspect(directory)
     case .fault(let fault):
       try await bed.inject(fault)
       switch fault {
@@ -415,6 +420,22 @@ public final class HistoryRun {
     for (requests, users) in [(Self.lookups, [2, 1, 0]), (reads, [min(2, directory % 4)])] {
       let expected = try await view(requests, in: directory, users: users, by: bed.reference)
       for node in [0, 1] { try await check(node, in: directory, isAmong: [expected]) }
+    }
+  }
+
+  /// Checks what the cluster gives to a node without caches. A client's own cache can hide wrong
+  /// blocks, and with plain NFS it can be outdated too.
+  private func inspect(_ directory: Int) async throws {
+    let client = try newcomer ?? bed.newcomer()
+    newcomer = client
+    let requests = MountHistory.names.map { Request.head($0, byteCount: .max) } + [.list]
+    for (request, user, expected) in try await view(requests, in: directory, by: bed.reference) {
+      let seen = try await client.perform(request, in: directory, as: user)
+      guard seen == expected else {
+        throw Difference(
+          description: "\(request) in \(directory) on a new node as user \(user) gave "
+            + "\"\(seen)\" instead of \"\(expected)\"")
+      }
     }
   }
 

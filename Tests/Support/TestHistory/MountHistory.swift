@@ -72,10 +72,13 @@ public struct MountHistory {
     /// With a pause of the MDS, the next request wins the race with the notification of the change.
     case onServer(Change, directory: Int, pausesMDS: Bool)
     case fault(Fault)
+    /// Reads everything in a directory from a node that has never done so.
+    case inspect(directory: Int)
 
     var directory: Int? {
       switch self {
-      case .warm(let number, _, _), .request(_, let number, _, _), .onServer(_, let number, _):
+      case .warm(let number, _, _), .request(_, let number, _, _), .onServer(_, let number, _),
+        .inspect(let number):
         number
       case .fault: nil
       }
@@ -156,6 +159,7 @@ public struct MountHistory {
       }
     }
     steps += endings.joined()
+    steps += (0..<min(episodeCount, Self.directoryCount)).map(Step.inspect)
   }
 
   private mutating func pick<Element>(_ elements: [Element]) -> Element {

@@ -49,13 +49,14 @@ private struct TestBed: HistoryTestBed {
   private let guests: [Guest]
   private let local: Daemon
   private var site: Site?
+  private var nodes: [Agent] = []
   var filer: (any HistoryFiler)? { site }
   private var mdsAddress: String { site?.bed.mds.address ?? cluster.mds.node.address }
 
   init(on network: Network, variant: MountHistory.Variant) async throws {
     self.variant = variant
     let isPrivate = variant.isPrivate
-    let cluster = try await Cluster(on: network, nodeCount: 2)
+    let cluster = try await Cluster(on: network, nodeCount: 3)
     let (tree, mirror) = (cluster.exportPath, network.directory + "/mirror")
     self.cluster = cluster
     paths = (tree, mirror)
@@ -82,7 +83,7 @@ private struct TestBed: HistoryTestBed {
 
   /// Exports a mount of a filer. The filer grants no delegations, which would announce its changes.
   init(on network: Network, share: FilerTestBed.Share) async throws {
-    let bed = try await FilerTestBed(on: network, shares: [share], nodeCount: 2, delegates: false)
+    let bed = try await FilerTestBed(on: network, shares: [share], nodeCount: 3, delegates: false)
     let site = Site(bed: bed)
     self.site = site
     variant = .writable
@@ -106,7 +107,9 @@ private struct TestBed: HistoryTestBed {
     mkdir(mirror, 0o755)
     for guest in guests {
       try await guest.mountFromPeer(mdsAddress, path: reading, at: "/mnt/env", options: options)
-      let tested = try await Agent.start("/mnt/env", in: guest, site: site)
+      nodes.append(try await Agent.start("/mnt/env", in: guest, site: site))
+    }
+    for tested in nodes.prefix(2) {
       clients.append((tested, try await Agent(mirror, at: mds.address, from: mds)))
     }
     // Changes have a mount of their own, or the client would rename the files that it has open
@@ -123,6 +126,8 @@ private struct TestBed: HistoryTestBed {
     }
     clients.append((writer, twin))
   }
+
+  func newcomer() -> any HistoryClient { nodes[2] }
 
   func forwardedCalls(of node: Int) async throws -> Int {
     try await cluster.peers[node].daemon.metric("p2pnfs_mount_forwarded_calls_total")

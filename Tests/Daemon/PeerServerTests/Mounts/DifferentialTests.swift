@@ -14,7 +14,7 @@ import Testing
     for (name, value) in variant.environment { setenv(name, value, 1) }
     defer { for name in variant.environment.keys { unsetenv(name) } }
     let isPrivate = variant.isPrivate
-    var configuration = InProcessCluster.Configuration(peerCount: 2)
+    var configuration = InProcessCluster.Configuration(peerCount: 3)
     // A writer may have to wait for this lease, and a client waits for a minute.
     configuration.mds = "lease_seconds: 45"
     let options =
@@ -63,6 +63,10 @@ import Testing
       reference = mounts[6]
       clients = [0, 2, 4].map { (mounts[$0], mounts[$0 + 1]) }
       paths = (cluster.directory.path + "/tree", cluster.directory.path + "/mirror")
+    }
+
+    func newcomer() throws -> any HistoryClient {
+      try RawMount("env", from: cluster.peers[2], in: cluster)
     }
 
     func forwardedCalls(of node: Int) throws -> Int {
