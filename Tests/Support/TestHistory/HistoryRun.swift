@@ -58,7 +58,7 @@ public final class HistoryRun {
   private typealias Request = MountHistory.Request
   private typealias View = [(request: Request, user: Int, result: String)]
 
-  private struct Difference: Error, CustomStringConvertible {
+  struct Difference: Error, CustomStringConvertible {
     let description: String
   }
 
@@ -157,6 +157,23 @@ public final class HistoryRun {
     let trees = Set(steps.compactMap(\.directory)).sorted().map { "\($0): \(history.tree[$0])" }
     return (["seed \(seed): \(text), after"] + trees + steps.map { "\($0)" })
       .joined(separator: "\n").replacing(#/TestHistory\.MountHistory\.\w+/#, with: "")
+  }
+
+  /// Runs the history of a team. Its directories are independent, so a difference ends only one.
+  /// - Parameters:
+  ///   - bed: an empty test bed, whose third client is on the server.
+  ///   - report: receives a directory, and its difference with the steps that led to it.
+  /// - Throws: if a client gives no result.
+  public static func compare(
+    _ history: TeamHistory, on bed: any HistoryTestBed, groups: any HistoryGroups,
+    report: @escaping (Int, String) -> Void
+  ) async throws {
+    let team = TeamComparison(history, on: bed, groups: groups, report: report)
+    for step in history.steps { try await team.run(step) }
+    let run = HistoryRun(bed)
+    for directory in 0..<history.directoryCount {
+      try await team.finish(directory) { try await run.inspect(directory) }
+    }
   }
 
   private func run(_ steps: [MountHistory.Step], in tree: [[MountHistory.Change]]) async -> (

@@ -37,6 +37,8 @@ public struct MountHistory {
     /// Takes a lock on the open file without waiting, or releases the one that it has.
     case toggleLock
     case change(Change)
+    /// Only Linux clients do these, because they depend on the client's caches.
+    case team(TeamHistory.Action, program: Int)
   }
 
   /// A failure that ends by itself. The history goes on meanwhile.

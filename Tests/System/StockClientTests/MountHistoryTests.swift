@@ -35,6 +35,37 @@ extension StockClients {
         if let failure { Issue.record("\(failure)") }
       }
     }
+
+    @Test("a team's programs get the results of plain NFS on local file systems", .needsOtherUsers)
+    func team() async throws {
+      try await compareTeam {
+        try await TestBed(on: $0, fileSystems: ["ext4", "tmpfs", "overlay"])
+      }
+    }
+
+    @Test(
+      "a team's programs get the results of plain NFS behind a filer that looks up groups",
+      .needsOtherUsers,
+      arguments: ["no_root_squash", "root_squash"])
+    func filerTeam(option: String) async throws {
+      try await compareTeam { try await TestBed(on: $0, filerOption: option) }
+    }
+
+    private func compareTeam(on makeBed: (Network) async throws -> TestBed) async throws {
+      for seed in TestLength.seeds {
+        try await Network.temporary { network in
+          let bed = try await makeBed(network)
+          let mounts = bed.mountPoints
+          let history = TeamHistory(
+            seed: seed, directoryCount: mounts.count * (TestLength.isLong ? 20 : 6),
+            setsACLsOnNodes: bed.filer == nil)
+          try await HistoryRun.compare(history, on: bed, groups: bed.accounts) { directory, text in
+            Issue.record("seed \(seed), \(mounts[directory % mounts.count]): \(text)")
+          }
+          for peer in bed.cluster.peers { #expect(try await peer.status().readBytes > 0) }
+        }
+      }
+    }
   }
 }
 
@@ -45,7 +76,10 @@ private struct TestBed: HistoryTestBed {
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] = []
   let variant: MountHistory.Variant
   let reference: any HistoryClient
-  private let cluster: Cluster
+  let cluster: Cluster
+  let accounts = Accounts()
+  /// The mounts on each node. The directories of a history take turns among them.
+  private(set) var mountPoints = ["/mnt/env"]
   private let guests: [Guest]
   private let local: Daemon
   private var site: Site?
@@ -77,7 +111,7 @@ private struct TestBed: HistoryTestBed {
     guests = try await booted
     let mds = cluster.mds.node
     local = try await Daemon.start("agent", on: mds, command: ["python3", "-c", Agent.program])
-    reference = try await Agent(tree, at: mds.address, from: mds)
+    reference = try await Agent([tree], at: mds.address, from: mds)
     try await addClients(reading: "/env", writing: "/rw")
   }
 
@@ -98,8 +132,99 @@ private struct TestBed: HistoryTestBed {
       share.source, on: bed.login, at: share.path, version: share.version, options: "actimeo=0")
     local = try await Daemon.start(
       "agent", on: bed.cluster.mds.node, command: ["python3", "-c", Agent.program, "filer"])
-    reference = try await Agent.start("/tmp/tree", in: bed.filer.guest, site: site)
+    reference = try await Agent.start(["/tmp/tree"], in: bed.filer.guest, site: site)
     try await addClients(reading: "/\(share)", writing: "/.direct/\(share)")
+  }
+
+  /// Exports each file system twice for a team: with layouts, and for peers' mounts.
+  init(on network: Network, fileSystems: [String]) async throws {
+    let cluster = try await Cluster(on: network, nodeCount: 3)
+    self.cluster = cluster
+    variant = .writable
+    paths = (cluster.exportPath, network.directory + "/mirror")
+    async let booted = cluster.bootGuests(userland: .whole, sharesNodeAddress: true)
+    let exports = fileSystems.flatMap { name in
+      ["layouts", "peer"].map { use in
+        var export = Export(
+          path: "\(cluster.exportPath)/\(name)/\(use)", pseudo: "/\(name)-\(use)", isWritable: true,
+          servesMetadata: use == "peer")
+        export.servesPrivate = true
+        return export
+      }
+    }
+    // The mounts end with the agent's namespace.
+    let script = """
+      cd \(paths.tree); mkdir ext4 tmpfs overlay
+      mkfs.ext4 -q disk 1G; mount -o loop disk ext4
+      mount -t tmpfs none tmpfs
+      cd ext4; mkdir lower upper work
+      mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work,index=on,nfs_export=on \
+        none ../overlay
+      mkdir -m 777 \(exports.map(\.path).joined(separator: " "))
+      exec python3 -c "$0"
+      """
+    let mds = cluster.mds.node
+    local = try await Daemon.start(
+      "agent", on: mds, command: ["unshare", "--mount", "sh", "-ec", script, Agent.program])
+    cluster.mds.prefix = ["nsenter", "--mount=/proc/\(local.pid)/ns/mnt", "--"]
+    try await cluster.mds.start { $0.exports = exports }
+    try await cluster.startPeers()
+    guests = try await booted
+    reference = try await Agent(
+      exports.map(\.path), at: mds.address, from: mds, accounts: accounts)
+    try await addTeam(mounting: exports)
+  }
+
+  /// Exports a filer for a team in all four ways. The nodes also mount the filer itself, which
+  /// shows that the comparison demands no more than the kernel's server gives.
+  init(on network: Network, filerOption: String) async throws {
+    let shares = Filer.Version.allCases.flatMap { version in
+      [false, true].map { FilerTestBed.Share(version, mountsPeers: $0) }
+    }
+    let bed = try await FilerTestBed(
+      on: network, shares: shares, nodeCount: 3, delegates: false, managesGroups: true)
+    let control = shares[0].disk + "/control"
+    site = Site(bed: bed)
+    variant = .writable
+    cluster = bed.cluster
+    guests = bed.clients
+    paths = (bed.cluster.exportPath, network.directory + "/mirror")
+    accounts.filer = bed.filer
+    try await bed.populate(files: "mkdir -p -m 777 /mnt/\(control); ln -sfn /mnt /tmp/tree")
+    try await bed.filer.export(shares[0].disk, options: "rw," + filerOption)
+    try await bed.start()
+    for guest in guests {
+      for share in shares { try await guest.unmount(share.path) }
+      try await bed.filer.mount(
+        control, on: guest, at: "/mnt/control", version: .v4, options: "actimeo=0")
+    }
+    local = try await Daemon.start(
+      "agent", on: bed.cluster.mds.node, command: ["python3", "-c", Agent.program, "filer"])
+    let roots = (shares.map(\.source) + [control]).map { "/tmp/tree/" + $0 }
+    reference = try await Agent.start(roots, in: bed.filer.guest, site: site, accounts: accounts)
+    try await addTeam(mounting: cluster.mds.configuration.exports, beside: ["/mnt/control"])
+  }
+
+  private mutating func addTeam(mounting exports: [Export], beside others: [String] = [])
+    async throws
+  {
+    let options = "vers=4.2,actimeo=0"
+    mountPoints = exports.map { "/mnt" + $0.pseudo } + others
+    for guest in guests {
+      for (export, path) in zip(exports, mountPoints) {
+        if export.servesMetadata {
+          try await guest.mountFromPeer(mdsAddress, path: export.pseudo, at: path, options: options)
+        } else {
+          try await guest.mount(mdsAddress, path: export.pseudo, at: path, options: options)
+        }
+      }
+      nodes.append(try await Agent.start(mountPoints, in: guest, site: site, accounts: accounts))
+    }
+    mkdir(paths.mirror, 0o777)
+    chmod(paths.mirror, 0o777)
+    let mds = cluster.mds.node
+    let twin = try await Agent([paths.mirror], at: mds.address, from: mds, accounts: accounts)
+    clients = [(nodes[0], twin), (nodes[1], twin), (reference, twin)]
   }
 
   private mutating func addClients(reading: String, writing: String) async throws {
@@ -107,10 +232,10 @@ private struct TestBed: HistoryTestBed {
     mkdir(mirror, 0o755)
     for guest in guests {
       try await guest.mountFromPeer(mdsAddress, path: reading, at: "/mnt/env", options: options)
-      nodes.append(try await Agent.start("/mnt/env", in: guest, site: site))
+      nodes.append(try await Agent.start(["/mnt/env"], in: guest, site: site))
     }
     for tested in nodes.prefix(2) {
-      clients.append((tested, try await Agent(mirror, at: mds.address, from: mds)))
+      clients.append((tested, try await Agent([mirror], at: mds.address, from: mds)))
     }
     // Changes have a mount of their own, or the client would rename the files that it has open
     // instead of removing them.
@@ -118,8 +243,8 @@ private struct TestBed: HistoryTestBed {
     for path in ["/mnt/locks", "/mnt/changes"] {
       try await guest.mount(mdsAddress, path: writing, at: path, options: options + ",nosharecache")
     }
-    var writer = try await Agent("/mnt/locks", at: guest.address, from: guest.node, writes: true)
-    var twin = try await Agent(mirror, at: mds.address, from: mds, writes: true)
+    var writer = try await Agent(["/mnt/locks"], at: guest.address, from: guest.node, writes: true)
+    var twin = try await Agent([mirror], at: mds.address, from: mds, writes: true)
     twin.change = { $0.apply(in: "\(mirror)/\($1)") }
     writer.change = { [user = site?.owner] in
       try await guest.apply($0, in: "/mnt/changes/\($1)", as: user)
@@ -175,6 +300,21 @@ private struct TestBed: HistoryTestBed {
       try await node.setFirewall(input: ["ip saddr \(mds) drop"], output: ["ip daddr \(mds) drop"])
       after(time) { try await node.setFirewall() }
     }
+  }
+}
+
+/// The users of a team's history. None is root.
+private final class Accounts: HistoryGroups {
+  /// A filer that looks up groups itself. The nodes then know nothing of the team.
+  var filer: Filer?
+  private(set) var users: [Guest.User] = []
+  var delay: Duration { filer == nil ? .zero : .seconds(90) }
+
+  func setMembers(_ members: Set<Int>) async throws {
+    users = TeamHistory.users.enumerated().map {
+      Guest.User(uid: $1.uid, gid: $1.gid, groups: members.contains($0) ? [TeamHistory.team] : [])
+    }
+    try await filer?.setAccounts(users)
   }
 }
 
@@ -240,9 +380,14 @@ private struct Agent: HistoryClient {
   var change: (MountHistory.Change, Int) async throws -> Void = { _, _ in }
   private let node: Node
   private let socket: FileHandle
-  private let settings: String
+  private let roots: [String]
+  private let writes: Bool
+  private let accounts: Accounts?
 
-  init(_ root: String, at address: String, from node: Node, writes: Bool = false) async throws {
+  init(
+    _ roots: [String], at address: String, from node: Node, writes: Bool = false,
+    accounts: Accounts? = nil
+  ) async throws {
     var descriptor: Int32?
     try await eventually("the agent listens", within: .seconds(60)) {
       descriptor = try? await node.inside {
@@ -252,13 +397,17 @@ private struct Agent: HistoryClient {
     }
     socket = FileHandle(fileDescriptor: descriptor ?? -1, closeOnDealloc: true)
     self.node = node
-    settings = "\(root) \(writes ? 1 : 0)"
+    self.roots = roots
+    self.writes = writes
+    self.accounts = accounts
   }
 
-  static func start(_ root: String, in guest: Guest, site: Site?) async throws -> Agent {
+  static func start(_ roots: [String], in guest: Guest, site: Site?, accounts: Accounts? = nil)
+    async throws -> Agent
+  {
     let arguments = site.map { "filer \($0.owner.uid) \($0.owner.gid)" } ?? ""
     _ = try guest.start("python3 \(guest.put(Array(program.utf8), as: "agent")) \(arguments)")
-    return try await Agent(root, at: guest.address, from: guest.node)
+    return try await Agent(roots, at: guest.address, from: guest.node, accounts: accounts)
   }
 
   func perform(_ request: MountHistory.Request, in directory: Int, as user: Int) async throws
@@ -271,10 +420,15 @@ private struct Agent: HistoryClient {
     // A program that has a descriptor reads with the credential of its opener.
     if request == .readAsAnother { return "done" }
     // The description `head("a", byteCount: 1)` becomes `head a byteCount 1`.
-    let words = "\(request)".split { !$0.isLetter && !$0.isNumber }.joined(separator: " ")
-    let (uid, gid) = MountHistory.users[user]
-    try socket.write(contentsOf: Data("\(settings) \(uid) \(gid) \(directory) \(words)".utf8))
-    return try await node.inside { [socket] in
+    var words = "\(request)".split { !$0.isLetter && !$0.isNumber }.joined(separator: " ")
+    if case .team(let action, let program) = request { words = "team \(program) \(action)" }
+    let root = roots[directory % roots.count]
+    let (uid, gid) = (accounts == nil ? MountHistory.users : TeamHistory.users)[user]
+    let knowsGroups = accounts?.filer == nil || !root.hasPrefix("/mnt/")
+    let group = (knowsGroups ? accounts?.users[user].groups.first : nil) ?? 0
+    let settings = "\(root) \(writes ? 1 : 0) \(uid) \(gid) \(group)"
+    try socket.write(contentsOf: Data("\(settings) \(directory) \(words)".utf8))
+    return try await node.inside { [socket, words] in
       var reply = [UInt8](repeating: 0, count: 1024)
       let count = recv(socket.fileDescriptor, &reply, reply.count, 0)
       guard count > 0 else { throw LabError("no reply to \(words) in \(directory)") }
@@ -288,7 +442,7 @@ private struct Agent: HistoryClient {
   /// With the argument `filer`, it ignores the hidden names that the MDS's mount gives to removed
   /// files. A user and a group may follow, which replace root's.
   static let program = """
-    import errno, fcntl, mmap, os, select, signal, socket, subprocess, sys, zlib
+    import ctypes, errno, fcntl, mmap, os, select, signal, socket, struct, subprocess, sys, zlib
     has_filer, owner = len(sys.argv) > 1, sys.argv[2:] or (0, 0)
     files, locked, lost = {}, set(), set()
     def rights(fd): return os.fstat(fd).st_mode, os.fstat(fd).st_gid, os.listxattr(fd)
@@ -343,7 +497,7 @@ private struct Agent: HistoryClient {
         del files[key]; locked.discard(key); lost.discard(key)
         os.close(fd)
       return 'done'
-    os.setgroups([])
+    \(teamActions)
     sockets = [socket.create_server(('', 7000))]
     print('ready role=agent', flush=True)
     while True:
@@ -351,14 +505,93 @@ private struct Agent: HistoryClient {
         if ready is sockets[0]:
           sockets.append(ready.accept()[0])
           continue
-        root, writes, uid, gid, *words = ready.recv(1024).decode().split()
+        root, writes, uid, gid, group, *words = ready.recv(1024).decode().split()
         os.chdir(root)
         uid, gid = int(uid) or owner[0], int(gid) or owner[1]
+        os.setgroups([int(group)] if int(group) else [])
         os.setresgid(int(gid), int(gid), 0); os.setresuid(int(uid), int(uid), 0)
         is_local = not root.startswith('/mnt/')
-        try: result = perform((ready, words[0]), is_local, writes == '1', *words)
+        try:
+          if words[1] == 'team': result = act(root, is_local, words[0], *words[2:]) or 'done'
+          else: result = perform((ready, words[0]), is_local, writes == '1', *words)
         except OSError as error: result = errno.errorcode[error.errno]
         os.setresuid(0, 0, 0); os.chdir('/')
         ready.send(result.encode())
+    """
+
+  /// Performs a `TeamHistory.Action`. A record is a page that is filled with one byte.
+  private static let teamActions = """
+    libc, programs, page = ctypes.CDLL(None, use_errno=True), {}, mmap.PAGESIZE
+    libc.mmap.restype = ctypes.c_long
+    def call(function, *numbers):
+      result = function(*map(ctypes.c_long, numbers))
+      if result == -1: raise OSError(ctypes.get_errno(), '')
+      return result
+    def time_out(*_): raise OSError(errno.ETIMEDOUT, '')
+    signal.signal(signal.SIGALRM, time_out)
+    class Program:
+      def __init__(self, is_local, path, method, writes):
+        flags = os.O_DIRECT if method == 'direct' and not is_local else 0
+        self.fd = os.open(path, flags | (os.O_RDWR if writes == 'rw' else os.O_RDONLY))
+        self.is_local, self.size, self.map = is_local, os.fstat(self.fd).st_size, None
+        count = \(TeamHistory.recordCount)
+        self.offsets = [self.size // count // page * page * record for record in range(count)]
+        # Python's own mappings keep a descriptor.
+        if method in ('mapped', 'detached'):
+          self.map = call(libc.mmap, 0, self.size, 3, mmap.MAP_SHARED, self.fd, 0)
+        if method == 'detached': self.fd = os.close(self.fd)
+      def read(self):
+        records = [os.pread(self.fd, page, offset) for offset in self.offsets]
+        return 'records ' + ' '.join('+'.join(map(str, sorted(set(r)))) for r in records)
+      def write(self, record, byte, flush):
+        offset, flushes = self.offsets[int(record)], flush == 'flush' or not self.is_local
+        if not self.map:
+          os.pwrite(self.fd, bytes([int(byte)]) * page, offset)
+          return flushes and os.fsync(self.fd)
+        ctypes.string_at(self.map + offset, page)
+        ctypes.memset(self.map + offset, int(byte), page)
+        # No NFS client can notice a second store to a dirty page on a filer.
+        if flushes or has_filer: call(libc.msync, self.map, self.size, 4)
+      def lock(self, record, kind):
+        kind = dict(shared=fcntl.F_RDLCK, exclusive=fcntl.F_WRLCK, none=fcntl.F_UNLCK)[kind]
+        wanted = struct.pack('hhqqq', kind, os.SEEK_SET, self.offsets[int(record)], page, 0)
+        # Linux retries for as long as the server tells it to.
+        signal.alarm(60)
+        try: fcntl.fcntl(self.fd, fcntl.F_OFD_SETLK, wanted)
+        finally: signal.alarm(0)
+      def close(self):
+        if self.map: call(libc.munmap, self.map, self.size)
+        if self.fd: os.close(self.fd)
+    def setfacl(is_local, path, group, visitor):
+      # Another named user keeps the mask, so that the mode need not change.
+      named = [(\(TeamHistory.users[2].uid), visitor)] * bool(visitor) + [(4399, 6)]
+      if is_local:
+        entries = [(1, 6, -1)] + [(2, rights, uid) for uid, rights in named]
+        entries += [(4, group, -1), (16, 6, -1), (32, 0, -1)]
+        acl = struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *entry) for entry in entries)
+        return os.setxattr(path, 'system.posix_acl_access', acl)
+      entries = [('OWNER@', 6)] + named + [('GROUP@', group)]
+      acl = struct.pack('>I', len(entries))
+      for who, rights in entries:
+        who, mask = str(who).encode(), {0: 0x120080, 4: 0x120081, 6: 0x120087}[rights]
+        acl += struct.pack('>4I', 0, 0, mask, len(who)) + who + bytes(-len(who) % 4)
+      os.setxattr(path, 'system.nfs4_acl', acl)
+    def act(root, is_local, directory, number, verb, *words):
+      key = root, directory, number
+      if verb == 'close': return programs.pop(key).close()
+      if hasattr(Program, verb): return getattr(programs[key], verb)(*words)
+      path, words = f'{directory}/{words[0]}', words[1:]
+      if verb == 'open': programs[key] = Program(is_local, path, *words)
+      if verb == 'look':
+        program = Program(is_local, path, *words)
+        try: return program.read()
+        finally: program.close()
+      if verb == 'create':
+        os.makedirs(directory, exist_ok=True); os.chmod(directory, 0o755)
+        with open(path, 'wb') as file: file.write(bytes([255 - int(directory)]) * int(words[0]))
+        os.chmod(path, 0o660)
+      if verb == 'chmod': os.chmod(path, int(words[0], 8))
+      if verb == 'chgrp': os.chown(path, -1, int(words[0]))
+      if verb == 'setfacl': setfacl(is_local, path, *map(int, words))
     """
 }

@@ -107,6 +107,7 @@ final class RawMount: HistoryClient {
       files[directory] = opened.state
       return describe(opened.attributes)
     case (.change(let change), _): try make(change, in: parent)
+    case (.team, _): preconditionFailure("only Linux clients run the history of a team")
     case (_, nil): return "not open"
     case (.close, let state?):
       files[directory] = nil
