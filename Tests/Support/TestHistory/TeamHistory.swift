@@ -101,18 +101,23 @@ public struct TeamHistory {
   private(set) var steps: [Step] = []
   private var random: SplitMix64
   private var writeCounts: [Int: Int] = [:]
-  private let setsACLsOnNodes: Bool
+  private let hasFiler: Bool
+  /// The directories that are used like a database: large files, locks, and only O_DIRECT. No node
+  /// gets a delegation there, whose lease would tell the MDS of a writer on the server.
+  private var databases: Set<Int> = []
 
-  /// - Parameter setsACLsOnNodes: false if only the server can, as behind a filer.
-  public init(seed: UInt64, directoryCount: Int, setsACLsOnNodes: Bool) {
+  /// - Parameter hasFiler: whether the server is a filer, where nodes cannot set ACLs. Otherwise
+  ///   more files are public, because only public local files get signed grants.
+  public init(seed: UInt64, directoryCount: Int, hasFiler: Bool) {
     self.directoryCount = directoryCount
-    self.setsACLsOnNodes = setsACLsOnNodes
+    self.hasFiler = hasFiler
     random = SplitMix64(seed: seed)
     let directories = 0..<directoryCount
     let leaver = pick(1, 2)
     steps = [.regroup([0, leaver], meanwhile: [])]
+    databases = Set(directories.filter { _ in pick(false, false, false, true) })
     let habits = directories.map { application(in: $0) }
-    let hasACLs = directories.map { _ in pick(false, true, true) }
+    let hasACLs = directories.map { _ in pick(false, hasFiler, true) }
     for directory in directories { create(directory, hasACLs: hasACLs[directory]) }
     for round in 1...Self.roundCount {
       steps.append(.settle)
@@ -158,7 +163,8 @@ public struct TeamHistory {
   private mutating func application(in directory: Int) -> [Habit] {
     let (serverWrites, nodesWrite) = pick(
       (true, false), (true, false), (true, false), (true, true), (false, true), (false, true))
-    let locks = pick(false, true, true, true, true)
+    let isDatabase = databases.contains(directory)
+    let locks = isDatabase || pick(false, true, true, true, true)
     let keepsLocks = pick(false, nodesWrite, nodesWrite, nodesWrite, true)
     let users = pick([0, 1], [0, 1], [0, 2], [0, 1, 2]).shuffled(using: &random)
     var places = users.map { (host: pick(0, 1), user: $0) }
@@ -169,14 +175,14 @@ public struct TeamHistory {
       let method: Method =
         isLocal
         ? pick(.buffered, .buffered, .mapped, .detached, .detached)
-        : pick(.buffered, .direct, writes ? .mapped : .direct)
+        : isDatabase ? .direct : pick(.buffered, .direct, writes ? .mapped : .direct)
       let lifetime =
         method == .detached ? pick(1, 6, 6) : isLocal ? pick(1, 1, 1, 6) : pick(3, 20, 20)
       return Habit(
         program: Program(
           directory: directory, number: index + 1, host: place.host, user: place.user),
         name: fileName(), method: method,
-        opensForWriting: writes || pick(false, true, true), writes: writes,
+        opensForWriting: writes || isDatabase || pick(false, true, true), writes: writes,
         flushes: pick(false, false, true), record: pick(index, index, 0) % Self.recordCount,
         lock: !locks || method == .detached ? .none : writes ? .exclusive : .shared,
         keepsLock: keepsLocks, lifetime: lifetime)
@@ -186,9 +192,10 @@ public struct TeamHistory {
   /// The files start with the same permissions, so a peer applies one decision to both.
   private mutating func create(_ directory: Int, hasACLs: Bool) {
     let gid = pick(Self.users[0].gid, Self.team)
-    let mode = pick(0o660, 0o660, 0o664)
+    let mode = pick(0o660, hasFiler ? 0o660 : 0o664, 0o664)
     let visitor = pick(4, 6)
-    for (name, byteCount) in zip(Self.names, [pick(20_000, 300_000, 2 << 20), 20_000]) {
+    let size = databases.contains(directory) ? 2 << 20 : pick(20_000, 300_000, 2 << 20)
+    for (name, byteCount) in zip(Self.names, [size, 20_000]) {
       let actions: [Action] = [
         .create(name, byteCount: byteCount), .chgrp(name, gid: gid),
         hasACLs ? .setfacl(name, group: 6, visitor: visitor) : .chmod(name, mode: mode),
@@ -201,7 +208,7 @@ public struct TeamHistory {
   private mutating func survey(_ directory: Int) -> [Step] {
     let host = pick(0, 1)
     return Self.users.indices.flatMap { user in
-      let method = pick(Method.buffered, .direct)
+      let method = databases.contains(directory) ? .direct : pick(Method.buffered, .direct)
       let program = Program(directory: directory, host: host, user: user)
       return Self.names.reversed().map {
         Step.act(.look($0, method, writes: false), program)
@@ -212,6 +219,8 @@ public struct TeamHistory {
   /// The comparison skips the open of a program that is already running.
   private mutating func takeTurn(_ habit: Habit) {
     var actions = [Action.open(habit.name, habit.method, writes: habit.opensForWriting)]
+    // What a client obtains for a read under a lock ends with that lock.
+    if habit.method == .direct, habit.lock != .none { actions.append(.read) }
     if habit.lock != .none { actions.append(.lock(record: habit.record, habit.lock)) }
     if habit.method != .detached { actions.append(.read) }
     if habit.writes {
@@ -232,7 +241,7 @@ public struct TeamHistory {
     let action = pick(
       usual, usual, usual, usual, usual, usual, mode,
       .chgrp(name, gid: pick(Self.users[0].gid, Self.team)))
-    let host = action == acl && !setsACLsOnNodes ? Self.server : pick(0, 1, Self.server)
+    let host = action == acl && hasFiler ? Self.server : pick(0, 1, Self.server)
     steps.append(.act(action, Program(directory: directory, host: host)))
   }
 }

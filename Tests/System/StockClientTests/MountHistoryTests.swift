@@ -58,7 +58,7 @@ extension StockClients {
           let mounts = bed.mountPoints
           let history = TeamHistory(
             seed: seed, directoryCount: mounts.count * (TestLength.isLong ? 20 : 6),
-            setsACLsOnNodes: bed.filer == nil)
+            hasFiler: bed.filer != nil)
           try await HistoryRun.compare(history, on: bed, groups: bed.accounts) { directory, text in
             Issue.record("seed \(seed), \(mounts[directory % mounts.count]): \(text)")
           }
