@@ -191,7 +191,7 @@ let package = Package(
     .tests("Tests/System/HouseTests", ["Support", "TestSupport", .yams]),
     .tests(
       "Tests/System/ProcessTests",
-      ["ClusterControl", "LabTraits", "RawNFS", "Simulation", "StateStorage", "TestPKI"],
+      ["ClusterControl", "LabTraits", "LoadGenerator", "RawNFS", "StateStorage", "TestPKI"],
       exclude: ["Samples"]),
     .tests("Tests/System/SmokeTests", ["LabTraits", "LoadGenerator"]),
     .tests("Tests/System/StockClientTests", ["LabTraits", "RawNFS", "TestHistory"]),

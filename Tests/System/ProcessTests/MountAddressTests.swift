@@ -3,6 +3,7 @@ import Foundation
 import Glibc
 import Lab
 import LabTraits
+import LoadGenerator
 import NFSv4
 import NodeIdentity
 import RawNFS

@@ -14,5 +14,6 @@ struct BenchProgram: AsyncParsableCommand {
       FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
       ModelCommand.self, DatasetCommand.self, FirstWriteCommand.self, FilerCommand.self,
       SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,
+      CalibrationCommand.self,
     ])
 }

@@ -39,10 +39,11 @@ struct StormCommand: AsyncParsableCommand {
   func run() async throws {
     try OutputFile.check(json == "-" ? nil : json, svg)
     let report = try await interruptible { try await measure(ProgressLine()) }
+    try publish(report)
     guard report.isComplete else { throw ExitCode(1) }
   }
 
-  private func measure(_ progress: ProgressLine) async throws -> StormReport {
+  func measure(_ progress: ProgressLine) async throws -> StormReport {
     var setup: StormSetup?
     var runs: [StormMeasurement] = []
     for number in 1...`repeat` {
@@ -57,9 +58,7 @@ struct StormCommand: AsyncParsableCommand {
       }
     }
     guard let setup else { throw LabError("nothing was measured") }
-    let report = StormReport(setup: setup, runs: runs)
-    if !keep { try publish(report) }
-    return report
+    return StormReport(setup: setup, runs: runs)
   }
 
   private func publish(_ report: StormReport) throws {
