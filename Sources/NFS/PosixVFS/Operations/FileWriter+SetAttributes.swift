@@ -73,13 +73,13 @@ extension FileWriter {
   ) throws(Nfsstat4) {
     if let size = new.size {
       guard let open, let writing = open.writing else { throw .NFS4ERR_OPENMODE }
+      try host.callers.dropPrivilegedBits(of: writing, writer: identity)
       do throws(Errno) {
         try setSize(of: writing, to: size, on: file.mount, as: identity)
       } catch {
         // EINVAL means that the size exceeds the file system's limit.
         throw error.code == EINVAL ? .NFS4ERR_FBIG : Nfsstat4(error)
       }
-      host.callers.dropPrivilegedBits(of: writing, writer: identity)
       set.insert(bit: FATTR4.SIZE)
     }
     let descriptor = file.descriptor

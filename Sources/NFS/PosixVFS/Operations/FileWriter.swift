@@ -104,9 +104,9 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     // The export may have become read-only since the file was opened.
     try checkWritable(file.backing)
     return try changes.changing(file.descriptor, file.backing.mount) { () throws(Nfsstat4) in
-      let result: R
+      try host.callers.dropPrivilegedBits(of: file.descriptor, writer: file.writer)
       do throws(Errno) {
-        result = try host.callers.attemptContent(of: file.descriptor, as: file.writer, body)
+        return try host.callers.attemptContent(of: file.descriptor, as: file.writer, body)
       } catch {
         // On an NFS mount, a write can report the writeback error of an earlier write.
         if !file.backing.mount.isLocal, [EIO, ENOSPC, EDQUOT].contains(error.code) {
@@ -114,8 +114,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
         }
         throw Nfsstat4(error)
       }
-      host.callers.dropPrivilegedBits(of: file.descriptor, writer: file.writer)
-      return result
     }.result
   }
 
@@ -261,6 +259,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     _ = try Self.start(targetOffset, length)
     try checkWritable(target.backing)
     try changes.changing(target.descriptor, target.backing.mount) { () throws(Nfsstat4) in
+      try host.callers.dropPrivilegedBits(of: writing, writer: target.writer)
       do throws(Errno) {
         try host.callers.attemptContent(of: writing, as: target.writer) { () throws(Errno) in
           try Linux.clone(
@@ -269,7 +268,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
       } catch {
         throw error.code == ENOTTY ? .NFS4ERR_NOTSUPP : Nfsstat4(error)
       }
-      host.callers.dropPrivilegedBits(of: writing, writer: target.writer)
     }.result
     try storage.synchronize(writing)
   }

@@ -83,14 +83,14 @@ extension CallerMode {
   }
 
   /// Clears the set-user-ID and set-group-ID bits as the kernel would for this writer, when the
-  /// server writes with its own identity.
-  func dropPrivilegedBits(of file: Descriptor, writer: CallerIdentity?) {
-    guard case .checking = self, let writer, writer.uid != 0,
-      let status = try? Linux.status(of: file, asLastSeen: true)
-    else { return }
+  /// server writes with its own identity. Call it before the change.
+  func dropPrivilegedBits(of file: Descriptor, writer: CallerIdentity?) throws(Nfsstat4) {
+    guard case .checking = self, let writer, writer.uid != 0 else { return }
+    guard let status = try? Linux.status(of: file, asLastSeen: true) else { throw .NFS4ERR_IO }
     let mode = UInt32(status.mode) & 0o7777
     var kept = mode & ~0o4000
     if mode & 0o0010 != 0 || !writer.isMember(of: status.gid) { kept &= ~0o2000 }
+    // A server that may not change the mode is unprivileged, so the kernel clears the bits.
     if kept != mode { _ = clinux_fchmod(file.number, kept) }
   }
 
