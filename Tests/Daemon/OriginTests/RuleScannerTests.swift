@@ -149,6 +149,7 @@ import Testing
     let serveRules = ServeRules(tree)
     scanner.walk(serveRules)
     #expect(!serveRules.mayBeServedByPeers(try tree.walk("f")))
+    #expect(tree.problems.active.contains { $0.kind == "names_unchecked" })
   }
 
   @Test("rules that ignore names allow a hard-linked file without knowing its names")

@@ -2,6 +2,14 @@ import Logging
 import PosixVFS
 import Support
 import Synchronization
+import Telemetry
+
+extension Problem.Kind {
+  static let namesUnchecked = Self(
+    "names_unchecked",
+    summary: "the MDS cannot check all names against 'serve', so peers get no hard-linked files",
+    remedy: "let the MDS read every directory of the export, up to 500 levels deep, and reload it")
+}
 
 /// Finds the files that the `serve` rules exclude, and withdraws them from the `DistributedFiles`,
 /// so that peers evict the blocks that they fetched under earlier rules or names.
@@ -77,6 +85,7 @@ package final class RuleScanner: Sendable {
   private func walkOnce(_ serveRules: ServeRules) -> Bool {
     let names = serveRules.excludedNames.withLock { $0 }
     let exports = serveRules.tree.registry.exportsWithRules
+    let problems = serveRules.tree.problems
     var files: [UInt64] = []
     var complete: Set<UInt32> = []
     for export in exports {
@@ -85,12 +94,10 @@ package final class RuleScanner: Sendable {
       }
       if isComplete {
         complete.insert(export.id)
+        problems.resolve(.namesUnchecked, subject: export.definition.path)
       } else if !export.definition.mayServe(nil, 0) {
-        logger.warning(
-          """
-          cannot check all names against the 'serve' patterns, so peers serve no hard-linked \
-          files; let the MDS read every directory of the export
-          """, metadata: ["export": "\(export.definition.pseudo)"])
+        problems.report(
+          Problem(.namesUnchecked, subject: export.definition.path), for: Self.interval * 2)
       }
     }
     files.sort()
