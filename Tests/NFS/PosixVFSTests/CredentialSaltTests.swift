@@ -13,6 +13,13 @@ import Testing
     #expect(Set(sent + [8]) == Set(user.groups.prefix(16) + [8]))
   }
 
+  @Test("a container's usual user namespace lacks the salt's groups")
+  func userNamespace() {
+    #expect(CredentialSalt.isMapped(by: "         0          0 4294967295"))
+    #expect(!CredentialSalt.isMapped(by: "0 100000 65536"))
+    #expect(CredentialSalt.isMapped(by: "0 100000 65536\n4293918720 200000 196608"))
+  }
+
   @Test("the salt ends after its lifetime")
   func lifetime() {
     var user = CallerIdentity(uid: 7, gid: 8, groups: [])

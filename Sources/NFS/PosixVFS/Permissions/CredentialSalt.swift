@@ -1,5 +1,6 @@
 import Support
 import Synchronization
+import Telemetry
 
 /// Makes the kernel's NFS client ask a filer again for a user's rights.
 ///
@@ -14,6 +15,18 @@ enum CredentialSalt {
   /// The first of 3 × 65,536 group IDs that no account may have.
   private static let firstGroup: UInt32 = 0xfff0_0000
   private static let current = Mutex<(value: Int, end: Instant)?>(nil)
+
+  /// Whether this process's user namespace has the groups. If not, no thread can act as a user.
+  static let isMapped = isMapped(by: MountProbe.line(at: "/proc/self/gid_map") ?? "0 0 4294967295")
+
+  /// - Parameter map: in the format of user_namespaces(7).
+  static func isMapped(by map: String) -> Bool {
+    map.split(separator: "\n").contains { line in
+      let fields = line.split(separator: " ").compactMap { Int($0) }
+      let first = Int(firstGroup)
+      return fields.count == 3 && fields[0] <= first && fields[0] + fields[2] >= first + (3 << 16)
+    }
+  }
 
   /// Ends the use of all results that the kernel has cached.
   static func renew() { current.withLock { $0 = nil } }
@@ -54,4 +67,11 @@ extension CallerIdentity {
     user.salt = version.hashValue
     return user
   }
+}
+
+extension Problem.Kind {
+  static let groupsNotMapped = Problem.Kind(
+    "groups_not_mapped",
+    summary: "the MDS's user namespace lacks the groups that it needs to act as a user at a filer",
+    remedy: "map the group IDs 4293918720 to 4294115327, or run the MDS outside the namespace")
 }

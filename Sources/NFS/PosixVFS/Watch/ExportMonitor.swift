@@ -46,6 +46,9 @@ public final class ExportMonitor: Sendable {
           let detail = options.joined(separator: "; ")
           problems.append(Problem(.filerMountOptions, subject: subject, detail: detail))
         }
+        if mount.type == .nfs, !CredentialSalt.isMapped {
+          problems.append(Problem(.groupsNotMapped, subject: subject))
+        }
         if let reason = mount.filerACLs?.failure, !definition.checksEachFile {
           problems.append(Problem(.filerACLsUnreadable, subject: subject, detail: reason))
         }
