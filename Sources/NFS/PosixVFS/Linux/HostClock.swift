@@ -24,10 +24,13 @@ package enum HostClock {
   }
 
   /// A time just before this host booted, in the format of a change attribute.
-  static var bootChange: UInt64 {
+  static var bootChange: UInt64 { change(secondsAgo: secondsSinceBoot + 1) }
+
+  /// Unlike `uptime`, it includes suspensions.
+  static var secondsSinceBoot: Int64 {
     var time = timespec()
     clock_gettime(CLOCK_BOOTTIME, &time)
-    return change(secondsAgo: Int64(time.tv_sec) + 1)
+    return Int64(time.tv_sec)
   }
 
   /// The number of days since 1970.

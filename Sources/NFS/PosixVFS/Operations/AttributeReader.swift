@@ -71,6 +71,7 @@ final class AttributeReader: Sendable {
   private func acl(of descriptor: Descriptor, _ status: FileStatus, _ mount: FileSystemMount)
     throws(Nfsstat4) -> [Nfsace4]
   {
+    // No access is decided by this attribute, so the kernel's copy will do, as on a direct mount.
     let current = try? mount.filerACLs?.values(of: descriptor, status)
     func list(_ name: [UInt8]) throws(Nfsstat4) -> PosixACL? {
       if let current {

@@ -70,10 +70,8 @@ final class FilerACLs: Sendable {
   }
 
   private func version(_ status: FileStatus) -> RemoteMount.Version? {
-    guard status.type != .NF4LNK, isVersion3 || !status.isDirectory else { return nil }
-    var sinceBoot = timespec()
-    clock_gettime(CLOCK_BOOTTIME, &sinceBoot)
-    return remote.version(status, ifChangedWithin: .seconds(sinceBoot.tv_sec))
+    guard isVersion3 || !status.isDirectory else { return nil }
+    return remote.version(status, ifChangedWithin: .seconds(HostClock.secondsSinceBoot))
   }
 
   private func fetch(_ handle: NfsFh4) -> Values? {
