@@ -195,7 +195,7 @@ extension MetadataOperations {
       }
       guard let conflictingLock else {
         guard mayGrant() else {
-          locks.release([request.span], of: file, serverState)
+          locks.release([request.span], of: owner, on: file, serverState)
           if state.isNew { withState { $0.locks.remove(other, in: &$0.index) } }
           return .postponed
         }
