@@ -103,14 +103,14 @@ extension MetadataOperations {
   /// Revokes the grants on other versions of a file that has just been locked. A client with
   /// O_DIRECT reads from its data server without asking for the file's attributes first.
   /// - Parameter isCurrent: whether the file's attributes can be trusted.
-  /// - Returns: whether no such grant remains.
+  /// - Returns: whether this client has no such grant left.
   private func endOutdatedGrants(
     on object: FileSystem.Object, isCurrent: Bool, for clientid: Clientid4
   ) -> Bool {
     guard withState({ $0.index.files.hasGrants(object.handle) }) else { return true }
     let change = isCurrent ? try? fileSystem.version(of: object).change : nil
     return attributeProvider.reportableChange(change ?? .max, of: object.handle, to: clientid)
-      != nil
+      != nil || withState { !$0.grants.isRevoking(object.handle, for: clientid, in: $0.index) }
   }
 
   /// Finds the changes that programs on the server have made before a lock was granted.

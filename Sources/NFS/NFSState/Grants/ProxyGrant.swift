@@ -62,8 +62,8 @@ struct PendingRevocation: Sendable {
   let server: Clientid4
   /// The files that the revoked grants were for.
   let files: [NfsFh4]
-  /// False if this is a hold for a client's revoked delegation; see `blockChanges`.
-  var isOfGrants = false
+  /// The clients that the grants were for. A hold from `blockChanges` has none.
+  var readers: Set<Clientid4> = []
   /// Set when no acknowledgement will come: the time by which the grants have expired on the data
   /// server's own clock.
   var voidAt: Instant?

@@ -184,7 +184,8 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     let (files, stateids) = (Set(ended.map(\.file)), ended.map(\.stateid))
     let id = nextRevocation
     nextRevocation += 1
-    revocations[id] = PendingRevocation(server: server, files: Array(files), isOfGrants: true)
+    revocations[id] = PendingRevocation(
+      server: server, files: Array(files), readers: Set(ended.map(\.reader)))
     revocationsIssued += 1
     for file in files {
       index.files.update(file) { $0.grants.revocations.insert(id) }
@@ -250,6 +251,15 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     voidRevocations.insert(id)
   }
 
+  /// Whether a data server may still serve a file to a reader under a revoked grant.
+  public func isRevoking(_ file: NfsFh4, for reader: Clientid4, in index: StateIndex<OpenFile>)
+    -> Bool
+  {
+    (index.files[file]?.grants.revocations ?? []).contains {
+      revocations[$0]?.readers.contains(reader) == true
+    }
+  }
+
   /// The clients whose leases must expire before some file may change.
   public var unfencedClients: Set<Clientid4> {
     Set(voidRevocations.compactMap { revocations[$0]?.server })
@@ -297,6 +307,6 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   /// Releases the use that a removed revocation made of a data server's delegation on a file.
   /// - Returns: whether the data server no longer needs the delegation.
   mutating func releaseDelegation(on file: NfsFh4, of revocation: PendingRevocation) -> Bool {
-    revocation.isOfGrants && delegationUses.release(file, at: revocation.server)
+    !revocation.readers.isEmpty && delegationUses.release(file, at: revocation.server)
   }
 }
