@@ -110,6 +110,10 @@ import Testing
     #expect(try tree.change(of: file.object) > shared)
     #expect(tree.silentChanges.tick() && tree.writer.dataLossCount > 0)
     #expect(tree.problems.active.contains { $0.kind == "write_back_failed" })
+    // A mapping keeps the lost pages in the cache.
+    let pages = mmap(nil, 40 << 20, PROT_READ, MAP_SHARED | MAP_POPULATE, file.descriptor.number, 0)
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.silentChanges.protect(file) }
+    munmap(pages, 40 << 20)
     try tree.silentChanges.protect(file)
     #expect(disk.lastByte(of: file) != 120)
   }

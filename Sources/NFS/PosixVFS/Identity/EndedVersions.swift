@@ -40,7 +40,8 @@ final class EndedVersions: Sendable {
 
     /// Whether a file may have cached pages that the disk lacks. A later change keeps such pages.
     func mayHaveLostPages(_ status: FileStatus) -> Bool {
-      losses.map { status.change >= $0.lowerBound && status.btime.change <= $0.upperBound } ?? false
+      guard let losses, losses.upperBound >= HostClock.bootChange else { return false }
+      return status.change >= losses.lowerBound && status.btime.change <= losses.upperBound
     }
 
     mutating func end(inode: UInt64, ctime: Changeid4) {

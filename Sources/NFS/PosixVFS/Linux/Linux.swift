@@ -154,6 +154,22 @@ enum Linux {
     _ = posix_fadvise(descriptor.number, 0, 0, POSIX_FADV_DONTNEED)
   }
 
+  /// Whether the page cache may have any of a file's first `byteCount` bytes (mincore(2)).
+  static func hasPages(_ descriptor: borrowing Descriptor, byteCount: Int) -> Bool {
+    let window = 1 << 30
+    for offset in stride(from: 0, to: byteCount, by: window) {
+      let length = min(window, byteCount - offset)
+      let start = mmap(nil, length, PROT_NONE, MAP_SHARED, descriptor.number, offset)
+      guard start != MAP_FAILED else { return true }
+      defer { munmap(start, length) }
+      var pages = [UInt8](repeating: 0, count: length / Int(getpagesize()) + 1)
+      if mincore(start, length, &pages) != 0 || pages.contains(where: { $0 & 1 != 0 }) {
+        return true
+      }
+    }
+    return false
+  }
+
   /// Returns the status of a directory entry, without following a symbolic link.
   static func status(
     of name: UnsafePointer<CChar>, in directory: borrowing Descriptor

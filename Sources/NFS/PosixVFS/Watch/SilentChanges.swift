@@ -71,10 +71,20 @@ public final class SilentChanges: Sendable {
     }
     let count = ended.count(of: status)
     if count > 0 || mount.type.isInMemory, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
-    guard count > 0 || ended.table.mayHaveLostPages(status) else { return }
+    let mayHaveLostPages = ended.table.mayHaveLostPages(status)
+    guard count > 0 || mayHaveLostPages else { return }
     // The cached pages may differ from what the disk or the filer has.
-    file.backing.rereadVersion.withLock { version in
-      if version != status.change &+ count { Linux.dropPages(of: file.descriptor) }
+    try file.backing.rereadVersion.withLock { version throws(Nfsstat4) in
+      guard version != status.change &+ count else { return }
+      if mayHaveLostPages { _ = try storage.writeBack(file.descriptor) }
+      Linux.dropPages(of: file.descriptor)
+      // Linux does not drop a page that a program has mapped.
+      if mayHaveLostPages, Linux.hasPages(file.descriptor, byteCount: Int(clamping: status.size)) {
+        let detail = "peers do not get a file of that time while a local program has it mapped"
+        problems.report(
+          Problem(.writeBackFailed, subject: file.backing.export.definition.path, detail: detail))
+        throw .NFS4ERR_ACCESS
+      }
       version = status.change &+ count
     }
   }
