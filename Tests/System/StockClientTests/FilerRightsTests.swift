@@ -9,7 +9,7 @@ private struct ManagingFiler: SuiteTrait, TestScoping {
 
   private static let files = """
     mkdir -p team/inner locks options
-    echo old | tee team/file team/held team/inner/file locks/file options/file
+    echo old | tee team/file team/held team/inner/file locks/file locks/lost options/file
     chmod o= team/file team/held team/inner options/file
     cp -a team squashed
     """
@@ -223,6 +223,31 @@ extension WaitingClients {
       let script = try bed.clients[0].put(Array(Self.lockers.utf8), as: "lockers")
       try await expect("python3 -S \(script) 2>&1", as: Guest.User(uid: 0, gid: 0), "")
       #expect(try await bed.filer.guest.check("cat /mnt/fine/v*/locks/file") == "oddoddoddodd")
+    }
+
+    /// A colleague keeps a file open while its owner makes it private.
+    private static let excluded = """
+      import fcntl, os, signal, struct
+      def become(uid, groups):
+        os.seteuid(0); os.setgroups(groups); os.setegid(uid); os.seteuid(uid)
+      whole = struct.pack('hhqqq', fcntl.F_WRLCK, 0, 0, 0, 0)
+      signal.alarm(60)
+      become(4201, [4200])
+      colleagues = os.open('locks/lost', os.O_RDWR)
+      become(4202, [])
+      os.chmod('locks/lost', 0o600)
+      fcntl.fcntl(os.open('locks/lost', os.O_RDONLY), fcntl.F_OFD_GETLK, whole)
+      become(4201, [4200])
+      # An NFSv4 filer grants the lock under a delegation.
+      try: fcntl.fcntl(colleagues, fcntl.F_OFD_SETLK, whole)
+      except PermissionError: pass
+      print('done')
+      """
+
+    @Test("a user who has lost access neither waits for a lock nor fails the owner's test for one")
+    func lockWithoutAccess() async throws {
+      let script = try bed.clients[0].put(Array(Self.excluded.utf8), as: "excluded")
+      try await expect("python3 -S \(script) 2>&1", as: Guest.User(uid: 0, gid: 0), "done\n")
     }
 
     @Test("new export options hold", .enabled(if: TestLength.isLong))

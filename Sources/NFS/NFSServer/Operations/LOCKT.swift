@@ -39,14 +39,24 @@ extension MetadataOperations {
       denied = conflict
       throw .NFS4ERR_DENIED
     }
-    let conflictingLock: RangeConflict?
+    var conflictingLock: RangeConflict?
     if let locks = rangeLocks.locks(of: withState({ owner($0) }), on: file) {
       conflictingLock = try locks.conflict(
         with: request.range, isExclusive: request.isExclusive)
     } else {
-      conflictingLock = try capabilities.locking().conflict(
-        with: request.range, isExclusive: request.isExclusive,
-        on: try serverState.anyOpenFile(of: object, context))
+      let locking = try capabilities.locking()
+      func test(_ open: FileSystem.OpenFile) throws(Nfsstat4) -> RangeConflict? {
+        try locking.conflict(with: request.range, isExclusive: request.isExclusive, on: open)
+      }
+      let open = try serverState.anyOpenFile(of: object, context)
+      do throws(Nfsstat4) {
+        conflictingLock = try test(open)
+      } catch {
+        // A filer sees the user of that open, who may be another one and have lost access.
+        guard locking.separatesOwners(of: open) else { throw error }
+        conflictingLock = try test(
+          fileSystem.open(object, access: .read, ownerOverride: true, for: context.caller))
+      }
     }
     if let conflictingLock {
       denied = self.denied(by: conflictingLock)

@@ -74,11 +74,11 @@ struct RangeLocker: ByteRangeLocking {
         let holder = PosixFile(
           opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : .read,
           writer: file.writer, opener: opener)
-        return PosixRangeLocks(opened, file: holder, remote: remote)
+        return PosixRangeLocks(opened, file: holder, remote: remote, host: host)
       }
       // The file has been replaced, or its mode refuses what the client's open already has.
       if let shared = mode == O_RDWR ? file.writing : file.reading {
-        return PosixRangeLocks(shared, file: file, remote: remote)
+        return PosixRangeLocks(shared, file: file, remote: remote, host: host)
       }
     }
     throw .NFS4ERR_ACCESS
@@ -139,12 +139,14 @@ final class PosixRangeLocks: RangeLockHolder {
   /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
   fileprivate let file: PosixFile?
   private let remote: RemoteLocks?
+  private let host: HostFiles?
   private let proxy: LockProxies.Reference?
 
   init(
     _ descriptor: Descriptor, file: PosixFile?, proxy: LockProxies.Reference? = nil,
-    remote: RemoteLocks? = nil
+    remote: RemoteLocks? = nil, host: HostFiles? = nil
   ) {
+    self.host = host
     self.proxy = proxy
     self.descriptor = descriptor
     self.file = file
@@ -171,7 +173,7 @@ final class PosixRangeLocks: RangeLockHolder {
         switch error.code {
         case EAGAIN, EACCES: break
         case EBADF: throw .NFS4ERR_OPENMODE
-        case ENOLCK: throw .NFS4ERR_DELAY
+        case ENOLCK: throw lacksAccess(isExclusive: isExclusive) ? .NFS4ERR_ACCESS : .NFS4ERR_DELAY
         case EOVERFLOW, EINVAL: throw .NFS4ERR_BAD_RANGE
         default: throw Nfsstat4(error)
         }
@@ -179,6 +181,14 @@ final class PosixRangeLocks: RangeLockHolder {
       if let conflict = try Self.conflict(wanted, descriptor) { return conflict }
     }
     throw .NFS4ERR_DELAY
+  }
+
+  /// An NFSv3 filer refuses a user who has lost access with the same error as for a shortage.
+  private func lacksAccess(isExclusive: Bool) -> Bool {
+    guard let host, let file, let user = file.writer else { return false }
+    let mode = isExclusive ? R_OK | W_OK : R_OK
+    return (try? host.isAccessible(descriptor, on: file.backing.mount, mode: mode, to: user))
+      == false
   }
 
   func conflict(
