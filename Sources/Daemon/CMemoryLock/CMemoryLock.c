@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <linux/capability.h>
 #include <linux/mman.h>
+#include <malloc.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -20,3 +21,5 @@ void cmemory_lock_allow(void) {
 int cmemory_lock_on_fault(uintptr_t start, size_t bytes) {
   return syscall(SYS_mlock2, start, bytes, MLOCK_ONFAULT) < 0 ? errno : 0;
 }
+
+void cmemory_limit_arenas(int count) { mallopt(M_ARENA_MAX, count); }

@@ -1,11 +1,13 @@
 import AdminServer
 import ArgumentParser
 import CLinux
+import CMemoryLock
 import CStaticRuntime
 import Dispatch
 import Glibc
 import Logging
 import MetadataServer
+import NIOCore
 import NodeIdentity
 import ONCRPC
 import PeerCache
@@ -142,10 +144,14 @@ struct P2pnfsd: AsyncParsableCommand {
     // Only a peer's supervisor upgrades in place, but pkill signals every process.
     signal(SIGUSR2, SIG_IGN)
     // Blocks and RPC records are below these thresholds and are allocated and freed constantly.
-    clinux_keep_freed_memory(4 << 20, 16 << 20)
     switch settings {
-    case .mds: BufferPool.setLimit(bytes: MetadataRole.blockMemoryBytes)
+    case .mds:
+      clinux_keep_freed_memory(2100 << 10, 4 << 20)
+      // All threads add to the same tables. Each arena keeps its own gaps between their entries.
+      cmemory_limit_arenas(Int32(System.coreCount))
+      BufferPool.setLimit(bytes: MetadataRole.blockMemoryBytes)
     case .peer(let peer):
+      clinux_keep_freed_memory(4 << 20, 16 << 20)
       BufferPool.setLimit(
         bytes: BlockMemory.Budget(configuredBytes: peer.cache.memoryBytes).poolBytes)
     }
