@@ -74,7 +74,8 @@ import Testing
       "NodeIdentity", "PeerCache", "RPC", "Settings", "Supervision", "VFS",
     ],
     "p2pnfsd": [
-      "AdminServer", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerCache", "PeerServer",
+      "AdminServer", "CMemoryLock", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerCache",
+      "PeerServer",
       "Settings", "StateStorage", "Supervision",
     ],
   ]
