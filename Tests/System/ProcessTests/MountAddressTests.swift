@@ -162,6 +162,36 @@ extension ProcessTests {
       }
     }
 
+    /// Listens on port 2049 while a file exists. It must run on the node with the given address.
+    private static let listener = """
+      import os, socket, subprocess, sys, time
+      flag, address = sys.argv[1:]
+      assert f'inet {address}/' in subprocess.getoutput('ip address')
+      held = socket.create_server((address, 2049))
+      open(flag, 'w').close()
+      while os.path.exists(flag): time.sleep(0.05)
+      """
+
+    @Test("a peer takes port 2049 of its node back for the clients that have mounted it there")
+    func freedPort() async throws {
+      let (cluster, _) = try await Cluster.startMDS { $0.serveMetadata() }
+      let first = try await cluster.peer.start { $0.listen = "0.0.0.0:2050" }
+      let address = cluster.peerNode.address
+      let file = try await Self.mount(address, cluster)
+      _ = try await first.terminate(with: SIGINT)
+      let flag = cluster.directory + "/taken"
+      async let listening = cluster.peerNode.run(
+        ["python3", "-c", Self.listener, flag, address], within: .seconds(90))
+      try await eventually("the port is taken") { access(flag, F_OK) == 0 }
+      let peer = try await cluster.peer.start()
+      #expect(try await Self.problems(of: peer).contains("mount_port_unavailable"))
+      unlink(flag)
+      _ = try await listening
+      try await eventually("the mount works again", within: .seconds(60)) {
+        (try? await Self.mount(address, cluster)) == file
+      }
+    }
+
     @Test("after SIGTERM a peer serves until it is unmounted, and SIGINT does not wait")
     func terminate() async throws {
       let (cluster, _, first) = try await Cluster.start { $0.serveMetadata() }

@@ -11,7 +11,7 @@ import Telemetry
 extension Problem.Kind {
   static let mountPortUnavailable = Problem.Kind(
     "mount_port_unavailable",
-    summary: "cannot listen on port 2049, so this node's clients send metadata calls to the MDS",
+    summary: "cannot listen on port 2049, so this peer's mounts wait and new ones use the MDS",
     remedy: "stop the other NFS server on this node, or make it listen on specific addresses")
   static let mountPortUnprotected = Problem.Kind(
     "mount_port_unprotected",
@@ -81,8 +81,9 @@ package final class MountPort: Sendable {
         ports.withLock { $0 = (hasTriedLoopback && (main ?? node?.socket) != nil, loopback != nil) }
         announce()
       }
-      // There is no second attempt, which would take the port from a peer that is being replaced.
-      if wantsNode, !hasTriedNode {
+      // A second attempt could take the port from a peer that is being replaced, so it is made only
+      // for clients that wait there.
+      if (wantsNode && !hasTriedNode) || (main == nil && node == nil && mounts.hasRemoteClients) {
         node = await bindNode()
         hasTriedNode = true
       }
@@ -144,12 +145,20 @@ package final class MountPort: Sendable {
   }
 
   private func bindNode() async -> Listening? {
+    let subject = "\(Self.subject) of 'listen'"
     do {
-      return try await listen(listenHost)
+      let listening = try await listen(listenHost)
+      problems.resolve(.mountPortUnavailable, subject: subject)
+      return listening
     } catch {
+      let reason = (error as? PeerListenError)?.reason ?? "\(error)"
+      guard !mounts.hasRemoteClients else {
+        problems.report(Problem(.mountPortUnavailable, subject: subject, detail: reason))
+        return nil
+      }
       problems.logger.notice(
         "cannot listen on port 2049 of 'listen', so only clients on this host can mount this peer",
-        metadata: ["reason": "\((error as? PeerListenError)?.reason ?? "\(error)")"])
+        metadata: ["reason": "\(reason)"])
       return nil
     }
   }

@@ -278,6 +278,11 @@ package final class MountServer: Sendable {
   /// Whether any client has a session, or is recovering from the loss of one.
   package var mayBeInUse: Bool { store.withTable { !$0.clients.isEmpty } }
 
+  /// Whether such a client is not on this host, and so has mounted the `listen` address.
+  var hasRemoteClients: Bool {
+    store.withTable { $0.clients.values.contains { $0.caller.address.scope != .host } }
+  }
+
   // MARK: Relaying
 
   func makeRelay(for connection: RPCConnection) -> Relay { Relay(for: connection, client: client) }
