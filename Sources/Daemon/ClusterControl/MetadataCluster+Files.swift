@@ -366,7 +366,7 @@ extension FileMapDocument.Holder {
 }
 
 extension MetadataOperations where FileSystem == PosixTree {
-  /// Returns why LAYOUTGET would refuse the file, applying its checks in the same order.
+  /// Returns why peers would not get the file. LAYOUTGET's checks come first, in their order.
   fileprivate func refusal(
     _ object: PosixObject, _ version: ContentVersion, under serveRules: ServeRules
   ) -> String? {
@@ -379,6 +379,15 @@ extension MetadataOperations where FileSystem == PosixTree {
     if withState({ $0.index.files.isClosedToPeers(object.handle) }) {
       return "a client is writing it, or has written or locked it and still has it open"
     }
-    return version.isSettled ? nil : "it was changed less than two seconds ago"
+    guard version.isSettled else { return "it was changed less than two seconds ago" }
+    guard !object.isRemote, let file = try? fileSystem.openUnchecked(object) else { return nil }
+    do throws(Nfsstat4) {
+      try fileSystem.silentChanges.protect(file)
+      return nil
+    } catch {
+      return error == .NFS4ERR_DELAY
+        ? "a program on the server has it open for writing"
+        : "the MDS could miss a change of its contents; 'p2pnfs status' has the remedy"
+    }
   }
 }

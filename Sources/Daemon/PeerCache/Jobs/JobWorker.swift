@@ -182,7 +182,7 @@ package struct JobWorker: Sendable {
       }
       for await arrived in group { isComplete = isComplete && arrived }
       return Outcome(
-        failure: isComplete ? nil : "cannot fetch some blocks; the file changed or the MDS is down")
+        failure: isComplete ? nil : "cannot fetch some blocks; run 'p2pnfs why' for this file")
     }
   }
 
