@@ -16,7 +16,7 @@ final class ReadyLine: Sendable {
     /// What it means that the step is missing.
     var reason: String {
       switch self {
-      case .report: "the MDS has not answered this peer's report with its rules"
+      case .report: "the MDS has not sent its 'serve' rules to this peer"
       case .probe: "the MDS has not verified this peer's addresses"
       case .keytab: "this peer has not read its keytab"
       case .mounts: "the port for mounts is not open, or the MDS has not been told of it"
@@ -114,7 +114,7 @@ final class ReadyLine: Sendable {
     }
     if old.isWaiting, !new.isWaiting, !new.missing.isEmpty {
       logger.warning(
-        "this peer has registered, but clients may not be sent to it; run 'p2pnfs doctor'",
+        "this peer has registered, but a startup step is incomplete; run 'p2pnfs doctor'",
         metadata: ["missing": "\(new.reason)"])
     }
     if new.hasSaidListening, !old.hasSaidListening { onListening() }

@@ -5,7 +5,7 @@ import Commands
 /// `p2pnfs refresh`
 struct Refresh: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Make peers see the changes that were made directly on a filer.",
+    abstract: "Make peers see changes that bypassed the MDS.",
     discussion: """
       Peers answer from what the MDS has last seen for the export's revalidate_seconds. This \
       command ends that time for PATH and everything below it. Unchanged files stay cached. \

@@ -24,7 +24,7 @@ struct Status: AsyncParsableCommand {
   @Flag(help: "Print the full status as JSON; 'health' is healthy, degraded or not_ready.")
   var json = false
 
-  @Flag(help: "Only check readiness; exit with status 1 if the node is not serving clients.")
+  @Flag(help: "Exit with status 1 unless the node is ready. Only --healthy fails on problems.")
   var ready = false
 
   @Flag(help: "Exit with status 1 unless the node is healthy.")

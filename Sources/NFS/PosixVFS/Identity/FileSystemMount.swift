@@ -34,7 +34,7 @@ package final class FileSystemMount: Sendable {
   let isLocal: Bool
   /// Set if its files can change without this kernel's knowledge.
   let remote: RemoteMount?
-  /// Set if the kernel can have outdated ACLs of its files.
+  /// Reads ACLs from the filer; nil if the kernel's copies are reliable.
   let filerACLs: FilerACLs?
   /// The maximum number of hard links per file.
   let linkLimit: UInt32

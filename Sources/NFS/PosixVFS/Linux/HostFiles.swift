@@ -201,7 +201,7 @@ package final class HostFiles: Sendable {
     of file: Descriptor, _ status: FileStatus, in export: Export, isForAllUsers: Bool = false
   ) throws(Nfsstat4) -> SecurityAttributes {
     let mount = export.mount(kernelID: status.mnt_id)
-    // A file that is a class of its own inherits no verdict from an outdated ACL.
+    // With `check_each_file`, files share no access decisions, so an outdated ACL is harmless.
     let filer = export.definition.checksEachFile && !isForAllUsers ? nil : mount?.filerACLs
     do throws(Errno) {
       return try asReader(of: file) { () throws(Errno) in

@@ -6,10 +6,10 @@ import Telemetry
 
 /// Reads from a filer the ACLs of which the kernel may have an outdated copy.
 ///
-/// Linux takes any change of a file that this host has open for writing for its own, and keeps the
+/// Linux attributes every change to this host while it has a file open for writing, and keeps the
 /// cached ACL, also after the close and after a restart of the server. No harmless call makes it
 /// fetch the ACL again. On NFSv3 it also keeps the ACL of a directory whose new attributes came
-/// with a listing. With such an ACL, an object would be in the permission class of others.
+/// with a listing. With such an ACL, an object would get the access decisions of other objects.
 final class FilerACLs: Sendable {
   /// ACLs by the names of their extended attributes.
   typealias Values = [String: [UInt8]]

@@ -80,7 +80,7 @@ public final class SilentChanges: Sendable {
       Linux.dropPages(of: file.descriptor)
       // Linux does not drop a page that a program has mapped.
       if mayHaveLostPages, Linux.hasPages(file.descriptor, byteCount: Int(clamping: status.size)) {
-        let detail = "peers do not get a file of that time while a local program has it mapped"
+        let detail = "peers do not get a possibly damaged file while a local program has it mapped"
         problems.report(
           Problem(.writeBackFailed, subject: file.backing.export.definition.path, detail: detail))
         throw .NFS4ERR_ACCESS
@@ -103,7 +103,7 @@ public final class SilentChanges: Sendable {
       flushes.request()
       return true
     }
-    // An overlay does not count a mapping whose descriptor has been closed.
+    // On overlayfs, the lease check misses a mapping whose descriptor has been closed.
     guard hasWriter == nil || mount.type == .overlay else { return }
     do throws(Nfsstat4) {
       if try storage.writeBack(file.descriptor) { return }
