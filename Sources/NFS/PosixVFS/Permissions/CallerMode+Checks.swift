@@ -90,8 +90,10 @@ extension CallerMode {
     let mode = UInt32(status.mode) & 0o7777
     var kept = mode & ~0o4000
     if mode & 0o0010 != 0 || !writer.isMember(of: status.gid) { kept &= ~0o2000 }
-    // A server that may not change the mode is unprivileged, so the kernel clears the bits.
-    if kept != mode { _ = clinux_fchmod(file.number, kept) }
+    guard kept != mode, clinux_fchmod(file.number, kept) != 0 else { return }
+    // The kernel clears the bits itself, unless the server has CAP_FSETID.
+    let fsetid: UInt64 = 1 << 4
+    if clinux_effective_capabilities() & fsetid != 0 { throw .NFS4ERR_ACCESS }
   }
 
   /// Returns the mode without the set-group-ID bit if the caller may not set it.
