@@ -334,7 +334,6 @@ extension MetadataDirective {
     case .queryWriter(let delegation): delegation.clientid
     case .revokeGrants(let revocation): revocation.server
     case .notifyLock(let notice): notice.clientid
-    case .notifyCopy(let notice): notice.clientid
     case .forgetDevices(let notice): notice.clientid
     case .announceDirectories(let peer): peer
     }
@@ -367,10 +366,6 @@ extension MetadataDirective {
         CB_NOTIFY_LOCK4args(
           fh: notice.file,
           lockOwner: StateOwner4(clientid: notice.clientid, owner: notice.owner)))
-    case .notifyCopy(let notice):
-      compound.append(
-        CB_OFFLOAD.self,
-        CB_OFFLOAD4args(fh: notice.file, stateid: notice.stateid, offloadInfo: notice.outcome))
     case .announceDirectories:
       compound.append(
         CB_RECALL_ANY.self,

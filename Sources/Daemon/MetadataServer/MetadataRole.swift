@@ -107,7 +107,6 @@ public struct MetadataRole: Service {
     // With failover, a change waits on its thread until its intent is stored with those of others.
     let threadCount = max(leadership == nil ? 4 : 32, min(64, MachineProcessors.count * 4))
     let threads = ExportThreads(threadCount: threadCount) { clock.now }
-    let copying = ExportThreads(threadCount: Self.copyingThreadCount) { clock.now }
     let metrics = MetricRegistry()
     let reclaims: any RecoveryStore =
       leadership?.reclaims
@@ -126,7 +125,7 @@ public struct MetadataRole: Service {
       intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients),
       security: credentials, kerberos: kerberos, authority: authority,
       cluster: (memberID, nodeLocality),
-      placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
+      placement: settings.placement.policy, pool: pool, threads: threads,
       clock: clock, loop: group.next(), manifests: manifests, metrics: metrics, problems: problems,
       logger: logger)
     let listener: RPCListener
@@ -214,7 +213,6 @@ public struct MetadataRole: Service {
     ticks.cancel()
     documents.flush(cluster)
     // Stop the worker threads first, because they send their replies on the event loops.
-    await copying.stop()
     await threads.stop()
     tree.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
     manifests?.close()
@@ -235,9 +233,6 @@ public struct MetadataRole: Service {
         metadata: ["export": "\(export.pseudo)"])
     }
   }
-
-  /// The number of threads per export for asynchronous copies, enough to keep a disk busy.
-  private static var copyingThreadCount: Int { 2 }
 
   private var nodeLocality: Locality {
     let configured = settings.locality

@@ -60,13 +60,12 @@ final class MetadataService: RPCService, ServerParts {
   /// - Parameters:
   ///   - pool: for blocking work that does not access exported files.
   ///   - threads: for work that accesses exported files.
-  ///   - copying: for asynchronous copies, so that they do not take `threads` from requests.
   init(
     tree: Tree, policy: MetadataPolicy, identity: ServerIdentity, reclaims: any RecoveryStore,
     intents: (any IntentStore)? = nil, sessionLimits: SessionLimits = SessionLimits(),
     security: any ConnectionSecurity, kerberos: GSSServer, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
-    threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
+    threads: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
     manifests: ManifestStore? = nil, metrics: MetricRegistry, problems: ProblemTracker,
     logger: Logger
   ) {
@@ -99,7 +98,7 @@ final class MetadataService: RPCService, ServerParts {
         now: { clock.now },
         store: store),
       intents: intents, cluster: peers,
-      scheduler: ExportThreadScheduler(threads: threads, copying: copying, loop: loop),
+      scheduler: ExportThreadScheduler(threads: threads, loop: loop),
       now: { clock.now })
     let directories = DirectoryExport(
       operations: operations, serveRules: serveRules, metrics: metrics, problems: problems

@@ -48,9 +48,6 @@ extension MetadataStatus {
         counters.writtenByteCount),
       .single("file_opens_total", "Successful OPEN operations.", .counter, counters.openCount),
       .single(
-        "layout_errors_total", "Data server errors reported by clients.", .counter,
-        counters.layoutErrorCount),
-      .single(
         "referrals_total", "Replies that referred a client to the peer on its node.", .counter,
         counters.referralCount),
       .single(

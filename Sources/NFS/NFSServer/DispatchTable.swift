@@ -86,19 +86,14 @@ extension MetadataOperations {
     case .OP_LAYOUTGET: try row(LAYOUTGET.self, layoutget, [.inline])
     case .OP_LAYOUTCOMMIT: try row(LAYOUTCOMMIT.self, layoutcommit)
     case .OP_LAYOUTRETURN: try row(LAYOUTRETURN.self, layoutreturn, [.inline, .allowedIfExcluded])
-    case .OP_LAYOUTERROR: try row(LAYOUTERROR.self, layouterror, [.allowedIfExcluded])
-    case .OP_LAYOUTSTATS: try row(LAYOUTSTATS.self, layoutstats, [.allowedIfExcluded])
 
     // RFC 7862: sparse files and copies
     case .OP_ALLOCATE: try row(ALLOCATE.self, allocate)
     case .OP_DEALLOCATE: try row(DEALLOCATE.self, deallocate)
     case .OP_READ_PLUS: try row(performReadPlus)
     case .OP_SEEK: try row(SEEK.self, seek)
-    case .OP_IO_ADVISE: try row(IO_ADVISE.self, ioAdvise)
     case .OP_COPY: try row(COPY.self, copy)
     case .OP_CLONE: try row(CLONE.self, clone)
-    case .OP_OFFLOAD_CANCEL: try row(OFFLOAD_CANCEL.self, offloadCancel)
-    case .OP_OFFLOAD_STATUS: try row(OFFLOAD_STATUS.self, offloadStatus)
 
     // RFC 8276: extended attributes
     case .OP_GETXATTR: try row(GETXATTR.self, getxattr)
@@ -121,7 +116,9 @@ extension MetadataOperations {
 
     // Optional operations that are not implemented, and those that only NFSv4.0 has
     case .OP_COPY_NOTIFY, .OP_DELEGPURGE, .OP_GET_DIR_DELEGATION, .OP_GETDEVICELIST, .OP_OPENATTR,
-      .OP_WRITE_SAME, .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID,
+      .OP_WRITE_SAME,
+      .OP_IO_ADVISE, .OP_LAYOUTERROR, .OP_LAYOUTSTATS, .OP_OFFLOAD_CANCEL, .OP_OFFLOAD_STATUS,
+      .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID,
       .OP_SETCLIENTID_CONFIRM, .OP_ILLEGAL:
       try check([])
       try run.refuse(opnum)

@@ -2,10 +2,6 @@
 public protocol ExportScheduler: Sendable {
   /// Runs `work` on a thread that serves the export with this ID.
   func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void)
-
-  /// Runs one slice of a long task on a thread that serves no requests.
-  /// - Parameter queue: as returned by `MetadataOperations.queue(for:)`.
-  func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void)
 }
 
 /// The queue for work on the files of two exports. Different exports get a queue of their own,

@@ -9,8 +9,6 @@ public final class MetadataCounters: Sendable {
   let writes = Atomic<UInt64>(0)
   let writtenBytes = Atomic<UInt64>(0)
   let opens = Atomic<UInt64>(0)
-  let layoutStatistics = Atomic<UInt64>(0)
-  let layoutErrors = Atomic<UInt64>(0)
   let referrals = Atomic<UInt64>(0)
 
   /// The estimated bytes read from each recently sampled file. `takeFileSamples` empties it.
@@ -28,10 +26,6 @@ public final class MetadataCounters: Sendable {
   /// The bytes of file data written.
   public var writtenByteCount: UInt64 { writtenBytes.load(ordering: .relaxed) }
   public var openCount: UInt64 { opens.load(ordering: .relaxed) }
-  /// The number of LAYOUTSTATS operations received.
-  public var layoutStatisticCount: UInt64 { layoutStatistics.load(ordering: .relaxed) }
-  /// The number of data server errors that clients reported with LAYOUTERROR.
-  public var layoutErrorCount: UInt64 { layoutErrors.load(ordering: .relaxed) }
   /// The number of replies that named a peer as the location of an export.
   public var referralCount: UInt64 { referrals.load(ordering: .relaxed) }
 

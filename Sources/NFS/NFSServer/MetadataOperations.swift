@@ -57,7 +57,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   let permissions: PermissionChecker<FileSystem>
   let attributeProvider: AttributeProvider<FileSystem>
   let layoutMonitor: LayoutUsageMonitor<FileSystem>
-  let copier: BackgroundCopier<FileSystem>
   let rangeLocks: RangeLockTable
   let routing: RoutingCookie
   let listings = TableLock(ListingCache())
@@ -121,8 +120,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     layoutMonitor = LayoutUsageMonitor(
       serverState: serverState, policy: policy, selector: selector, counters: counters,
       kerberosReaders: kerberosReaders)
-    copier = BackgroundCopier(
-      serverState: serverState, sessions: sessions, barrier: barrier, counters: counters)
     revoker = StateRevoker(serverState: serverState, sessions: sessions)
     recalls = RecallTracker(serverState: serverState, sessions: sessions, recovery: recovery)
     lockWaiters = LockWaiterPoller(serverState: serverState, sessions: sessions)

@@ -12,8 +12,7 @@ public struct MetadataPolicy: Sendable {
   public var leaseSeconds: UInt32
   /// The maximum size of one READ, in bytes.
   public var maxReadBytes: UInt32 = 1024 * 1024
-  /// The maximum number of bytes that a synchronous COPY copies. It occupies a thread until it
-  /// replies.
+  /// The maximum number of bytes that one COPY copies. It occupies a thread until it replies.
   public var maxCopyBytes: UInt64 = 64 * 1024 * 1024
   /// Encodes layouts and devices.
   public var layoutDriver: any LayoutDriver = FilesLayoutDriver()

@@ -12,8 +12,6 @@ public enum MetadataDirective: Sendable {
   case revokeGrants(ProxyRevocation)
   /// Notify a client that waits for a lock with CB_NOTIFY_LOCK.
   case notifyLock(LockNotice)
-  /// Report the result of a copy with CB_OFFLOAD.
-  case notifyCopy(CopyNotice)
   /// Delete devices from a client's cache with CB_NOTIFY_DEVICEID.
   case forgetDevices(DeviceNotice)
   /// Tell a peer to read the directory log, with CB_RECALL_ANY. It is only a hint.

@@ -145,24 +145,6 @@ extension MetadataState {
     return opens[try locks.find(stateid, clientid: clientid, file: file).open]
   }
 
-  /// Starts a slice of a copy. `endSlice` must follow.
-  /// - Returns: the number of bytes copied so far.
-  /// - Throws: NFS4ERR_BAD_STATEID if the copy is gone or the client may no longer write.
-  public mutating func beginSlice(of stateid: Stateid4) throws(Nfsstat4) -> UInt64 {
-    guard let copy = copies[stateid.other], mayWrite(copy) else { throw .NFS4ERR_BAD_STATEID }
-    copies.markBusy(stateid.other)
-    return copy.done
-  }
-
-  private func mayWrite(_ copy: BackgroundCopy) -> Bool {
-    let (clientid, file) = (copy.request.clientid, copy.request.target)
-    let access = OPEN4.SHARE_ACCESS_WRITE
-    if let open = opens[copy.basis] { return open.access & access != 0 }
-    // A client opens the files that it is using before it returns their delegations.
-    return delegations[copy.basis] != nil
-      || opens.anyOpen(of: clientid, file: file, access: access, in: index) != nil
-  }
-
   /// Returns the TEST_STATEID status of one stateid (RFC 8881 §18.48).
   public func test(_ stateid: Stateid4, clientid: Clientid4) -> Nfsstat4 {
     if index.clients[clientid]?.delegations.revoked.contains(stateid.other) == true {

@@ -22,8 +22,6 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   public var layouts = LayoutTable<OpenFile>()
   /// The grants that allow data servers to serve files, and the pending revocations.
   public var grants = ProxyGrantTable<OpenFile>()
-  /// Background copies.
-  public var copies = CopyTable<OpenFile>()
   /// Registered data servers.
   public var devices = DeviceRegistry()
   /// One entry for each client that has opened a file or asked for a layout, until it is dropped.
@@ -39,7 +37,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   package var isEmpty: Bool {
     index.files.count == 0 && index.clients.isEmpty && opens.count == 0
       && locks.lockedFileCount == 0 && delegations.isEmpty && layouts.count == 0 && grants.isEmpty
-      && copies.count == 0 && devices.servers.isEmpty && layoutUsage.isEmpty
+      && devices.servers.isEmpty && layoutUsage.isEmpty
   }
 
   /// The sizes of the tables (docs/design/state.md).
@@ -62,7 +60,6 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       TableSize("awaited_files", index.files.awaitedCount),
       TableSize("locks", locks.count),
       TableSize("locked_files", locks.lockedFileCount),
-      TableSize("copies", copies.count),
       TableSize("data_servers", devices.servers.count),
     ]
   }
@@ -119,7 +116,6 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     client clientid: Clientid4, servesUntil: Instant? = nil, trustsUntil: Instant? = nil,
     now: Instant
   ) -> [MetadataDirective] {
-    copies.removeAll(of: clientid)
     layoutUsage[clientid] = nil
     index.clients[clientid]?.devices.cancelRetirement()
     guard let client = index.clients[clientid] else { return [] }

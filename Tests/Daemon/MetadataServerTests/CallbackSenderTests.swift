@@ -293,18 +293,6 @@ private let revoke = NfsCbOpnum4.OP_CB_PROXY_REVOKE.rawValue
     #expect(await bench.outcomes(1) == ["NFS4ERR_BAD_STATEID"])
   }
 
-  @Test("CB_OFFLOAD reports a copy's result, and is resent if it overtakes COPY's reply")
-  func offload() async throws {
-    let bench = try Bench([.statuses(.NFS4_OK, .NFS4ERR_BAD_STATEID)])
-    let notice = CopyNotice(
-      clientid: bench.clientid, stateid: .anonymous, file: NfsFh4(ByteBuffer(integer: 1)),
-      outcome: .failed(.NFS4ERR_IO, bytesCopied: 5), grantedBy: CallID(try bench.request(1)))
-    bench.sender.issue([.notifyCopy(notice)])
-    #expect(await bench.outcomes(1) == ["NFS4_OK"])
-    let offload = NfsCbOpnum4.OP_CB_OFFLOAD.rawValue
-    #expect(bench.path.calls.map(\.opnum) == [offload, offload])
-  }
-
   @Test("without a connection, a callback waits and is abandoned after a lease")
   func noConnection() async throws {
     let bench = try Bench()

@@ -18,7 +18,6 @@ final class OriginHost: ClusterQueries, ExportScheduler, RecoveryStore {
   }
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool { false }
   func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
-  func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
   func commit(_ changes: [ReclaimChange]) -> Bool { true }
   func setLease(_ seconds: UInt32) {}
   func setSeenChanges(_ change: Changeid4) {}

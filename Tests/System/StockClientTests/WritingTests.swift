@@ -183,7 +183,7 @@ extension WorkingClients {
       }
     }
 
-    @Test("the server copies a large file with a single asynchronous COPY")
+    @Test("the server copies a large file with several short COPY operations")
     func longCopy() async throws {
       let cluster = try SharedCluster.get()
       let (inside, outside) = try cluster.makeProject("long")
@@ -191,8 +191,8 @@ extension WorkingClients {
       try await cluster.onHost("head -c 150000000 /dev/urandom > \(outside)/file")
       let before = try await client.guest.operationCounts()["COPY"] ?? 0
       try await client.check("cp \(inside)/file \(inside)/copy", within: .seconds(60))
-      // A synchronous COPY is limited to 64 MiB, so this file would need three.
-      #expect(try await client.guest.operationCounts()["COPY"] == before + 1)
+      // A COPY is limited to 64 MiB, so this file needs three.
+      #expect(try await client.guest.operationCounts()["COPY"] == before + 3)
       let same = "cmp \(outside)/file \(outside)/copy && rm -r \(outside) && echo same"
       #expect(try await cluster.onHost(same) == "same\n")
     }

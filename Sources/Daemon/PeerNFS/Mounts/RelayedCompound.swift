@@ -169,7 +169,7 @@ struct RelayedCompound: Sendable {
       switch operation.opnum {
       // Their arguments start with the stateid.
       case .OP_READ, .OP_READ_PLUS, .OP_WRITE, .OP_SETATTR, .OP_OPEN_DOWNGRADE, .OP_SEEK,
-        .OP_ALLOCATE, .OP_DEALLOCATE, .OP_IO_ADVISE, .OP_FREE_STATEID:
+        .OP_ALLOCATE, .OP_DEALLOCATE, .OP_FREE_STATEID:
         try replace(\Stateid4.self)
       case .OP_CLOSE: try replace(\CLOSE4args.openStateid)
       case .OP_COPY: try replace(\COPY4args.srcStateid, \.dstStateid)

@@ -12,8 +12,7 @@ public enum CallbackOutcome: Sendable {
   case abandoned
 }
 
-/// Decides whether to believe a client that denies knowing a recalled delegation or a completed
-/// copy.
+/// Decides whether to believe a client that denies knowing a recalled delegation.
 ///
 /// A callback can overtake the reply that gives the client the stateid. A denial is therefore
 /// ignored until the client has that reply, and after that is believed only when repeated.
@@ -28,14 +27,9 @@ public struct RecallDenials: Hashable, Sendable {
   public mutating func isTooEarly(
     _ status: Nfsstat4, to directive: MetadataDirective, _ sessions: SessionService
   ) -> Bool {
-    let grantedBy: CallID?
-    switch directive {
-    case .recallDelegation(let delegation): grantedBy = delegation.grantedBy
-    case .notifyCopy(let notice): grantedBy = notice.grantedBy
-    default: return false
-    }
+    guard case .recallDelegation(let delegation) = directive else { return false }
     guard status == .NFS4ERR_BAD_STATEID || status == .NFS4ERR_BADHANDLE else { return false }
-    if let call = grantedBy, !sessions.withTable({ $0.hasReply(to: call) }) {
+    if let call = delegation.grantedBy, !sessions.withTable({ $0.hasReply(to: call) }) {
       return true
     }
     count += 1

@@ -42,11 +42,6 @@ public final class RecallTracker<FileSystem: VirtualFileSystem>: StateAccess {
     case (.announceDirectories, _):
       // The peer also reads the log whenever it renews its lease.
       break
-    case (.notifyCopy(let notice), .abandoned):
-      // The client waits for this notification indefinitely, so retry.
-      if withState({ $0.copies[notice.stateid.other] != nil }) { issue([directive]) }
-    case (.notifyCopy(let notice), _):
-      withState { $0.copies.remove(notice.stateid.other) }
     case (.revokeGrants(let revocation), .replied(.NFS4_OK)):
       issue(withState { $0.settled(revocation: revocation.id, now: now) })
     case (.revokeGrants(let revocation), _):

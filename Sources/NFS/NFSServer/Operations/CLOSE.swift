@@ -11,7 +11,6 @@ extension MetadataOperations {
     let step = try withState { state throws(Nfsstat4) -> Closing in
       let open = try state.opens.find(stateid, clientid: clientid, file: file)
       wasWriting = open.access & OPEN4.SHARE_ACCESS_WRITE != 0
-      try state.copies.cancelAll(by: open.stateid.other)
       guard state.locks.count(under: open.stateid.other) == 0,
         !capabilities.isUncommitted(open.openFile)
       else { return .begun(open.openFile) }

@@ -3,9 +3,8 @@ import NFSv4
 extension MetadataOperations {
   /// COPY (RFC 7862 §15.2) from the saved filehandle to the current one.
   ///
-  /// Every copy is consecutive. A copy of more than `maxCopyBytes` runs asynchronously if the
-  /// client allows it; see `copyInBackground`. Otherwise the reply reports a short copy, and the
-  /// client requests the rest (§15.2.3).
+  /// Every copy is consecutive and synchronous. After `maxCopyBytes` the reply reports a short
+  /// copy, and the client requests the rest (§15.2.3).
   /// - Throws: NFS4ERR_OFFLOAD_DENIED for a source on another server, so that the client copies the
   ///   data itself. After NFS4ERR_NOTSUPP a stock client would never send COPY again. …
   func copy(_ arguments: COPY4args, _ context: inout Context) throws(Nfsstat4) -> COPY4resok {
@@ -23,11 +22,6 @@ extension MetadataOperations {
     }
     try updateAccessTime(of: pair.source.file, context)
     let wanted = arguments.count == 0 ? size - arguments.srcOffset : arguments.count
-    if !arguments.synchronous, wanted > policy.maxCopyBytes,
-      let begun = try copier.copyInBackground(arguments, count: wanted, pair, &context)
-    {
-      return begun
-    }
     let changed = try beginCopy(pair, &context)
     defer { barrier.endChange(of: changed) }
     let verifier = serverState.writeVerifier
@@ -53,7 +47,12 @@ extension MetadataOperations {
       requirements: CopyRequirements4(consecutive: true, synchronous: true))
   }
 
-  typealias CopySide = BackgroundCopier<FileSystem>.Side
+  /// The source or the destination of a COPY or CLONE.
+  struct CopySide {
+    let object: FileSystem.Object
+    let file: FileSystem.OpenFile
+    let isSpecial: Bool
+  }
 
   /// Returns the source and destination files after checking their stateids. The special current
   /// stateid refers to the saved stateid for the source.

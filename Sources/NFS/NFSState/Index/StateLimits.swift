@@ -17,11 +17,6 @@ public struct StateLimits: Sendable {
   public var lockWaitsPerClient = 1024
   public var dataServers = 16_384
   public var grantsPerServer = 1_000_000
-  /// The maximum number of asynchronous copies per client, including finished ones whose
-  /// notification is pending.
-  public var copiesPerClient = 16
-  /// The maximum number of asynchronous copies of all clients.
-  public var copies = 256
   /// The maximum number of state entries of all clients, counting each locked range. A host may add
   /// entries while it has fewer than an eighth of the remaining capacity. Each takes about 1.3 KB.
   public var remembered = 4_000_000

@@ -8,7 +8,6 @@ enum StateidKind: UInt64 {
   case grant = 4
   case registration = 5
   case lock = 6
-  case copy = 7
 }
 
 /// Validates a stateid's seqid. 0 means the current one (RFC 8881 §8.2.2).

@@ -33,7 +33,7 @@ enum ExcusedErrors {
     @DESTROY_SESSION CB_PATH_DOWN STALE_CLIENTID: a session can end in any connection state
     @SEQUENCE CONN_NOT_BOUND_TO_SESSION: SEQUENCE binds its connection implicitly
     @EXCHANGE_ID BADCHAR HASH_ALG_UNSUPP: names are treated as bytes, and SP4_SSV is not supported
-    @GETATTR/VERIFY/NVERIFY/IO_ADVISE GRACE: they cannot conflict with a reclaim
+    @GETATTR/VERIFY/NVERIFY GRACE: they cannot conflict with a reclaim
     @GETATTR/VERIFY/NVERIFY/SETATTR WRONG_TYPE: every file type has all attributes
     @NVERIFY ATTRNOTSUPP INVAL: shares its implementation with VERIFY
     @GETDEVICEINFO INVAL NOTSUPP: any notification may be requested
@@ -43,9 +43,8 @@ enum ExcusedErrors {
     @LAYOUTGET GRACE LAYOUTTRYLATER OPENMODE: returns BADLAYOUT, so that Linux reads at the MDS
     @LAYOUTGET ACCESS IO NOSPC: returns BADLAYOUT, so that Linux tries the READ at the MDS
     @LAYOUTGET WRONG_TYPE: returns LAYOUTUNAVAILABLE, so that Linux does not ask again
-    @LAYOUTRETURN/LAYOUTERROR/LAYOUTSTATS DELEG_REVOKED GRACE ISDIR WRONG_TYPE: returns BAD_STATEID
-    @LAYOUTRETURN/LAYOUTERROR/LAYOUTSTATS INVAL NOTSUPP OLD_STATEID: any issued seqid is accepted
-    @LAYOUTERROR/LAYOUTSTATS NO_GRACE: these operations never reclaim
+    @LAYOUTRETURN DELEG_REVOKED GRACE ISDIR WRONG_TYPE: returns BAD_STATEID
+    @LAYOUTRETURN INVAL NOTSUPP OLD_STATEID: any issued seqid is accepted
     @LINK SYMLINK WRONG_TYPE: any object other than a directory can be linked
     @LOCK RECLAIM_BAD RECLAIM_CONFLICT: LockReclaimTests
     @OPEN RECLAIM_BAD RECLAIM_CONFLICT: RestartTests
@@ -57,9 +56,6 @@ enum ExcusedErrors {
     @WANT_DELEGATION WRONG_TYPE: succeeds with a reason for not delegating
     @ALLOCATE/CLONE/COPY/DEALLOCATE ISDIR SYMLINK: they return WRONG_TYPE, as RFC 7862 requires
     @COPY/READ_PLUS PARTNER_NOTSUPP PARTNER_NO_AUTH: copies between servers are not supported
-    @IO_ADVISE ACCESS FBIG IO NOTSUPP: the operation does not access the file
-    @OFFLOAD_CANCEL/OFFLOAD_STATUS GRACE NOTSUPP OLD_STATEID: they return BAD_STATEID
-    @OFFLOAD_CANCEL/OFFLOAD_STATUS COMPLETE_ALREADY: a copy is kept until its result is acknowledged
     """
 
   /// Returns why an operation's error is not tested, or nil if it has no excuse.

@@ -130,11 +130,6 @@ struct SampleOperation: Sendable {
     SampleOperation(CLONE.self, .files) {
       CLONE4args(srcStateid: $0, dstStateid: $0, srcOffset: 0, dstOffset: 4096, count: 0)
     },
-    SampleOperation(IO_ADVISE.self, .file) {
-      IO_ADVISE4args(stateid: $0, offset: 0, count: 0, hints: Bitmap4())
-    },
-    SampleOperation(OFFLOAD_CANCEL.self, .file) { OFFLOAD_CANCEL4args(stateid: $0) },
-    SampleOperation(OFFLOAD_STATUS.self, .file) { OFFLOAD_STATUS4args(stateid: $0) },
   ]
 
   private static let state = [
@@ -189,15 +184,6 @@ struct SampleOperation: Sendable {
       GETDEVICEINFO4args(
         deviceId: Deviceid4(high: 1, low: 1), layoutType: .NFSV4_1_FILES, maxcount: 1000,
         notifyTypes: Bitmap4())
-    },
-    SampleOperation(LAYOUTERROR.self, .file) {
-      LAYOUTERROR4args(offset: 0, length: .max, stateid: $0, errors: [])
-    },
-    SampleOperation(LAYOUTSTATS.self, .file) {
-      LAYOUTSTATS4args(
-        offset: 0, length: .max, stateid: $0, read: IoInfo4(count: 0, bytes: 0),
-        write: IoInfo4(count: 0, bytes: 0), deviceid: Deviceid4(high: 1, low: 1),
-        layoutupdate: Layoutupdate4(type: .NFSV4_1_FILES, body: ByteBuffer()))
     },
   ]
 

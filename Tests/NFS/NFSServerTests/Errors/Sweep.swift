@@ -18,7 +18,7 @@ enum Sweep: String, CaseIterable {
 
   /// The operations on file content, which apply only to regular files.
   static let ofContent = words(
-    "READ READ_PLUS WRITE COMMIT SEEK ALLOCATE DEALLOCATE COPY CLONE IO_ADVISE LOCK LOCKT")
+    "READ READ_PLUS WRITE COMMIT SEEK ALLOCATE DEALLOCATE COPY CLONE LOCK LOCKT")
 
   /// The content operations that return the same error for all other file types.
   private static let ofOrdinaryFiles = words("ALLOCATE DEALLOCATE COPY CLONE")
@@ -29,12 +29,12 @@ enum Sweep: String, CaseIterable {
   /// The operations that take an open stateid, and so can be sent an outdated one.
   private static let withOpens = words(
     "CLOSE OPEN_DOWNGRADE READ READ_PLUS WRITE SEEK SETATTR ALLOCATE DEALLOCATE COPY CLONE"
-      + " IO_ADVISE LOCK LAYOUTGET FREE_STATEID")
+      + " LOCK LAYOUTGET FREE_STATEID")
 
   private static let ofReading = words("READ READ_PLUS SEEK COPY CLONE")
 
   private static let withDelegations = words(
-    "READ READ_PLUS WRITE SEEK SETATTR ALLOCATE DEALLOCATE COPY CLONE IO_ADVISE DELEGRETURN"
+    "READ READ_PLUS WRITE SEEK SETATTR ALLOCATE DEALLOCATE COPY CLONE DELEGRETURN"
       + " LAYOUTGET")
 
   /// The operations that pass on errors from the file system.

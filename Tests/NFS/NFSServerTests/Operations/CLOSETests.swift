@@ -101,19 +101,4 @@ import Testing
     #expect(server.operations.withState { $0.layouts.count } == 1)
     #expect(server.operations.withState { $0.layouts.layout(of: handle, heldBy: kept) } != nil)
   }
-
-  @Test("CLOSE first stops a copy that writes through the open, without a callback")
-  func copying() throws {
-    let long = try LongCopy()
-    _ = try long.begin()
-    let busy = long.copySlice { try long.client.close(long.target, long.writing) }
-    #expect(busy == .NFS4ERR_DELAY)
-    #expect(long.content == "0123et")
-    try long.client.close(long.target, long.writing)
-    long.server.copySlices()
-    #expect(long.content == "0123et")
-    #expect(long.notices().isEmpty)
-    #expect(
-      !long.server.operations.withState { $0.index.files.isClosedToReaders(long.target.handle) })
-  }
 }

@@ -110,6 +110,27 @@ import Testing
     #expect(server.tree[target]?.content == Array("ta123t".utf8))
   }
 
+  @Test("a long copy is cut short even if it may be asynchronous", arguments: [true, false])
+  func bounded(isOpen: Bool) throws {
+    let reading = try client.open(source, access: 1).stateid
+    let writing = isOpen ? try client.open(target, access: 2).stateid : Stateid4.anonymous
+    let resok = try client.run(
+      COPY.self, arguments(reading, writing, isSynchronous: false), saved: source, on: target)
+    #expect(resok.response.callbackId == nil && resok.response.count == 10)
+    #expect(resok.requirements.synchronous)
+  }
+
+  @Test("data loss during a copy is detectable because it reports its initial verifier")
+  func loss() throws {
+    let commit = COMMIT4args(offset: 0, count: 0)
+    let reading = try client.open(source, access: 1).stateid
+    let writing = try client.open(target, access: 2).stateid
+    let late = ChangesTests.Late { _ = server.tree.losses.add(1, ordering: .relaxed) }
+    server.tree.interlude.withLock { $0 = { late.run() } }
+    let resok = try client.run(COPY.self, arguments(reading, writing), saved: source, on: target)
+    #expect(try client.run(COMMIT.self, commit, on: target).writeverf != resok.response.writeverf)
+  }
+
   @Test("COPY with a special stateid recalls the target's delegations first")
   func recalls() throws {
     let reader = try TestClient(server, "reader")

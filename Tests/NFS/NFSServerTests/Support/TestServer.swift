@@ -56,7 +56,6 @@ final class TestServer: MetadataEvents {
     let joined = Mutex<[HostAddress]>([])
     fileprivate let clock = Mutex(Instant.seconds(1000))
     fileprivate let members = Mutex<[ConnectionID: MemberIdentity]>([:])
-    fileprivate let background = Mutex<[@Sendable () -> Void]>([])
 
     func member(on connection: ConnectionID) -> MemberIdentity? {
       members.withLock { $0[connection] }
@@ -73,10 +72,6 @@ final class TestServer: MetadataEvents {
     func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) {
       deferrals.add(1, ordering: .relaxed)
       work()
-    }
-
-    func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) {
-      background.withLock { $0.append(work) }
     }
   }
 
@@ -126,15 +121,6 @@ final class TestServer: MetadataEvents {
     clearedFiles.withLock { files in
       defer { files = [] }
       return files
-    }
-  }
-
-  /// Runs up to `count` slices of the background copies.
-  func copySlices(_ count: Int = .max) {
-    for _ in 0..<count {
-      let next = host.background.withLock { $0.isEmpty ? nil : $0.removeFirst() }
-      guard let next else { return }
-      next()
     }
   }
 
@@ -201,7 +187,6 @@ extension MetadataDirective {
     case .revokeGrants(let revocation): revocation.stateids == nil ? "all grants" : "grants"
     case .recallDelegation: "delegation"
     case .notifyLock: "notice"
-    case .notifyCopy: "copied"
     case .queryWriter: "ask"
     case .forgetDevices: "devices"
     case .announceDirectories: "directories"

@@ -174,7 +174,7 @@ final class CoherenceClient: CoherenceParty {
           builder.append(DELEGRETURN.self, DELEGRETURN4args(delegStateid: recalled.stateid))
         }, { _ in })
       return .NFS4_OK
-    case .queryWriter, .notifyLock, .notifyCopy, .forgetDevices, .announceDirectories,
+    case .queryWriter, .notifyLock, .forgetDevices, .announceDirectories,
       .revokeGrants:
       return .NFS4ERR_NOTSUPP
     }

@@ -186,7 +186,7 @@ final class CoherencePeer: CoherenceParty {
         }, { _ in })
       return .NFS4_OK
     case .recallLayout: return .NFS4ERR_NOMATCHING_LAYOUT
-    case .queryWriter, .notifyLock, .notifyCopy, .forgetDevices, .announceDirectories:
+    case .queryWriter, .notifyLock, .forgetDevices, .announceDirectories:
       return .NFS4ERR_NOTSUPP
     }
   }

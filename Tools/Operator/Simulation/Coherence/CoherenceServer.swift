@@ -267,7 +267,6 @@ extension MetadataDirective {
     case .queryWriter(let delegation): delegation.clientid
     case .revokeGrants(let revocation): revocation.server
     case .notifyLock(let notice): notice.clientid
-    case .notifyCopy(let notice): notice.clientid
     case .forgetDevices(let notice): notice.clientid
     case .announceDirectories(let peer): peer
     }
@@ -281,7 +280,6 @@ extension MetadataDirective {
     case .recallDelegation(let delegation): (2, delegation.stateid.other.high, 0)
     case .queryWriter(let delegation): (3, delegation.stateid.other.high, 0)
     case .notifyLock(let notice): (4, notice.clientid, 0)
-    case .notifyCopy(let notice): (5, notice.stateid.other.high, 0)
     case .forgetDevices(let notice): (6, notice.clientid, 0)
     case .announceDirectories(let peer): (7, peer, 0)
     }
@@ -340,5 +338,4 @@ private final class CoherenceEnvironment: ClusterQueries, ExportScheduler {
     coherenceCode(for: message)
   }
   func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
-  func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
 }
