@@ -18,8 +18,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var saved: FileSystem.Object?
   var currentStateid: Stateid4?
   var savedStateid: Stateid4?
-  /// The file that the operation has to wait for, if it fails with NFS4ERR_DELAY.
-  var awaited: NfsFh4?
+  /// Lets the running operation wait: `throw context.parking.park(until:)`.
+  var parking = Parking()
   /// False on an event loop, where an operation throws `wouldBlock` instead of waiting for storage.
   var mayBlock = true
   /// Whether an event loop may run the next operation if it is a READ of more than 64 KiB.
@@ -39,9 +39,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var isDirect = false
   /// The index of the running operation in the COMPOUND.
   var position = 0
-  /// Whether the running operation may be suspended, and whether it was without an event that ends
-  /// the wait.
-  var mayWait = false, isSettling = false
+  /// Whether the running operation may be suspended.
+  var mayWait = false
   /// The data server that this COMPOUND has registered.
   var registeredServer: UInt64?
   /// Whether the running operation is PROXY_REOPEN.

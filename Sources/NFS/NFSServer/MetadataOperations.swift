@@ -157,7 +157,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var isDirect: Bool { context.isDirect }
     /// Whether `advance` is waiting for a new file to settle, or for another change of the same
     /// name. No event signals the end of that wait, so the caller must poll.
-    public var isSettling: Bool { context.isSettling }
+    public internal(set) var isSettling = false
 
     fileprivate mutating func updateMeter() {
       run.meter.exportID = context.current?.exportID ?? 0
@@ -193,9 +193,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     while work.run.remainingOperations > 0 {
       work.context.allowsLargeRead = readsLarge && work.run.isLastOperation
       let mark = work.run.mark
-      work.run.step { opnum, run, encoder throws(OperationFailure) in
-        try self.perform(opnum, &run, &work.context, &encoder)
-      }
+      _ = step(&work)
       // The operation would block, so undo it and leave it to the blocking path.
       if work.run.status == .NFS4ERR_DELAY {
         work.run.rewind(to: mark)
@@ -215,26 +213,33 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   ///   `MetadataEvents.filesCleared` names it, or after a timeout. Nil if the COMPOUND is done or
   ///   continues on another queue.
   public func advance(_ work: inout Work, mayWait: Bool, on queue: UInt64? = nil) -> NfsFh4? {
+    work.isSettling = false
     while work.run.remainingOperations > 0 {
       if let queue, queue != self.queue(for: work) { return nil }
       let mark = work.run.mark
-      work.context.awaited = nil
-      work.context.isSettling = false
       work.context.mayWait = mayWait
-      work.run.step { opnum, run, encoder throws(OperationFailure) in
-        try self.perform(opnum, &run, &work.context, &encoder)
-      }
+      let awaited = step(&work)
       // The client will look the name up again, and must not get the same file.
       if work.run.status == .NFS4ERR_STALE { recordConsistencyPoint(work.context) }
-      guard work.run.status == .NFS4ERR_DELAY, let file = work.context.awaited else { continue }
-      if courtesy.yieldDelegations(on: file) {
+      guard let awaited else { continue }
+      if courtesy.yieldDelegations(on: awaited.file) {
         work.run.rewind(to: mark)
       } else if mayWait {
         work.run.rewind(to: mark)
-        return file
+        if case .settled = awaited { work.isSettling = true }
+        return awaited.file
       }
     }
     return nil
+  }
+
+  /// Runs the next operation.
+  /// - Returns: what it waits for, if it has parked.
+  private func step(_ work: inout Work) -> Awaited? {
+    work.run.step { opnum, run, encoder throws(OperationFailure) in
+      try self.perform(opnum, &run, &work.context, &encoder)
+    }
+    return work.context.parking.end(with: work.run.status)
   }
 
   /// Whether a client's request may stop waiting for `awaited`, which `advance` returned.

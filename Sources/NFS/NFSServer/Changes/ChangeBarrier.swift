@@ -58,8 +58,10 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
       try check(context)
     }
     if logsDirectories {
-      begun.logged = try directories.beginChange(of: objects, in: parents, &context, check: check)
-      if begun.logged == nil { awaited = context.awaited }
+      switch try directories.beginChange(of: objects, in: parents, context, check: check) {
+      case .begun(let logged): begun.logged = logged
+      case .blocked(let token): awaited = token
+      }
     }
     for file in files {
       guard !begun.files.contains(file), file != awaited else { continue }
@@ -72,8 +74,7 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     }
     guard let awaited else { return begun }
     endChange(of: begun)
-    context.awaited = awaited
-    throw .NFS4ERR_DELAY
+    throw context.parking.park(until: .cleared(awaited))
   }
 
   /// Recalls other clients' delegations on a file that is about to get an idle open.
@@ -85,8 +86,7 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     }
     issue(directives)
     guard !isReady else { return }
-    context.awaited = file
-    throw .NFS4ERR_DELAY
+    throw context.parking.park(until: .cleared(file))
   }
 
   /// If a stateid belongs to an idle open, stops peers from serving the file and makes the open
@@ -131,8 +131,7 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     }
     issue(directives)
     guard !isReady else { return }
-    context.awaited = kept
-    throw .NFS4ERR_DELAY
+    throw context.parking.park(until: .cleared(kept))
   }
 
   /// Checks, after a change made under an open for writing, that no state on the file has been
@@ -145,10 +144,10 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
       return endChange(of: try beginChange(of: [object], isAdmitted: true, &context))
     }
     guard directories.isTracking else { return }
-    guard let logged = try directories.beginChange(of: [object], &context, check: { _ in }) else {
-      throw .NFS4ERR_DELAY
+    switch try directories.beginChange(of: [object], context, check: { _ in }) {
+    case .begun(let logged): directories.endChange(logged)
+    case .blocked(let token): throw context.parking.park(until: .cleared(token))
     }
-    directories.endChange(logged)
   }
 
   func endChange(of change: Change?) {

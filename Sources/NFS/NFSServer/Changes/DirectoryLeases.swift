@@ -14,6 +14,14 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
     case tracked(fileids: [UInt64])
   }
 
+  /// The result of `beginChange`.
+  enum Attempt {
+    /// The change may go ahead. Pass the value to `endChange`.
+    case begun(Change)
+    /// Peers must first acknowledge the position in the log that the token encodes.
+    case blocked(token: NfsFh4)
+  }
+
   private struct Table {
     var log: DirectoryLog
     /// The points in the log that requests wait for.
@@ -83,14 +91,12 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   /// - Parameters:
   ///   - directories: those that gain or lose a name.
   ///   - check: throws if the change is bound to fail. Called before peers are affected.
-  /// - Returns: the value to pass to `endChange`; nil if the operation must wait for
-  ///   `context.awaited`.
   func beginChange(
     of objects: [FileSystem.Object], in directories: [FileSystem.Object] = [],
-    _ context: inout Context,
+    _ context: Context,
     check: (Context) throws(Nfsstat4) -> Void
-  ) throws(Nfsstat4) -> Change? {
-    if withLog({ $0.beginUntrackedChange() }) { return .untracked }
+  ) throws(Nfsstat4) -> Attempt {
+    if withLog({ $0.beginUntrackedChange() }) { return .begun(.untracked) }
     let permissions = try fileids(of: objects.filter { $0.type == .NF4DIR })
       .map(DirectoryLog.permissions)
     let files = try fileids(of: objects) + permissions
@@ -111,11 +117,10 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
         isChecked = true
         continue
       }
-      guard let awaited = outcome.awaited else { return .tracked(fileids: fileids) }
+      guard let awaited = outcome.awaited else { return .begun(.tracked(fileids: fileids)) }
       waits.add(1, ordering: .relaxed)
       logging { _ in }
-      context.awaited = Self.token(for: awaited)
-      return nil
+      return .blocked(token: Self.token(for: awaited))
     }
   }
 

@@ -37,8 +37,6 @@ extension MetadataOperations {
       (try? fileSystem.openUnchecked(object)).map(fileSystem.isBeingWritten) == false,
       earlyReaders.withLock({ $0.waits(for: object.handle, version, now: now()) })
     else { return }
-    context.awaited = object.handle
-    context.isSettling = true
-    throw .NFS4ERR_DELAY
+    throw context.parking.park(until: .settled(object.handle))
   }
 }

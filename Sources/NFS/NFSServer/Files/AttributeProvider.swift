@@ -67,8 +67,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     guard let change = attributes.change else { return attributes }
     for file in handles {
       guard let reported = reportableChange(change, of: file, to: context.clientid) else {
-        context.awaited = file.detached()
-        throw .NFS4ERR_DELAY
+        throw context.parking.park(until: .cleared(file.detached()))
       }
       if reported != change { attributes.change = reported }
     }
@@ -98,8 +97,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     guard let change = attributes.change,
       let reported = reportableChange(change, of: file, to: context.clientid)
     else {
-      context.awaited = file.detached()
-      throw .NFS4ERR_DELAY
+      throw context.parking.park(until: .cleared(file.detached()))
     }
     var newest = attributes
     newest.change = reported
@@ -121,8 +119,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     }
     guard case .wait(let directives) = view else { return view }
     issue(directives)
-    context.awaited = file
-    throw .NFS4ERR_DELAY
+    throw context.parking.park(until: .cleared(file))
   }
 
   /// Adds the attributes that come from the server rather than the file system.

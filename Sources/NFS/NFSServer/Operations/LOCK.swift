@@ -95,8 +95,7 @@ extension MetadataOperations {
       denied = conflict
       throw .NFS4ERR_DENIED
     case .postponed:
-      context.awaited = file
-      throw .NFS4ERR_DELAY
+      throw context.parking.park(until: .cleared(file))
     }
   }
 

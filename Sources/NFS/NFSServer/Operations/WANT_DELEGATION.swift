@@ -62,8 +62,10 @@ extension MetadataOperations {
     var changed = ChangeBarrier<FileSystem>.Change()
     defer { barrier.endChange(of: changed) }
     if isWriting {
-      changed.logged = try directories.beginChange(of: [object], &context) { _ in }
-      if changed.logged == nil { return .noneExt(.contention(serverWillPushDeleg: false)) }
+      switch try directories.beginChange(of: [object], context, check: { _ in }) {
+      case .begun(let logged): changed.logged = logged
+      case .blocked: return .noneExt(.contention(serverWillPushDeleg: false))
+      }
     }
     let version = try fileSystem.version(of: openFile)
     serverState.observe(version.change, of: file)

@@ -253,9 +253,7 @@ extension MetadataOperations {
       return created.flatMap { value?[keyPath: $0].handle }
     }
     if hasRun, let value { return value }
-    context.awaited = object.handle
-    context.isSettling = context.mayWait
-    throw .NFS4ERR_DELAY
+    throw context.parking.park(until: .settled(object.handle))
   }
 
   /// Runs an operation of a COMPOUND whose session belonged to a previous leader. The changes that
