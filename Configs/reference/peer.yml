@@ -50,11 +50,6 @@ cache:
   memory_bytes: 256MiB
   # The free space to leave on the cache's file system, even below "bytes". Default 1GiB.
   free_space_floor: 1GiB
-  # The eviction policy. With "s3-fifo", a new block is kept only if it is read again before a tenth
-  # of the cache has been written, or returns soon after its eviction. "sieve" keeps new blocks for
-  # longer and writes less to disk, but gets no hits when a set of files larger than the cache is
-  # read cyclically. With both, a single scan does not evict the working set. Default s3-fifo.
-  eviction: s3-fifo
 
 placement:
   # Use the same placement section on all nodes; each role reads the keys that apply to it. See

@@ -72,7 +72,7 @@ extension BlockIndex {
     while home.isDisplacing, table.homeBytes > homeLimitBytes, let row = stalestHome() {
       if let victim = sift(row) { return victim }
     }
-    if let victim = eviction == .sieve ? sieve() : s3FIFO() { return victim }
+    if let victim = s3FIFO() { return victim }
     return stalestHome().map { Victim(row: $0, kept: mostRead(of: $0), target: .main) }
   }
 
@@ -132,7 +132,7 @@ extension BlockIndex {
     return found?.row
   }
 
-  func oldestSegment(of queue: SegmentQueue) -> (row: UInt32?, chargedBytes: Int) {
+  private func oldestSegment(of queue: SegmentQueue) -> (row: UInt32?, chargedBytes: Int) {
     var found: (row: UInt32, order: UInt64)?
     var chargedBytes = 0
     for (row, segment) in table.segments.enumerated() {
@@ -144,7 +144,7 @@ extension BlockIndex {
   }
 
   /// Returns the blocks of a segment that were read or are pinned.
-  func wanted(of row: UInt32) -> (slots: [UInt32], bytes: Int) {
+  private func wanted(of row: UInt32) -> (slots: [UInt32], bytes: Int) {
     let slots = table.liveSlots(of: row).filter {
       table.entries[Int($0)].visits > 0 || table.isPinned($0)
     }
@@ -152,7 +152,7 @@ extension BlockIndex {
   }
 
   /// Makes a segment the newest of a log without rewriting it.
-  mutating func relabel(_ row: UInt32, as queue: SegmentQueue) {
+  private mutating func relabel(_ row: UInt32, as queue: SegmentQueue) {
     table.deactivate(row)
     if queue == .home || table.segments[Int(row)]?.queue == .home {
       for slot in table.liveSlots(of: row) { table.update(slot) { $0[.home] = queue == .home } }
@@ -166,7 +166,7 @@ extension BlockIndex {
 
   /// Returns the blocks to keep when a main segment is reclaimed: those that were read, most
   /// visited first, up to half of the segment.
-  func mostRead(of row: UInt32) -> [UInt32] {
+  private func mostRead(of row: UInt32) -> [UInt32] {
     guard let segment = table.segments[Int(row)] else { return [] }
     var live = table.liveSlots(of: row)
     var kept = table.isMostlyPinned(row) ? [] : live.filter(table.isPinned)

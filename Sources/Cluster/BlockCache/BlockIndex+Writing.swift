@@ -74,8 +74,7 @@ extension BlockIndex {
 
   private func queue(for key: BlockKey) -> SegmentQueue {
     if isHome(key) { return .home }
-    return eviction == .s3FIFO && ghosts.age(of: key.whole, now: table.now) != nil
-      ? .main : .probation
+    return ghosts.age(of: key.whole, now: table.now) != nil ? .main : .probation
   }
 
   /// Reports that the record of `key` was written at `location`, as the last step directed.
@@ -131,8 +130,6 @@ extension BlockIndex {
     var entry = table.entries[Int(slot)]
     if table.segments[Int(entry.segment)]?.queue == target.queue {
       entry.visits -= min(1, entry.visits)
-    } else if eviction == .sieve {
-      entry.visits = 0
     }
     entry.segment = row
     entry.offset = offset

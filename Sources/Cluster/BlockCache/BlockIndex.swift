@@ -3,10 +3,9 @@ import Support
 /// The in-memory index of a disk cache of append-only segment files. It enforces the quota, decides
 /// on eviction and sequences the writer's operations.
 ///
-/// The default eviction policy is S3-FIFO applied to a log; see `BlockIndex+Sieve` for
-/// ``Eviction/sieve``. A new block is appended to the *probation* log, or to the *main* log if it
-/// was recently evicted unread. At the quota, the oldest segment of one log is reclaimed as a
-/// whole:
+/// The eviction policy is S3-FIFO (Yang et al., SOSP 2023) applied to a log. A new block is
+/// appended to the *probation* log, or to the *main* log if it was recently evicted unread. At the
+/// quota, the oldest segment of one log is reclaimed as a whole:
 ///
 ///     new ──→ probation ── oldest segment ──┬ at least half was read: joins main unchanged
 ///                (over a tenth of the quota)├ block was read: its record moves to main
@@ -41,8 +40,6 @@ public struct BlockIndex: Sendable {
     var target: SegmentQueue
   }
 
-  /// The eviction policy.
-  public let eviction: Eviction
   /// The records and segments.
   public var table: RecordTable
   /// The number of blocks evicted to free space.
@@ -58,9 +55,8 @@ public struct BlockIndex: Sendable {
   var floorReclaimedFor: BlockKey?
 
   /// Creates the index of an empty cache.
-  public init(limits: BlockIndexLimits, eviction: Eviction = .s3FIFO) {
+  public init(limits: BlockIndexLimits) {
     table = RecordTable(limits: limits)
-    self.eviction = eviction
     ghosts = GhostTable(expectedCount: limits.quotaBytes / (128 << 10))
     home = Home(declined: GhostTable(expectedCount: limits.quotaBytes / (32 << 10)))
   }

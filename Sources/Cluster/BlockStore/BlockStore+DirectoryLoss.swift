@@ -41,7 +41,7 @@ extension BlockStore {
       // Closing a deleted segment can take long, so it happens after the lock is released.
       withExtendedLifetime(segments) {
         state.withLock { state in
-          let empty = BlockIndex(limits: state.index.limits, eviction: options.eviction)
+          let empty = BlockIndex(limits: state.index.limits)
           state.replace(index: empty, files: [:])
           state.isDetached = true
         }

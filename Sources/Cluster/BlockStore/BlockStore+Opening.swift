@@ -18,7 +18,7 @@ extension BlockStore {
         segmentBytes: segmentBytes)
     }
     let state = State(
-      index: BlockIndex(limits: limits, eviction: options.eviction),
+      index: BlockIndex(limits: limits),
       queue: WriteQueue(limitBytes: options.queueBytes))
     self.init(
       directory: BlockStoreDirectory(unopened: path), state: state, options: options, logger: logger

@@ -37,7 +37,6 @@ public final class BlockStore: Sendable {
     var segmentBytes: Int?
     /// Whether all records are written through the page cache.
     var buffersWrites = false
-    var eviction = Eviction.s3FIFO
     var io: any BlockFileIO = SystemBlockFileIO()
     /// The timeout for a disk read. A write may take five times as long.
     var timeLimit = Duration.seconds(2)
@@ -121,11 +120,10 @@ public final class BlockStore: Sendable {
   /// - Throws: `quotaTooSmall`.
   public convenience init(
     directory: String, quotaBytes: Int, freeSpaceFloorBytes: Int,
-    eviction: Eviction = .s3FIFO, queueBytes: Int = 64 << 20, segmentBytes: Int? = nil,
+    queueBytes: Int = 64 << 20, segmentBytes: Int? = nil,
     buffersWrites: Bool = false, logger: Logger
   ) throws(BlockStoreError) {
     var options = Options()
-    options.eviction = eviction
     options.queueBytes = queueBytes
     options.segmentBytes = segmentBytes
     options.buffersWrites = buffersWrites

@@ -25,7 +25,7 @@ struct CacheRecovery {
     directory = try BlockStoreDirectory(path: path)
     io = options.io
     bytesToVerify = options.verifiedBytes
-    index = BlockIndex(limits: limits, eviction: options.eviction)
+    index = BlockIndex(limits: limits)
     index.table.now = MonotonicClock.now()
     try run()
     let metadata: Logger.Metadata = [

@@ -116,7 +116,7 @@ public struct PeerRole: Service {
       }
       let store = try BlockStore(
         directory: settings.cache.path, quotaBytes: settings.cache.bytes,
-        freeSpaceFloorBytes: settings.cache.freeSpaceFloorBytes, eviction: settings.cache.eviction,
+        freeSpaceFloorBytes: settings.cache.freeSpaceFloorBytes,
         queueBytes: budget.writeQueueBytes, logger: logger)
       let savedIn = try await threads.runIfActive {
         try CacheOpening.open(store, at: settings.cache.path, problems: problems)

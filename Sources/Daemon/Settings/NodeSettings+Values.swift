@@ -84,7 +84,6 @@ extension PeerSettings {
       "cache.block_bytes": "\(ByteSize(bytes: cache.blockBytes))",
       "cache.memory_bytes": "\(ByteSize(bytes: cache.memoryBytes))",
       "cache.free_space_floor": "\(ByteSize(bytes: cache.freeSpaceFloorBytes))",
-      "cache.eviction": cache.eviction.rawValue,
       "limits.egress_bytes_per_second":
         limits.egressBytesPerSecond.map { "\(ByteSize(bytes: $0))" },
       "limits.threads": limits.threads.map { "\($0)" },

@@ -17,8 +17,6 @@ public struct PeerSettings: Hashable, Sendable {
     public var memoryBytes: Int
     /// The bytes that the cache leaves free on its file system, even under quota; 1 GiB by default.
     public var freeSpaceFloorBytes: Int
-    /// The eviction policy, S3-FIFO by default.
-    public var eviction: Eviction
   }
 
   /// Limits on the resources that clients and other peers can use.
@@ -124,9 +122,7 @@ public struct PeerSettings: Hashable, Sendable {
 extension PeerSettings.Cache {
   static var quota: Kind<Int> { .bytes(16 << 20...Int.max, such: "100GiB") }
   static var blockSize: Kind<Int> { .powerOfTwoBytes(64 << 10...1 << 20) }
-  static let keys = [
-    "path", "bytes", "block_bytes", "memory_bytes", "free_space_floor", "eviction",
-  ]
+  static let keys = ["path", "bytes", "block_bytes", "memory_bytes", "free_space_floor"]
 
   init(_ section: Section) {
     path =
@@ -140,7 +136,6 @@ extension PeerSettings.Cache {
       ?? Self.defaultMemoryBytes
     freeSpaceFloorBytes =
       section.optional("free_space_floor", .bytes(0...Int.max, such: "1GiB")) ?? 1 << 30
-    eviction = section.optional("eviction", .word()) ?? .s3FIFO
   }
 }
 

@@ -13,17 +13,12 @@ public struct PolicyFile: Hashable, Sendable {
   public var blockBytes: Int?
   /// The disk cache quota of a peer in bytes, if set.
   public var cacheBytes: Int?
-  /// The eviction policy, if set.
-  public var eviction: Eviction?
 
   /// Creates a policy file with optional cache settings.
-  public init(
-    policy: Policy, blockBytes: Int? = nil, cacheBytes: Int? = nil, eviction: Eviction? = nil
-  ) {
+  public init(policy: Policy, blockBytes: Int? = nil, cacheBytes: Int? = nil) {
     self.policy = policy
     self.blockBytes = blockBytes
     self.cacheBytes = cacheBytes
-    self.eviction = eviction
   }
 
   /// Loads a file of at most 1 MiB.
@@ -47,13 +42,12 @@ public struct PolicyFile: Hashable, Sendable {
     if !root.has("placement"), !root.has("cache") {
       root.missing("placement", "a mapping such as 'placement: {upload_slots: 4}'")
     }
-    let cache = root.section("cache", keys: ["block_bytes", "bytes", "eviction"])
+    let cache = root.section("cache", keys: ["block_bytes", "bytes"])
     let placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
     var policy = PolicyFile(
       policy: placement.policy,
       blockBytes: cache.optional("block_bytes", PeerSettings.Cache.blockSize),
-      cacheBytes: cache.optional("bytes", PeerSettings.Cache.quota),
-      eviction: cache.optional("eviction", .word()))
+      cacheBytes: cache.optional("bytes", PeerSettings.Cache.quota))
     policy.minFileBytes = placement.minFileBytes
     guard log.problems.isEmpty else { throw ConfigurationError(problems: log.problems) }
     return policy
@@ -67,6 +61,5 @@ extension PolicyFile {
     guard case .peer(let peer) = settings else { return }
     blockBytes = peer.cache.blockBytes
     cacheBytes = peer.cache.bytes
-    eviction = peer.cache.eviction
   }
 }

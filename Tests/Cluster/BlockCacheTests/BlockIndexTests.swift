@@ -7,15 +7,14 @@ import Testing
 @Suite struct BlockIndexTests {
   @Test(
     "under a random workload, the quota and block locations hold at every step",
-    arguments: Eviction.allCases,
-    [
+    arguments: [
       (1, 4 << 20, 128 << 10), (2, 1 << 20, 32 << 10), (3, 2 << 20, 4096), (4, 8 << 20, 1 << 20),
       (5, 4 << 20, 128 << 10), (6, 16 << 20, 512 << 10),
     ] as [(UInt64, Int, Int)])
-  func randomWorkload(eviction: Eviction, sizes: (UInt64, Int, Int)) {
+  func randomWorkload(sizes: (UInt64, Int, Int)) {
     let (seed, quotaBytes, segmentBytes) = sizes
     var generator = SplitMix64(seed: seed)
-    var disk = ModelDisk(quotaBytes: quotaBytes, segmentBytes: segmentBytes, eviction: eviction)
+    var disk = ModelDisk(quotaBytes: quotaBytes, segmentBytes: segmentBytes)
     var evictedCount: UInt64 = 0
     for round in 0..<scaled(2_500, full: 6_000) {
       // Some blocks are requested far more often than others.
@@ -44,10 +43,10 @@ import Testing
 
   @Test(
     "batched records get the same locations as records written one by one",
-    arguments: Eviction.allCases, [32 << 10, 256 << 10])
-  func runs(eviction: Eviction, segmentBytes: Int) {
+    arguments: [32 << 10, 256 << 10])
+  func runs(segmentBytes: Int) {
     var generator = SplitMix64(seed: 7)
-    var disk = ModelDisk(quotaBytes: 2 << 20, segmentBytes: segmentBytes, eviction: eviction)
+    var disk = ModelDisk(quotaBytes: 2 << 20, segmentBytes: segmentBytes)
     var followerCount = 0
     for _ in 0..<300 {
       let blocks = (0..<1000).shuffled(using: &generator).prefix(9).map { number in
@@ -85,10 +84,9 @@ import Testing
     #expect(count(.max) == 8 && count((1 << 20) + 3 * 40_960) == 2 && count(0) == 0)
   }
 
-  @Test(
-    "a hot set survives a scan ten times as large as the cache", arguments: Eviction.allCases)
-  func scan(eviction: Eviction) {
-    var disk = ModelDisk(quotaBytes: 8 << 20, segmentBytes: 256 << 10, eviction: eviction)
+  @Test("a hot set survives a scan ten times as large as the cache")
+  func scan() {
+    var disk = ModelDisk(quotaBytes: 8 << 20, segmentBytes: 256 << 10)
     let hot = (0..<100).map { key(1, $0) }
     for block in hot { disk.store(block, recordBytes: 20_000) }
     for block in hot { #expect(disk.index.visit(block) != nil) }
@@ -100,11 +98,9 @@ import Testing
     #expect(hot.filter { disk.index.contains($0) }.count == hot.count)
   }
 
-  @Test(
-    "a hot set that is scattered among cold blocks survives a scan",
-    arguments: Eviction.allCases)
-  func scatteredScan(eviction: Eviction) {
-    var disk = ModelDisk(quotaBytes: 8 << 20, segmentBytes: 256 << 10, eviction: eviction)
+  @Test("a hot set that is scattered among cold blocks survives a scan")
+  func scatteredScan() {
+    var disk = ModelDisk(quotaBytes: 8 << 20, segmentBytes: 256 << 10)
     for index in 0..<300 { disk.store(key(1, UInt32(index)), recordBytes: 20_000) }
     let hot = stride(from: 0, to: 300, by: 5).map { key(1, UInt32($0)) }
     for block in hot { #expect(disk.index.visit(block) != nil) }
@@ -129,11 +125,26 @@ import Testing
     #expect(disk.movedBytes <= 3 * disk.storedBytes)
   }
 
-  @Test(
-    "if every block was read, eviction rewrites no more than it frees",
-    arguments: Eviction.allCases)
-  func everythingRead(eviction: Eviction) {
-    var disk = ModelDisk(quotaBytes: 16 << 20, segmentBytes: 256 << 10, eviction: eviction)
+  @Test("a repeated scan that is larger than the cache has hits")
+  func repeatedScan() {
+    // The cache holds about 780 of these blocks.
+    var disk = ModelDisk(quotaBytes: 16 << 20, segmentBytes: 256 << 10)
+    let indices = (0..<20).flatMap { _ in 0..<1200 as Range<UInt32> }
+    var hitCount = 0
+    for index in indices {
+      if disk.index.visit(key(1, index)) != nil {
+        hitCount += 1
+      } else {
+        disk.store(key(1, index), recordBytes: 20_000)
+      }
+    }
+    disk.checkLocations()
+    #expect(hitCount >= indices.count / 4)
+  }
+
+  @Test("if every block was read, eviction rewrites no more than it frees")
+  func everythingRead() {
+    var disk = ModelDisk(quotaBytes: 16 << 20, segmentBytes: 256 << 10)
     var index: UInt32 = 0
     for _ in 0..<5_000 {
       let block = key(1, index)

@@ -22,13 +22,10 @@ struct ModelDisk {
   /// Called after a move is requested and before it is reported.
   var duringMove: (inout BlockIndex, BlockMove) -> Void = { _, _ in }
 
-  init(
-    quotaBytes: Int, segmentBytes: Int, floorBytes: Int = 0, eviction: Eviction = .s3FIFO
-  ) {
+  init(quotaBytes: Int, segmentBytes: Int, floorBytes: Int = 0) {
     index = BlockIndex(
       limits: BlockIndexLimits(
-        quotaBytes: quotaBytes, freeSpaceFloorBytes: floorBytes, segmentBytes: segmentBytes),
-      eviction: eviction)
+        quotaBytes: quotaBytes, freeSpaceFloorBytes: floorBytes, segmentBytes: segmentBytes))
   }
 
   /// The disk space used by the files, rounded up to pages, including a checkpoint that may be
@@ -143,8 +140,7 @@ struct ModelDisk {
   /// Returns the state after a restart with up-to-date checkpoints.
   mutating func restarted(quotaBytes: Int? = nil) -> ModelDisk {
     var next = ModelDisk(
-      quotaBytes: quotaBytes ?? index.limits.quotaBytes, segmentBytes: index.limits.segmentBytes,
-      eviction: index.eviction)
+      quotaBytes: quotaBytes ?? index.limits.quotaBytes, segmentBytes: index.limits.segmentBytes)
     for (number, file) in files.sorted(by: { $0.key < $1.key }) {
       guard let (checkpoint, _) = index.table.checkpoint(of: number) else { continue }
       _ = next.index.table.restore(

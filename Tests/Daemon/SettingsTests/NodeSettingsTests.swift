@@ -70,7 +70,6 @@ import Testing
     #expect(settings.cache.blockBytes == 256 << 10)
     #expect(settings.cache.memoryBytes == 256 << 20)
     #expect(settings.cache.freeSpaceFloorBytes == 1 << 30)
-    #expect(settings.cache.eviction == .s3FIFO)
     #expect(settings.limits.egressBytesPerSecond == nil)
     #expect(settings.locality == LocalitySettings())
     #expect(settings.gossip.seeds.isEmpty)

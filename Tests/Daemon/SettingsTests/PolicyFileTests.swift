@@ -19,10 +19,10 @@ import Testing
   @Test("a policy file may contain only the placement and cache sections")
   func sections() throws {
     let file = try read(
-      "placement: {upload_slots: 8}\ncache: {block_bytes: 128KiB, eviction: sieve}\n")
+      "placement: {upload_slots: 8}\ncache: {block_bytes: 128KiB}\n")
     var policy = Policy()
     policy.uploadSlots = 8
-    #expect(file == PolicyFile(policy: policy, blockBytes: 128 << 10, eviction: .sieve))
+    #expect(file == PolicyFile(policy: policy, blockBytes: 128 << 10))
   }
 
   @Test("a policy file may be a complete node configuration")

@@ -132,7 +132,7 @@ struct TriedPolicy: Sendable {
     self.name = name.hasSuffix(".yml") ? String(name.dropLast(4)) : name
     settings = PolicyFile(
       policy: read.policy.over(other.policy), blockBytes: read.blockBytes ?? other.blockBytes,
-      cacheBytes: read.cacheBytes, eviction: read.eviction)
+      cacheBytes: read.cacheBytes)
   }
 }
 

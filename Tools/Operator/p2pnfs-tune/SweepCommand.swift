@@ -20,8 +20,8 @@ struct SweepCommand: AsyncParsableCommand {
 
       The search varies the 'placement' keys (except min_file_bytes, first_read_bytes, \
       client_hysteresis and direct_load, whose gains are not simulated), cache.block_bytes, \
-      cache.bytes if you pass --cache-bytes, and cache.eviction if the working set exceeds the \
-      caches. The protocol fixes a chunk at four blocks; --chunk-blocks estimates the effect of \
+      and cache.bytes if you pass --cache-bytes. \
+      The protocol fixes a chunk at four blocks; --chunk-blocks estimates the effect of \
       other sizes. The search does not vary memory_bytes, disk speed, read-ahead or gossip, which \
       are either not simulated or constant in this version.
 

@@ -10,10 +10,9 @@ import Testing
     BlockKey(version: FileVersion(file: FileID(high: 1, low: 1), change: 1), index: index)
   }
 
-  @Test(
-    "a cache stays within its quota and reports evictions", arguments: Eviction.allCases)
-  func quota(eviction: Eviction) {
-    var cache = SimulatedCache(quotaBytes: 16 << 20, eviction: eviction)
+  @Test("a cache stays within its quota and reports evictions")
+  func quota() {
+    var cache = SimulatedCache(quotaBytes: 16 << 20)
     var held: Set<BlockKey> = []
     for index in 0..<200 {
       held.insert(key(UInt32(index)))

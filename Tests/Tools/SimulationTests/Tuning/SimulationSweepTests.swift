@@ -26,7 +26,6 @@ import Testing
     let two = try sweep("two-racks", cacheSizes: [64 << 20, 32 << 20])
     #expect(two.knobs.contains { $0.name == "tier_cost" })
     #expect(two.settings(two.knobs.map(\.start)).cacheBytes == 32 << 20)
-    #expect(!two.knobs.contains { $0.name == "cache.eviction" })
   }
 
   @Test("a run depends on its settings and its case only")
@@ -76,7 +75,6 @@ import Testing
     let yaml = Recommendation(sweep, findings, [:], caseCount: 3).yaml
     let file = try PolicyFile.read(Array(yaml.utf8), file: "found.yml")
     #expect(file == sweep.settings(findings.valueIndices))
-    #expect(file.eviction == .sieve)
     #expect(yaml.contains("# These results use chunks of 8 blocks, not 4. Reduces makespan"))
     #expect(yaml.contains("by 11.0 % (8.5 to 13.5)"))
     findings.changes = []

@@ -18,7 +18,7 @@ public struct DiskCompletion: Hashable, Sendable {
   public var succeeded: Bool
 }
 
-/// The speed, capacity and cache eviction policy of a disk.
+/// The speed and capacity of a disk.
 public struct DiskSpeed: Hashable, Sendable {
   /// The read throughput, or nil if it is unlimited.
   public var readBytesPerSecond: Int?
@@ -28,8 +28,6 @@ public struct DiskSpeed: Hashable, Sendable {
   public var operationLatency: Duration
   /// The capacity, or nil if it is unlimited.
   public var capacityBytes: Int?
-  /// The eviction policy of the peer's cache on this disk.
-  public var eviction = Eviction.s3FIFO
 
   /// Creates a disk, by default with no latency and unlimited speed and capacity.
   public init(

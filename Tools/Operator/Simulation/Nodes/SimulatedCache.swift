@@ -8,15 +8,14 @@ struct SimulatedCache {
   private var handoffs = Handoffs()
 
   /// Creates a cache that uses at most `quotaBytes` of disk space.
-  init(quotaBytes: Int, eviction: Eviction = .s3FIFO) {
-    index = BlockIndex(
-      limits: BlockIndexLimits(quotaBytes: quotaBytes, freeSpaceFloorBytes: 0), eviction: eviction)
+  init(quotaBytes: Int) {
+    index = BlockIndex(limits: BlockIndexLimits(quotaBytes: quotaBytes, freeSpaceFloorBytes: 0))
   }
 
   /// Creates a peer's cache. Returns nil if all files fit, so that nothing is ever evicted.
   init?(_ disk: DiskSpeed, for files: FileSet) {
     guard let bytes = disk.capacityBytes, bytes / 2 < files.storedBytes else { return nil }
-    self.init(quotaBytes: bytes, eviction: disk.eviction)
+    self.init(quotaBytes: bytes)
   }
 
   /// Records a cache hit, which makes the block less likely to be evicted.

@@ -116,8 +116,7 @@ public struct Recommendation: Sendable {
   }
 
   private func text(_ value: Double, _ key: String) -> String {
-    if key == "eviction" { return Eviction.allCases[Int(value)].rawValue }
-    return Policy.Knob.allCases.first { $0.name == key }?.text(value)
+    Policy.Knob.allCases.first { $0.name == key }?.text(value)
       ?? "\(ByteSize(bytes: Int(value)))"
   }
 
@@ -160,10 +159,6 @@ public struct Recommendation: Sendable {
       isMore
         ? "Larger blocks need fewer requests. Change all peers together; caches are reset."
         : "Smaller blocks are forwarded sooner. Change all peers together; caches are reset."
-    case "eviction":
-      isMore
-        ? "New blocks stay cached longer before their second read. Requires a peer restart."
-        : "Blocks that are reread soon after eviction are kept. Requires a peer restart."
     default:
       isMore
         ? "Blocks stay cached until they are read again." : "A larger cache would not be used."

@@ -10,9 +10,6 @@ extension Scenario {
     if let cacheBytes = file.cacheBytes {
       for peer in peers { scenario.topology.nodes[peer].disk.capacityBytes = cacheBytes }
     }
-    if let eviction = file.eviction {
-      for peer in peers { scenario.topology.nodes[peer].disk.eviction = eviction }
-    }
     return scenario
   }
 }

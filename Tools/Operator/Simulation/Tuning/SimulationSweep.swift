@@ -18,7 +18,6 @@ public struct SimulationSweep: Sendable {
 
   static let blockKey = "cache.block_bytes"
   static let cacheKey = "cache.bytes"
-  static let evictionKey = "cache.eviction"
   /// The chunk size, which the protocol fixes and which is not a configuration key.
   static let chunkKey = "chunk_blocks"
 
@@ -55,15 +54,6 @@ public struct SimulationSweep: Sendable {
         Sweep.Knob(
           name: Self.cacheKey, ladder: cacheSizes.map(Double.init), start: Double(smallest)))
     }
-    var present = start
-    present.cacheBytes = cacheSizes.min() ?? start.cacheBytes
-    if scenarios.contains(where: { Self.evicts($0.with(present), seed: seed) }) {
-      let all = Eviction.allCases
-      knobs.append(
-        Sweep.Knob(
-          name: Self.evictionKey, values: all.indices.map(Double.init),
-          start: all.firstIndex(of: start.eviction ?? .s3FIFO) ?? 0))
-    }
     if !chunkSizes.isEmpty {
       knobs.append(
         Sweep.Knob(
@@ -71,15 +61,6 @@ public struct SimulationSweep: Sendable {
           start: Double(Chunk.blockCount)))
     }
     self.knobs = knobs
-  }
-
-  /// Returns whether any peer's cache is too small for the working set.
-  private static func evicts(_ scenario: Scenario, seed: UInt64) -> Bool {
-    var random = SeededGenerator(seed: seed)
-    let files = scenario.files.fileSet(&random)
-    return scenario.peers.contains { peer in
-      SimulatedCache(scenario.topology.nodes[peer].disk, for: files) != nil
-    }
   }
 
   /// The settings of a run.
@@ -90,7 +71,6 @@ public struct SimulationSweep: Sendable {
       switch knob.name {
       case Self.blockKey: file.blockBytes = Int(value)
       case Self.cacheKey: file.cacheBytes = Int(value)
-      case Self.evictionKey: file.eviction = Eviction.allCases[Int(value)]
       default:
         guard let field = Policy.Knob.allCases.first(where: { $0.name == knob.name }) else {
           continue
