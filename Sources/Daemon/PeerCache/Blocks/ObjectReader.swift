@@ -63,7 +63,7 @@ package struct ObjectRead: Sendable {
   /// The keys of the blocks that are still missing.
   fileprivate var missingKeys: [BlockKey] { blocks.indices.filter { blocks[$0] == nil }.map(key) }
 
-  fileprivate func key(at position: Int) -> BlockKey {
+  private func key(at position: Int) -> BlockKey {
     BlockKey(version: file.version, index: part(at: position).index)
   }
 
@@ -85,7 +85,6 @@ package final class ObjectReader: Sendable {
   package let blocks: BlockReader
   private let exchange: BlockExchange
   private let demand = TableLock(BundleDemand())
-  private let workingSet = TableLock(WorkingSet())
   private var counters: PeerCounters { exchange.counters }
 
   package init(blocks: BlockReader, exchange: BlockExchange) {
@@ -95,16 +94,12 @@ package final class ObjectReader: Sendable {
 
   package var control: ControlLoop { exchange.control }
   package var tableSizes: [TableSize] {
-    [
-      TableSize("bundle_accounts", demand.withLock { $0.count }),
-      TableSize("working_set_blocks", workingSet.withLock { $0.count }),
-    ]
+    [TableSize("bundle_accounts", demand.withLock { $0.count })]
   }
 
   /// Forgets the readers that have stopped. Call it about once a second.
   package func expire(now: Instant) {
     blocks.expire(now: now)
-    workingSet.withLock { $0.expire(now: now) }
   }
 
   /// Returns where to read a file of a directory object.
@@ -167,85 +162,13 @@ package final class ObjectReader: Sendable {
   }
 
   /// Whether the start of an object is neither cached nor being loaded.
-  package func isMissing(_ object: BlockFile) -> Bool {
+  private func isMissing(_ object: BlockFile) -> Bool {
     let key = firstBlock(of: object)
     return !blocks.memory.contains(key) && !blocks.isHeldOrComing(key)
   }
 
   private func firstBlock(of object: BlockFile) -> BlockKey {
     BlockKey(version: object.version, index: 0)
-  }
-
-  // MARK: Following other peers
-
-  /// Prefetches the small files beside a missing one that other peers hold. The caller has been
-  /// admitted to that file's permission class, so only files of that class qualify.
-  package func prefetch(neighboursOf file: ListedFile, in directory: Directory) {
-    let now = MonotonicClock.now()
-    guard workingSet.withLock({ $0.beginSearch(in: directory.name.key, now: now) }) else { return }
-    follow { [self] in
-      for entry in directory.entries
-      where entry !== file && entry.flags.contains(.cacheable)
-        && entry.permissions.value.id == file.permissions.value.id
-        && (1...PROXY_REOPEN.fileLimitBytes).contains(entry.size)
-      {
-        let own = BlockFile(
-          handle: entry.handle, change: entry.change, size: entry.size,
-          blockBytes: blocks.blockBytes)
-        let choices = entry.bundles.map { [bundle($0.shared), bundle($0.alone), own] } ?? [own]
-        guard let held = choices.first(where: isHeldElsewhere), choices.allSatisfy(isMissing) else {
-          continue
-        }
-        recordClass(entry.permissions, of: held)
-        prefetch(0..<held.blockCount, of: held)
-      }
-    }
-  }
-
-  /// Prefetches the directory objects that other peers hold.
-  package func prefetch(_ directories: [ObjectName]) {
-    follow { [self] in
-      for object in directories.map(directory) where isHeldElsewhere(object) {
-        prefetch([0], of: object, byteCount: 0)
-      }
-    }
-  }
-
-  /// Prefetches the blocks that one other holder of a missing block has, nearest first. A peer that
-  /// has the whole file reveals nothing about its use.
-  private func prefetch(around index: UInt32, of file: BlockFile) {
-    follow { [self] in
-      let run = BlockRun(
-        first: index - min(index, 128), last: index + min(file.blockCount - 1 - index, 128))
-      let holders = exchange.withAvailability { $0.holders(of: file.version, run) }
-      guard let held = holders.first(where: { $0.blocks.contains(index) })?.blocks,
-        held.count < run.count
-      else { return }
-      let indices = held.runs.flatMap { $0.first...$0.last }
-      prefetch(
-        indices.sorted { abs($0.distance(to: index)) < abs($1.distance(to: index)) }.prefix(16),
-        of: file)
-    }
-  }
-
-  /// Runs a search for blocks in the background, unless too many prefetched ones are unused.
-  private func follow(_ search: @escaping @Sendable () -> Void) {
-    if workingSet.withLock({ $0.hasCapacity }) { exchange.threads.submit { _ in search() } }
-  }
-
-  private func isHeldElsewhere(_ object: BlockFile) -> Bool {
-    let key = firstBlock(of: object)
-    return exchange.withAvailability { !$0.holders(of: key).isEmpty }
-  }
-
-  private func prefetch(_ indices: some Sequence<UInt32>, of file: BlockFile, byteCount: Int? = nil)
-  {
-    let admitted = indices.filter { index in
-      let key = BlockKey(version: file.version, index: index)
-      let size = byteCount ?? file.uncompressedBytes(ofBlock: index)
-      return !blocks.isHeldOrComing(key) && workingSet.withLock { $0.admit(key, byteCount: size) }
-    }
-    blocks.prefetch(admitted.sorted(), of: file)
   }
 
   // MARK: Reading
@@ -269,17 +192,10 @@ package final class ObjectReader: Sendable {
       return read
     }
     guard let read = start(in: object) else { return nil }
-    workingSet.withLock {
-      for position in read.blocks.indices { $0.recordUse(of: read.key(at: position)) }
-    }
     guard let client, case .file = object.objectID else { return read }
     let advice = recordAccess(range, of: object, by: client)
-    guard !read.isComplete else { return read }
+    guard !read.isComplete, let pageBytes = advice.pageBytes else { return read }
     let missing = read.missingKeys.filter { !blocks.isHeldOrComing($0) }
-    if let first = missing.first, advice.pageBytes == nil || advice.hasFewSparseReads {
-      prefetch(around: first.index, of: object)
-    }
-    guard let pageBytes = advice.pageBytes else { return read }
     let needsPages = missing.contains { key in
       !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
     }

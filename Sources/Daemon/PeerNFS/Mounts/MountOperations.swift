@@ -337,15 +337,6 @@ final class MountOperations: Sendable {
     let access = try requireData(of: file, includesWriting: true, context)
     let contents = reader.contents(of: file, loaded: context.loaded?.object)
     let range = contents.range(offset: 0, count: Int(file.size)).range
-    if context.loaded == nil, reader.isMissing(contents.object),
-      let directory = try? withObjects(
-        context,
-        { [context] view throws(Detour) in
-          try view.directory(file.source.directory, part: file.source.part, context)
-        })
-    {
-      reader.prefetch(neighboursOf: file, in: directory)
-    }
     guard let data = try reader.read(contents.object, range, by: nil, context).slices?.joined()
     else {
       throw .relay(.blockUnavailable)

@@ -394,22 +394,8 @@ package final class MountServer: Sendable {
           reader.recordClass(directory.file.permissions, of: reader.directory(name))
         }
         lease.insert(directory, named: name)
-        if let directory { prefetchSubdirectories(of: directory) }
       }
     }
-  }
-
-  /// Prefetches the subdirectories that other peers hold. A user has been admitted to the
-  /// directory's permission class, so only those of that class qualify.
-  private func prefetchSubdirectories(of directory: Directory) {
-    let id = directory.file.permissions.value.id
-    let names = directory.entries.compactMap { entry -> ObjectName? in
-      guard entry.type == .NF4DIR, entry.permissions.value.id == id,
-        case .missing(let name) = lookup(entry.handle, part: 0)
-      else { return nil }
-      return name
-    }
-    if !names.isEmpty { reader.prefetch(names) }
   }
 
   private func lookup(_ directory: NfsFh4, part: UInt32) -> DirectoryCache.Lookup {
