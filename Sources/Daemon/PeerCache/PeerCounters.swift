@@ -55,14 +55,12 @@ package final class PeerCounters: Sendable {
 
   package init() {}
 
-  /// Records `count` successful READs (at least one) that returned `byteCount` bytes in total.
-  package func read(_ byteCount: Int, of file: NfsFh4, readCount count: Int = 1) {
-    let (old, new) = readCount.wrappingAdd(count, ordering: .relaxed)
+  /// Records a successful READ that returned `byteCount` bytes.
+  package func read(_ byteCount: Int, of file: NfsFh4) {
+    let earlier = readCount.wrappingAdd(1, ordering: .relaxed).oldValue
     readBytes.wrappingAdd(byteCount, ordering: .relaxed)
     // Sample the first READ and every sixteenth one after it.
-    let sampling = FileUses.sampling
-    let samples = (new + sampling - 1) / sampling - (old + sampling - 1) / sampling
-    if samples > 0 { fileUses.add(file, byteCount * sampling * samples / count) }
+    if earlier % FileUses.sampling == 0 { fileUses.add(file, byteCount * FileUses.sampling) }
   }
 
   /// Records the latency of successful READs that were answered together.

@@ -37,15 +37,11 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     var followingCount: UInt32
   }
 
-  /// The maximum size of an inline reply.
-  private static var inlineReplyBytes: Int { 20 << 10 }
-
   private let service: any RPCService
   private let security: (any ConnectionSecurity)?
   private let identity: ConnectionIdentity?
   let isEncrypted: Bool
   private let kerberos: GSSServer?
-  private let mayReplyInline: Bool
   private var limits: RPCConnectionLimits
   private let logger: Logger
   private(set) var connection: RPCConnection?
@@ -115,7 +111,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     self.identity = identity
     isEncrypted = identity.map { $0.transport != .plain } ?? false
     self.kerberos = kerberos
-    mayReplyInline = service.repliesInline
     self.limits = limits
     self.logger = logger
     self.budget = budget
@@ -205,7 +200,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
           isPaused = true
           break
         }
-        if mayReplyInline, repliesInline(context) { continue }
         guard let record = try assembler.next() else {
           isIncomplete = assembler.heldBytes > 0
           break
@@ -225,27 +219,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   func channelReadComplete(context: ChannelHandlerContext) {
     flushIfNeeded(context)
     context.fireChannelReadComplete()
-  }
-
-  /// Lets the service encode inline replies directly into the output buffer.
-  /// - Returns: whether it handled any record.
-  private func repliesInline(_ context: ChannelHandlerContext) -> Bool {
-    guard let connection else { return false }
-    let fullBytes = SpareBuffer.limitBytes - Self.inlineReplyBytes
-    if gathered?.readableBytes ?? 0 > fullBytes { writeGathered(context) }
-    limitUnencryptedBytes(context)
-    let count = assembler.takeWhole { records in
-      var buffer = gathered.take() ?? SpareBuffer.here.take(Self.inlineReplyBytes)
-      service.replyInline(&records, on: connection, into: &buffer, fullBytes: fullBytes)
-      if buffer.readableBytes > 0 {
-        gathered = buffer
-      } else {
-        SpareBuffer.here.takeBack(&buffer)
-      }
-    }
-    recordCount += count
-    if count > 0 { needsFlush = true }
-    return count > 0
   }
 
   private func handle(_ record: ByteBuffer) throws(XDRError) {

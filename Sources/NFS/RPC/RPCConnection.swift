@@ -14,27 +14,6 @@ public protocol RPCService: Sendable {
   /// thread.
   func received(_ call: RPCCall, on connection: RPCConnection)
   func closed(_ connection: RPCConnection)
-  /// Whether the service implements `replyInline`.
-  var repliesInline: Bool { get }
-  /// The fast path: replies to leading calls of the few kinds that have one, and removes them from
-  /// `records`. It must leave the first call that it does not handle untouched. It may use only the
-  /// connection's `id`, because the connection's records are being read.
-  /// - Parameters:
-  ///   - records: the unparsed messages.
-  ///   - replies: receives each reply as a whole record with its mark, of at most 20 KiB.
-  ///   - fullBytes: no further reply is started once `replies` exceeds this size.
-  func replyInline(
-    _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
-    fullBytes: Int)
-}
-
-extension RPCService {
-  public var repliesInline: Bool { false }
-
-  public func replyInline(
-    _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
-    fullBytes: Int
-  ) {}
 }
 
 /// The reason why a call failed.

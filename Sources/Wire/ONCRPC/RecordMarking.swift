@@ -98,23 +98,6 @@ public struct RecordAssembler {
     return true
   }
 
-  /// Passes the buffered single-fragment records to `body`, in the order in which `next` would
-  /// return them. Records that `body` removes are consumed. If there are none, `body` is not
-  /// called.
-  /// - Returns: the number of records that `body` removed.
-  public mutating func takeWhole(_ body: (inout WholeRecords) -> Void) -> Int {
-    guard gathered == nil else { return 0 }
-    let (count, byteCount) = received.withUnsafeReadableBytes { bytes in
-      var records = WholeRecords(rest: bytes, limitBytes: recordLimitBytes)
-      if records.first != nil { body(&records) }
-      return (records.takenCount, bytes.count - records.rest.count)
-    }
-    guard count > 0 else { return 0 }
-    received.moveReaderIndex(forwardBy: byteCount)
-    advanceIfConsumed()
-    return count
-  }
-
   private mutating func advanceIfConsumed() {
     guard received.readableBytes == 0 else { return }
     received = following

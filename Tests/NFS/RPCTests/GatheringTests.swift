@@ -7,28 +7,6 @@ import Testing
 @testable import RPC
 
 @Suite struct GatheringTests {
-  /// Replies inline to two out of every three calls, with only their XID.
-  private final class PromptService: RPCService {
-    var repliesInline: Bool { true }
-    func opened(_ connection: RPCConnection) {}
-    func closed(_ connection: RPCConnection) {}
-
-    func replyInline(
-      _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
-      fullBytes: Int
-    ) {
-      while let xid = records.first?.loadUnaligned(as: UInt32.self).bigEndian, xid % 3 != 0 {
-        replies.writeInteger(recordMark(recordBytes: 4))
-        replies.writeInteger(xid)
-        records.removeFirst()
-      }
-    }
-
-    func received(_ call: RPCCall, on connection: RPCConnection) {
-      connection.reply(xid: call.xid, .success)
-    }
-  }
-
   private static func calls(_ xids: ClosedRange<UInt32>) -> ByteBuffer {
     xids.reduce(into: ByteBuffer()) { calls, xid in
       calls.writeImmutableBuffer(record(xid, 0, 2, 7, 1, 1, 0, 0, 0, 0, 42))
@@ -70,7 +48,7 @@ import Testing
   @Test("writes to a corked connection are flushed at the end of the event loop's tick")
   func corked() throws {
     let handler = RPCChannelHandler(
-      service: PromptService(), limits: RPCConnectionLimits(), logger: quiet, firstXid: 1)
+      service: ScriptedService(), limits: RPCConnectionLimits(), logger: quiet, firstXid: 1)
     let channel = EmbeddedChannel(handler: handler)
     try channel.connect(to: SocketAddress(unixDomainSocketPath: "/x")).wait()
     let connection = try #require(handler.connection)
@@ -91,12 +69,6 @@ import Testing
       connection.reply(xid: call.xid, .success, results: call.xid == 3 ? [large] : [])
     }
     #expect(try Self.xids(try Self.sent(service, Self.calls(1...5))) == Array(1...5))
-  }
-
-  @Test("inline replies stay in order among the other replies")
-  func atOnce() throws {
-    let sent = try Self.sent(PromptService(), Self.calls(1...9))
-    #expect(try Self.xids(sent) == Array(1...9))
   }
 
   @Test("small replies that exceed one buffer are sent in several")

@@ -30,7 +30,7 @@ extension ServiceTests {
 
     private static func expectRefusalsAtPeer(_ cluster: Cluster, _ reader: PeerReader) throws {
       let (handle, stateid) = (reader.handle, reader.stateid)
-      // The second READ of a cached block takes the inline path.
+      // The later READs find the grant and the block in RAM.
       for _ in 0..<3 { #expect(try reader.read().count == 64) }
       let thief = RawClient(try unprivileged(to: cluster.peerNode), sharing: reader.atPeer)
       #expect(try nfsStatus { try thief.read(handle, stateid) } == .NFS4ERR_BADSESSION)

@@ -42,7 +42,7 @@ extension ServiceTests {
       let peer = try await cluster.peer.start()
       try await cluster.stranger.inside {
         let reader = try PeerReader(cluster, owner: "kernel", usesTLS: true)
-        // The second READ of a cached block takes the inline path.
+        // The later READs find the grant and the block in RAM.
         for _ in 0..<3 { #expect(try reader.read().count == 64) }
         let file = try reader.atMDS.open("second")
         let signed = try #require(try reader.atMDS.layout(of: file)).file.handle

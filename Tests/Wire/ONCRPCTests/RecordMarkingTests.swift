@@ -35,40 +35,10 @@ private func records(
     }
   }
 
-  @Test("takeWhole stops at the first multi-fragment record wherever the stream is split")
-  func whole() throws {
-    let stream =
-      fragment([1]) + fragment([]) + fragment([2, 3]) + fragment([4], isLast: false)
-      + fragment([5]) + fragment([6])
-    for split in 0...stream.count {
-      var assembler = RecordAssembler(recordLimitBytes: 16)
-      var (all, shown) = ([[UInt8]](), [[UInt8]]())
-      for part in [stream[..<split], stream[split...]] {
-        assembler.append(ByteBuffer(bytes: part))
-        while true {
-          _ = assembler.takeWhole { records in
-            while let record = records.first {
-              all.append(Array(record))
-              shown.append(Array(record))
-              records.removeFirst()
-            }
-          }
-          guard let record = try assembler.next() else { break }
-          all.append(Array(record.readableBytesView))
-        }
-      }
-      #expect(all == [[1], [], [2, 3], [4, 5], [6]], "split at \(split)")
-      #expect(shown == [[1], [], [2, 3], [6]], "split at \(split)")
-      #expect(assembler.heldBytes == 0)
-    }
-  }
-
-  @Test("an oversized record is not passed to takeWhole, and next() rejects it")
+  @Test("an oversized record is rejected even if it has arrived whole")
   func wholeTooLong() {
     var assembler = RecordAssembler(recordLimitBytes: 2)
     assembler.append(ByteBuffer(bytes: fragment([1, 2, 3])))
-    let count = assembler.takeWhole { $0.removeFirst() }
-    #expect(count == 0)
     #expect(throws: RecordMarkingError.self) { try assembler.next() }
   }
 

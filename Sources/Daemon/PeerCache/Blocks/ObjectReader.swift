@@ -203,8 +203,7 @@ package final class ObjectReader: Sendable {
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.
-  @discardableResult
-  package func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64)
+  private func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64)
     -> ReadAhead.Advice
   {
     let advice = blocks.advise(bytes, of: file, client: client)

@@ -49,8 +49,6 @@ struct ReadSource: Sendable {
   let contents: FileContents
   /// Identifies the reader for read-ahead; nil if the file needs none.
   let reader: UInt64?
-  /// The time until which further READs may use it, unless `DataServer.generation` changes.
-  let expires: Instant
 }
 
 /// A COMPOUND that runs in a session.

@@ -59,8 +59,6 @@ package final class DataServer: RPCService {
   private let problems: ProblemTracker
   private let members: BlockCalls
   private let connectionCount = Atomic<Int>(0)
-  /// One cache per event loop.
-  let recentSources = ThreadSpecificVariable<SourceCache>()
   private let clients = ThreadSpecificVariable<ClientConnections>()
 
   package init(
@@ -80,11 +78,7 @@ package final class DataServer: RPCService {
       logger: logger)
   }
 
-  package var repliesInline: Bool { true }
   var control: ControlLoop { reader.control }
-
-  /// Changes whenever a `ReadSource` may have become invalid before it expires.
-  var generation: UInt64 { grants.generation &+ mounts.lease.generation }
 
   /// Updates `PeerCounters.backlogBytes` for the clients of the current event loop.
   package func measureBacklog() {
@@ -136,7 +130,7 @@ package final class DataServer: RPCService {
     }
   }
 
-  func caller(_ principal: RPCPrincipal, on connection: RPCConnection) -> Caller {
+  private func caller(_ principal: RPCPrincipal, on connection: RPCConnection) -> Caller {
     Caller(
       principal: principal,
       address: connection.remoteHost, isPrivileged: members.isPrivileged(connection),
@@ -233,7 +227,7 @@ package final class DataServer: RPCService {
   }
 
   /// Whether a filehandle was issued for a data server, although perhaps not for this one.
-  func isFromLayout(_ handle: NfsFh4) -> Bool {
+  private func isFromLayout(_ handle: NfsFh4) -> Bool {
     !ObjectName.isFilehandle(handle.bytes) || grants.isRoutedHere(handle)
   }
 
@@ -352,7 +346,7 @@ package final class DataServer: RPCService {
 
   /// Checks that a filehandle belongs to the current registration. A data server filehandle is the
   /// registration's 8-byte routing cookie, possibly a `SignedGrant`, and the MDS filehandle.
-  func check(_ handle: NfsFh4) throws(Detour) {
+  private func check(_ handle: NfsFh4) throws(Detour) {
     guard handle.bytes.readableBytes > 8 else { throw .fail(.NFS4ERR_BADHANDLE) }
     guard grants.isRoutedHere(handle) else { throw .fallBack(.outdatedLayout, .NFS4ERR_STALE) }
   }
@@ -379,7 +373,9 @@ package final class DataServer: RPCService {
   }
 
   /// Decides whether the caller may read the current file with a stateid, and which version.
-  func source(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour) -> ReadSource {
+  private func source(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour)
+    -> ReadSource
+  {
     let handle = try context.currentHandle()
     guard !context.hasLayout else { return ReadSource(try grant(handle, stateid, &context)) }
     switch try mounts.operations.authority(stateid, &context) {
@@ -649,7 +645,7 @@ extension RPCCall {
 
 extension ReadSource {
   init(_ grant: Grant) {
-    self.init(contents: FileContents(grant.file), reader: grant.clientid, expires: grant.expires)
+    self.init(contents: FileContents(grant.file), reader: grant.clientid)
   }
 }
 

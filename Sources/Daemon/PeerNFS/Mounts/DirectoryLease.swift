@@ -14,8 +14,8 @@ import VFS
 /// The MDS lets a change proceed when every lease holder has acknowledged it. The acknowledgement
 /// does not wait for running calls: they overlap the change, so they may show the state before it.
 package final class DirectoryLease: Sendable {
-  /// How long the decision to serve a READ also covers similar ones. Leases must last that long.
-  static let reuseTime = Duration.milliseconds(100)
+  /// How much longer a lease must last for a call to be answered under it.
+  static let margin = Duration.milliseconds(100)
   /// How long calls are relayed instead of waiting for a lease, after the MDS has granted none.
   private static let refusalMemory = Duration.seconds(1)
 
@@ -56,7 +56,6 @@ package final class DirectoryLease: Sendable {
 
   let store = MountStore()
   let reopener: Reopener
-  private let changes = Atomic<UInt64>(0)
   /// Yields after each request has ended and its reply has been applied. It has one consumer.
   let exchanges: AsyncStream<Void>
   private let exchanged: AsyncStream<Void>.Continuation
@@ -117,7 +116,6 @@ package final class DirectoryLease: Sendable {
         table.show(attributes.change, of: handle, to: clientid)
       }
     }
-    changes.wrappingAdd(1, ordering: .releasing)
   }
 
   /// Keeps calls from seeing anything that is older than a lock which the MDS has granted.
@@ -126,7 +124,6 @@ package final class DirectoryLease: Sendable {
     let now = MonotonicClock.now()
     recordConsistencyPoint()
     state.withLock { $0.view.follower.require(point.map { ($0.epoch, $0.position) }, now: now) }
-    changes.wrappingAdd(1, ordering: .releasing)
   }
 
   /// Stops trusting the earlier checks of remote directories.
@@ -137,11 +134,7 @@ package final class DirectoryLease: Sendable {
   /// Records the result of loading a directory object; nil if it was not available.
   func insert(_ directory: Directory?, named name: ObjectName) {
     withCache { $0.insert(directory, named: name, now: MonotonicClock.now()) }
-    changes.wrappingAdd(1, ordering: .releasing)
   }
-
-  /// Changes whenever an entry of a directory object may have become unusable.
-  var generation: UInt64 { changes.load(ordering: .acquiring) }
 
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
   package var exports: [UInt32]? { withCache { $0.exports } }
@@ -220,7 +213,6 @@ package final class DirectoryLease: Sendable {
       state.lastSent = nil
       state.view.follower.end(&state.view.cache)
     }
-    changes.wrappingAdd(1, ordering: .releasing)
   }
 
   /// Gives the leases back before the peer exits, so that changes need not wait for them to expire.
@@ -251,7 +243,7 @@ package final class DirectoryLease: Sendable {
         let now = MonotonicClock.now()
         state.withLock { state in
           let isGranted = wanted.allSatisfy {
-            state.view.follower.hasLease(on: $0, at: now + Self.reuseTime)
+            state.view.follower.hasLease(on: $0, at: now + Self.margin)
           }
           if !waiters.isEmpty, !isGranted { state.view.nextWait = now + Self.refusalMemory }
         }
@@ -282,7 +274,6 @@ package final class DirectoryLease: Sendable {
       }
       return state.view.follower.apply(reply, sentAt: sentAt, to: &state.view.cache)
     }
-    changes.wrappingAdd(1, ordering: .releasing)
     return hasNews
   }
 

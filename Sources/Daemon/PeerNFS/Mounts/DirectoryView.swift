@@ -57,7 +57,7 @@ struct DirectoryView: Sendable {
     throws(Detour)
   {
     if follower.use(region, now: context.now) { isSyncDue = true }
-    guard follower.hasLease(on: region, at: context.now + DirectoryLease.reuseTime) else {
+    guard follower.hasLease(on: region, at: context.now + DirectoryLease.margin) else {
       throw context.now < nextWait ? .relay(.noLease) : .park(.lease)
     }
   }

@@ -453,8 +453,7 @@ final class MountOperations: Sendable {
       return .directory(
         ReadSource(
           contents: reader.contents(of: file, loaded: context.loaded?.object),
-          reader: file.size > PROXY_REOPEN.fileLimitBytes ? clientid : nil,
-          expires: now + DirectoryLease.reuseTime))
+          reader: file.size > PROXY_REOPEN.fileLimitBytes ? clientid : nil))
     } catch .relay(let reason)
       where stateid != .anonymous
       && ![.session, .draining, .notCacheable, .private].contains(reason)
@@ -475,8 +474,6 @@ final class MountOperations: Sendable {
       $0.seen.accepts(file.version.change, of: file.id, remembers: true, now: now)
     }
     guard isAccepted else { throw .relay(.changed) }
-    return ReadSource(
-      contents: FileContents(file), reader: grant.clientid,
-      expires: min(grant.expires, now + DirectoryLease.reuseTime))
+    return ReadSource(grant)
   }
 }

@@ -53,10 +53,10 @@ final class MountSession: Sendable {
 
   // MARK: The client's lease
 
-  /// Whether the peer may answer a call, and further ones for `DirectoryLease.reuseTime`. If not,
+  /// Whether the peer may answer a call, with `DirectoryLease.margin` to spare. If not,
   /// the MDS may have revoked the client's locks, or has something to tell it.
   func mayAnswer(at now: Instant) -> Bool {
-    state.withLock { !$0.hasNews && now + DirectoryLease.reuseTime < $0.validUntil }
+    state.withLock { !$0.hasNews && now + DirectoryLease.margin < $0.validUntil }
   }
 
   /// Records that a request has renewed the client's lease at the MDS.

@@ -13,7 +13,6 @@ package final class GrantStore: Sendable {
   package let lease: LeaseClock
   /// The routing cookie of the current registration; 0 while unregistered.
   private let currentCookie = Atomic<UInt64>(0)
-  private let changes = Atomic<UInt64>(0)
   private let callbacks = Atomic<Int>(0)
   private let retained = Mutex(Retained())
 
@@ -41,11 +40,6 @@ package final class GrantStore: Sendable {
     let value = currentCookie.load(ordering: .acquiring)
     return value == 0 ? nil : value
   }
-
-  /// Changes whenever a grant is removed or replaced, before that call returns. A lookup remains
-  /// valid for as long as this value is unchanged. Read it after checking the lease, which can be
-  /// extended as soon as the grants of a previous leader are removed.
-  package var generation: UInt64 { changes.load(ordering: .acquiring) }
 
   /// Starts a new registration, which invalidates the previous one's grants unless retained.
   package func begin(cookie: UInt64, registration: StateidOther? = nil) {
@@ -79,9 +73,7 @@ package final class GrantStore: Sendable {
 
   /// Returns whether a client has presented a previous leader's layout since the last call.
   package func takeRetainedUse() -> Bool {
-    // Invalidate cached lookups, which would hide the next use.
-    defer { changes.wrappingAdd(1, ordering: .releasing) }
-    return retained.withLock { exchange(&$0.wasUsed, with: false) }
+    retained.withLock { exchange(&$0.wasUsed, with: false) }
   }
 
   /// Drops the grants of previous leaders, if there are any.
@@ -91,7 +83,6 @@ package final class GrantStore: Sendable {
       for cookie in exchange(&retained.cookies, with: []) {
         table.withLock { table in table.drop(handles: { Self.isRouted($0, by: cookie) }) }
       }
-      changes.wrappingAdd(1, ordering: .releasing)
       lease.setCapped(false)
     }
   }
@@ -115,8 +106,7 @@ package final class GrantStore: Sendable {
     _ key: GrantKey, file: BlockFile, clientid: Clientid4, proxyStateid: StateidOther,
     expires: Instant, since: UInt64
   ) -> Grant? {
-    defer { changes.wrappingAdd(1, ordering: .releasing) }
-    return table.withLock {
+    table.withLock {
       $0.insert(
         key, file: file, clientid: clientid, proxyStateid: proxyStateid, expires: expires,
         since: since)
@@ -161,7 +151,6 @@ package final class GrantStore: Sendable {
     local.handle = key.handle.detached()
     let file = BlockFile(
       handle: signed.file, change: signed.change, size: signed.size, blockBytes: blockBytes)
-    defer { changes.wrappingAdd(1, ordering: .releasing) }
     return table.withLock {
       $0.insert(local, signed: signed, file: file, registration: registration, now: now)
     }
@@ -183,7 +172,6 @@ package final class GrantStore: Sendable {
 
   /// Removes grants immediately. Replies under them may still be in progress.
   package func revoke(_ revocations: [GrantTable.Revocation]) {
-    defer { changes.wrappingAdd(1, ordering: .releasing) }
     table.withLock { table in
       for revocation in revocations { table.revoke(revocation) }
     }
@@ -194,6 +182,5 @@ package final class GrantStore: Sendable {
     table.withLock { table in
       for client in clients { table.drop(localClient: client) }
     }
-    changes.wrappingAdd(1, ordering: .releasing)
   }
 }

@@ -248,25 +248,6 @@ public final class SessionService: Sendable {
     if let ticket = run.ticket { table.withLock { $0.completeSequence(ticket, reply: nil) } }
   }
 
-  /// Runs SEQUENCE and completes the request in one step. This is the fast path for a request that
-  /// can no longer fail and whose reply is not cached.
-  /// - Parameters:
-  ///   - requestBytes: the size of the COMPOUND.
-  ///   - replyBytes: the size of the reply, including all headers.
-  ///   - now: the time on the clock that this service was created with.
-  /// - Returns: nil unless this is a new, in-order request within the session's limits on a valid
-  ///   connection. In that case no slot is held, and `open` produces the proper reply.
-  public func pass(
-    _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    replyBytes: Int, connection: ConnectionID, now: Instant
-  ) -> SEQUENCE4resok? {
-    table.withLock { table in
-      table.pass(
-        arguments, fingerprint: fingerprint, operationCount: operationCount,
-        requestBytes: requestBytes, replyBytes: replyBytes, connection: connection, now: now)
-    }
-  }
-
   /// Returns a hash that distinguishes a retry from a different request with the same sequence ID.
   /// It is the same in every process, and is stored in intents.
   /// - Parameter operations: what follows SEQUENCE, if the reply will be cached. The retry of any

@@ -62,23 +62,6 @@ extension SessionTable {
     return .run(ticket, renew(arguments, session, now: now))
   }
 
-  /// See `SessionService.pass`.
-  mutating func pass(
-    _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    replyBytes: Int, connection: ConnectionID, now: Instant
-  ) -> SEQUENCE4resok? {
-    guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }),
-      session.isBound, !arguments.cachethis, replyBytes <= session.responseBytes
-    else { return nil }
-    do throws(Nfsstat4) {
-      try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
-      let retried = try take(arguments, session, fingerprint: fingerprint, leaving: .idle)
-      return retried == nil ? renew(arguments, session, now: now) : nil
-    } catch {
-      return nil
-    }
-  }
-
   /// Checks a request against the limits negotiated for its session.
   private func check(
     _ arguments: SEQUENCE4args, operationCount: Int, requestBytes: Int, _ session: Session.Terms

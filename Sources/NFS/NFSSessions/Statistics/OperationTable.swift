@@ -11,14 +11,14 @@ struct OperationTable: Sendable {
   private var cells: [Int] = []
   private var width: Int { bounds.count + 3 }
 
-  mutating func add(_ row: Int, nanoseconds: Int, times: Int = 1, hasFailed: Bool = false) {
+  mutating func add(_ row: Int, nanoseconds: Int, hasFailed: Bool = false) {
     if cells.isEmpty { cells = Array(repeating: 0, count: (Self.compounds + 1) * width) }
     var bucket = 0
     while bucket < bounds.count, nanoseconds > bounds[bucket] { bucket += 1 }
     let start = row * width
-    if hasFailed { cells[start] &+= times }
-    cells[start + 1] &+= nanoseconds &* times
-    cells[start + 2 + bucket] &+= times
+    if hasFailed { cells[start] &+= 1 }
+    cells[start + 1] &+= nanoseconds
+    cells[start + 2 + bucket] &+= 1
   }
 
   mutating func merge(_ other: OperationTable) {

@@ -64,29 +64,6 @@ public final class TrafficCounters: Sendable {
     }
   }
 
-  /// Counts successful COMPOUNDs of SEQUENCE, PUTFH and READ that took `SessionService.pass`.
-  /// - Parameters:
-  ///   - bytes: the file data that all of them returned.
-  ///   - latency: the latency of each.
-  public func recordReads(
-    _ count: Int, bytes: Int, latency: Duration, export: UInt32, from client: HostAddress,
-    on connection: ConnectionID
-  ) {
-    var usage = Usage()
-    usage.requests = count
-    usage.operations = 3 * count
-    usage.readBytes = bytes
-    usage.seconds = latency.inSeconds * Double(count)
-    let (nanoseconds, now) = (Int(latency.inSeconds * 1e9), monotonicNanoseconds())
-    shard(of: connection).withLock { shard in
-      shard.operations.add(Int(NfsOpnum4.OP_SEQUENCE.rawValue), nanoseconds: 0, times: count)
-      shard.operations.add(Int(NfsOpnum4.OP_PUTFH.rawValue), nanoseconds: 0, times: count)
-      shard.operations.add(Int(NfsOpnum4.OP_READ.rawValue), nanoseconds: nanoseconds, times: count)
-      shard.operations.add(OperationTable.compounds, nanoseconds: nanoseconds, times: count)
-      shard.add(usage, export: export, client: client, at: now)
-    }
-  }
-
   /// Forgets addresses that have sent no request for ten minutes.
   func expire(now: Instant) {
     for shard in shards {

@@ -1,11 +1,12 @@
 import NFSServer
-import NFSSessions
 import NFSv4
 import NIOCore
 import Support
 import Synchronization
 import Telemetry
 import Testing
+
+@testable import NFSSessions
 
 @Suite struct TrafficCountersTests {
   private let server = TestServer()
@@ -105,10 +106,13 @@ import Testing
 
   @Test("the table of addresses is bounded, and empties when they are silent")
   func bounded() {
+    var meter = CompoundMeter()
+    meter.exportID = 1
+    meter.ended(OperationIndex(number: NfsOpnum4.OP_READ.rawValue), at: 0, isLast: true)
     for number in 0..<2000 {
       let address = HostAddress([10, 1, UInt8(number / 256), UInt8(number % 256)])
-      server.sessions.traffic.recordReads(
-        1, bytes: 1, latency: .zero, export: 1, from: address, on: client.connection)
+      server.sessions.traffic.record(
+        meter, operationCount: 1, status: .NFS4_OK, from: address, on: client.connection)
     }
     #expect(traffic.clientCount == 1024)
     server.pass(.seconds(602))
