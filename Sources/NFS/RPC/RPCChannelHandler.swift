@@ -417,14 +417,11 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       writeGathered(context)
     }
     // Take the buffer out while writing to it, or a second reference would force a copy.
-    var buffer = gathered ?? SpareBuffer.here.take(byteCount + Self.replyHeadBytes)
-    gathered = nil
-    let start = buffer.writerIndex
-    buffer.writeInteger(UInt32(0))
-    var encoder = XDREncoder(buffer)
-    buffer = ByteBuffer()
+    var encoder = XDREncoder(
+      gathered.take() ?? SpareBuffer.here.take(byteCount + Self.replyHeadBytes))
+    let start = encoder.reserveUInt32()
     status.encode(xid: xid, verifier: verifier, to: &encoder)
-    buffer = encoder.finishContiguous()
+    var buffer = encoder.finishContiguous()
     for piece in results { buffer.writeImmutableBuffer(piece) }
     buffer.setInteger(recordMark(recordBytes: buffer.writerIndex - start - 4), at: start)
     gathered = buffer

@@ -97,6 +97,8 @@ public struct XDREncoder: Sendable {
       if slice.readableBytes <= Self.copyLimitBytes {
         buffer.writeImmutableBuffer(slice)
       } else {
+        // One allocation holds the slices and the encoded bytes before and after them.
+        if pieces.isEmpty { pieces.reserveCapacity(slices.count + 2) }
         closePiece()
         piecesByteCount += slice.readableBytes
         pieces.append(slice)
