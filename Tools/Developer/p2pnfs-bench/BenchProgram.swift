@@ -12,8 +12,8 @@ struct BenchProgram: AsyncParsableCommand {
     subcommands: [
       JobsCommand.self, CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
-      ModelCommand.self, DatasetCommand.self, FirstWriteCommand.self, FilerCommand.self,
-      SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,
+      ModelCommand.self, DatasetCommand.self, FilerCommand.self,
+      SparseCommand.self, ReaderCommand.self, ReplayCommand.self,
       CalibrationCommand.self,
     ])
 }
