@@ -33,8 +33,6 @@ public struct MembershipNode: SimulatedNode {
     public enum Kind: Hashable, Sendable {
       /// A member was declared dead.
       case failed(MemberID)
-      /// A member left gracefully.
-      case left(MemberID)
       /// A broadcast arrived. The value is its first byte.
       case delivered(UInt8)
     }
@@ -93,11 +91,6 @@ public struct MembershipNode: SimulatedNode {
     apply(member?.swim.broadcast(payload, now: context.now, random: &context.random), &context)
   }
 
-  /// Leaves the cluster gracefully.
-  public mutating func leave(_ context: inout Context) {
-    apply(member?.swim.leave(now: context.now, random: &context.random), &context)
-  }
-
   // MARK: - The shell
 
   private mutating func apply(_ directives: [SwimDirective]?, _ context: inout Context) {
@@ -108,9 +101,8 @@ public struct MembershipNode: SimulatedNode {
           context.sendDatagram(Message(bytes: bytes), to: peer)
         }
       case .failed(let id, _): note(.failed(id), context)
-      case .left(let id, _): note(.left(id), context)
       case .delivered(let payload, _): note(.delivered(payload.first ?? 0), context)
-      case .joined, .updated, .suspected, .load, .conflict: break
+      case .joined, .updated, .suspected, .left, .load, .conflict: break
       }
     }
     member?.arm(.deadline, &context)

@@ -1,41 +1,29 @@
 import Membership
+import Simulation
 import Support
 
 /// The bandwidth and speed of membership gossip in a simulated cluster. All members join through
 /// the MDS; an idle period, a broadcast and a crash follow.
-public struct GossipReport: Hashable, Sendable, Codable {
-  /// The number of members, including the MDS.
-  public var members: Int
-  /// The seed of the run.
-  public var seed: UInt64
+struct GossipReport: Equatable {
   /// The time from the first start until membership converged, or nil if it timed out.
-  public var convergedSeconds: Double?
-  /// The mean idle traffic sent per node, including Ethernet, IP and UDP headers.
-  public var restBytesPerSecond: Double
-  /// The idle traffic of the node that sent the most.
-  public var worstRestBytesPerSecond: Double
-  /// The time until a broadcast reached 50%, 95% and all of the members, or nil after a minute.
-  public var broadcast50Seconds: Double?
-  public var broadcast95Seconds: Double?
-  public var broadcastAllSeconds: Double?
+  var convergedSeconds: Double?
+  /// The idle traffic of the node that sent the most, including Ethernet, IP and UDP headers.
+  var worstRestBytesPerSecond: Double
+  /// The time until a broadcast reached 95% of the members, or nil after a minute.
+  var broadcast95Seconds: Double?
   /// The time from a crash until the last member detected it.
-  public var crashKnownSeconds: Double?
+  var crashKnownSeconds: Double?
   /// The number of times a live member was declared dead.
-  public var falseDeaths: Int
+  var falseDeaths: Int
   /// The number of events in the run. Identical runs have the same count and digest.
-  public var eventCount: Int
-  public var traceDigest: UInt64
+  var eventCount: Int
+  var traceDigest: UInt64
 
   /// Runs the experiment.
   /// - Parameters:
   ///   - members: the number of members including the MDS, at least 3.
   ///   - rest: how long to measure idle traffic.
-  ///   - watch: called every 0.5 simulated seconds with the time and the number of converged
-  ///     members.
-  public init(
-    members: Int, settings: SwimSettings, seed: UInt64, rest: Duration = .seconds(60),
-    watch: (Instant, Int) -> Void = { _, _ in }
-  ) {
+  init(members: Int, settings: SwimSettings, seed: UInt64, rest: Duration = .seconds(60)) {
     precondition(members >= 3, "a cluster of \(members) members")
     let topology = Topology.oneRack(nodeCount: members, link: LinkRates())
     let pool = MemberRecordPool()
@@ -43,12 +31,9 @@ public struct GossipReport: Hashable, Sendable, Codable {
       node, _ in MembershipNode(node, topology, settings, pool)
     }
     for node in 0..<members { cluster.start(node, at: .milliseconds(Int64(node) % 1000)) }
-    self.members = members
-    self.seed = seed
     let others = members - 1
     let hasConverged = cluster.run(until: .seconds(600), every: .milliseconds(500)) { cluster in
       let knowing = cluster.nodes.count { $0.memberCount.map { $0 >= others } ?? false }
-      watch(cluster.now, knowing)
       return knowing == members
     }
     convergedSeconds = hasConverged ? cluster.now.sinceOrigin / .seconds(1) : nil
@@ -60,7 +45,6 @@ public struct GossipReport: Hashable, Sendable, Codable {
     let rates = (0..<members).map {
       Double(cluster.traffic(of: $0).sentDatagramBytes - before[$0]) / (rest / .seconds(1))
     }
-    restBytesPerSecond = rates.reduce(0, +) / Double(members)
     worstRestBytesPerSecond = rates.max() ?? 0
 
     let broadcastAt = cluster.now
@@ -71,13 +55,8 @@ public struct GossipReport: Hashable, Sendable, Codable {
     let delays = cluster.nodes.compactMap { $0.moment(of: .delivered(42)) }.map {
       ($0 - broadcastAt) / .seconds(1)
     }.sorted()
-    func within(_ percent: Int) -> Double? {
-      let count = max(1, (others * percent + 99) / 100)
-      return delays.count >= count ? delays[count - 1] : nil
-    }
-    broadcast50Seconds = within(50)
-    broadcast95Seconds = within(95)
-    broadcastAllSeconds = within(100)
+    let most = (others * 95 + 99) / 100
+    broadcast95Seconds = delays.count >= most ? delays[most - 1] : nil
 
     let crashedAt = cluster.now
     let crashed = MembershipNode.Event.Kind.failed(MembershipNode.id(of: 2))
