@@ -90,7 +90,7 @@ def check_cluster(root, command):
             wait_until(lambda: "ready" in log.read_text() or daemon.poll() is not None, role)
             assert daemon.poll() is None
         wait_until(lambda: p2pnfs("warm /share/a", check=False).returncode == 0, "a warm cache")
-        p2pnfs("check /share/a")
+        p2pnfs("verify /share/a")
 
 
 # Ends all descendants of a command when it is killed.

@@ -162,7 +162,7 @@ private struct Source: AdminSource {
       ] {
         let answer = try await post(body)
         #expect(answer.status == 400, "\(body)")
-        #expect(text(answer).contains("warm, check, evict"))
+        #expect(text(answer).contains("warm, verify, evict"))
       }
       // If the misspelled 'peers' were ignored, the job would run on all peers.
       let mistyped = try await post(#"{"action": "evict", "paths": ["/"], "peer": ["b"]}"#)

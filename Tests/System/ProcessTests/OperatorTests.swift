@@ -44,7 +44,7 @@ extension ServiceTests {
       }
     }
 
-    @Test("jobs warm, locate, check, pin and evict files, and report accurate results")
+    @Test("jobs warm, locate, verify, pin and evict files, and report accurate results")
     func jobs() async throws {
       let cluster = try await Cluster.startWithToken()
       try await waitUntil("the file may be cached") {
@@ -61,7 +61,7 @@ extension ServiceTests {
       }
       #expect(try await cluster.map("/large").block_count == 16)
 
-      let check = try await cluster.job("check /large")
+      let check = try await cluster.job("verify /large")
       #expect(check.status == 0, "\(check.text)")
       let pin = try await cluster.job("pin /small")
       #expect(pin.status == 0, "\(pin.text)")
@@ -70,11 +70,11 @@ extension ServiceTests {
 
       // check detects corruption on disk even if the blocks are in memory, and warm repairs it.
       for file in try cluster.corruptCacheFiles() { try file.close() }
-      let corrupt = try await cluster.job("check /large")
+      let corrupt = try await cluster.job("verify /large")
       #expect(corrupt.status == 1, "\(corrupt.text)")
       let again = try await cluster.job("warm /large")
       #expect(again.status == 0, "\(again.text)")
-      #expect(try await cluster.job("check /large").status == 0)
+      #expect(try await cluster.job("verify /large").status == 0)
 
       #expect(try await cluster.job("evict /large").status == 0)
       try await waitUntil("map shows no blocks") {

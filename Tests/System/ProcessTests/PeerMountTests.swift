@@ -201,7 +201,7 @@ extension ProcessTests {
         try await run("map", "/env/small").contains("1 of 1 blocks")
       }
       // The file is now only in its bundle.
-      #expect(try await !run("check", "/env/small").contains(" 0 B"))
+      #expect(try await !run("verify", "/env/small").contains(" 0 B"))
       #expect(try await !run("pin", "/env/small").contains(" 0 B"))
       let root = try await run("why", "/env", "--client", address)
       #expect(root.contains("is distributed") && root.contains("referred to \(address)"))

@@ -72,8 +72,8 @@ struct SkipOption: ParsableArguments {
   }
 }
 
-/// `p2pnfs check`
-struct Check: AsyncParsableCommand {
+/// `p2pnfs verify`
+struct Verify: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     abstract: "Verify the blocks of files in the peers' caches.",
     discussion: """
@@ -87,7 +87,7 @@ struct Check: AsyncParsableCommand {
   @OptionGroup var options: JobOptions
   @OptionGroup var files: PathArguments
 
-  func run() async throws { try await options.run(.check, files.paths) }
+  func run() async throws { try await options.run(.verify, files.paths) }
 }
 
 /// `p2pnfs evict`

@@ -14,7 +14,7 @@ struct P2PNFS: AsyncParsableCommand {
       This tool inspects and controls running nodes and prepares their configuration.
 
       These commands must be sent to the metadata server: top, peers, clients, map, why, warm, \
-      check, evict, pin, refresh, jobs. Run them as root on the node, or pass a token with \
+      verify, evict, pin, refresh, jobs. Run them as root on the node, or pass a token with \
       --token-file.
 
       Getting started:
@@ -43,7 +43,7 @@ struct P2PNFS: AsyncParsableCommand {
       CommandGroup(
         name: "Cache",
         subcommands: [
-          Warm.self, Check.self, Evict.self, Pin.self, Unpin.self, Refresh.self, Jobs.self,
+          Warm.self, Verify.self, Evict.self, Pin.self, Unpin.self, Refresh.self, Jobs.self,
         ]),
       CommandGroup(
         name: "Node", subcommands: [Drain.self, Undrain.self, Serve.self, FailoverCommand.self]),

@@ -3,7 +3,7 @@ public enum JobAction: String, Codable, CaseIterable, Hashable, Sendable {
   /// Fetch files into the cache.
   case warm
   /// Verify every cached block of the files against the MDS's signatures.
-  case check
+  case verify
   /// Remove files from the cache.
   case evict
   /// Protect the files' blocks from eviction, including blocks that are cached later.
@@ -22,7 +22,7 @@ public enum JobAction: String, Codable, CaseIterable, Hashable, Sendable {
   /// Whether the action operates on a list of files.
   public var takesFiles: Bool {
     switch self {
-    case .warm, .check, .evict, .pin, .unpin: true
+    case .warm, .verify, .evict, .pin, .unpin: true
     case .drain, .undrain, .serveOn, .serveOff: false
     }
   }
@@ -35,7 +35,7 @@ public struct JobFile: Codable, Hashable, Sendable {
   /// The change attribute.
   public var change: UInt64
   /// The file size in bytes. A size of 0 marks a directory, whose object `warm` loads. For `evict`
-  /// and `check`, it marks one pack of a directory, and `change` is the upper half of its ID.
+  /// and `verify`, it marks one pack of a directory, and `change` is the upper half of its ID.
   public var size: UInt64
 
   /// Creates a file entry.

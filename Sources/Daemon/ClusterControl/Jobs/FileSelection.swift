@@ -11,7 +11,7 @@ import VFS
 ///
 /// Symbolic links are followed within their export, and each file is listed once. With
 /// `serve.metadata`, the list includes the directories for `warm`, and their packs of small files
-/// for `evict` and `check`.
+/// for `evict` and `verify`.
 struct FileSelection: Sendable {
   private(set) var files: [JobFile] = []
   private(set) var skipped = JobDocument.Skipped()
@@ -41,7 +41,7 @@ struct FileSelection: Sendable {
       }
       guard isWhole else { throw MetadataCluster.tooManyFiles }
       // A small file is also cached in a bundle of its directory.
-      if [.evict, .check].contains(action), top.type == .NF4REG, top.isMetadataServedByPeers,
+      if [.evict, .verify].contains(action), top.type == .NF4REG, top.isMetadataServedByPeers,
         let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
       {
         let parent = try Self.object(at: real + "/..", in: tree).object
@@ -108,7 +108,7 @@ struct FileSelection: Sendable {
     let handle = Array(object.handle.bytes.readableBytesView)
     if object.type == .NF4DIR {
       guard object.isMetadataServedByPeers else { return }
-      if [.evict, .check].contains(action) { directories.insert(handle) }
+      if [.evict, .verify].contains(action) { directories.insert(handle) }
       guard action == .warm, serveRules.isPublic(object) else { return }
     } else {
       guard version.size > 0 else { return }

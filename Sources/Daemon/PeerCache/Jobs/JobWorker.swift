@@ -72,7 +72,7 @@ package struct JobWorker: Sendable {
       await warmDirectory(file.handle)
       return Outcome()
     case .warm: return await warm(file, pace: pace, done: done)
-    case .check:
+    case .verify:
       let keys = (0..<file.blockCount).lazy.map { BlockKey(version: file.version, index: $0) }
       return await check(keys, done: done)
     case .evict:
