@@ -5,12 +5,10 @@ public enum AdminAction: String, CaseIterable, Hashable, Sendable {
   /// Redirects clients and other peers to other nodes until `undrain` or a restart. Reads in
   /// progress complete.
   case drain
-  /// Reverses `drain`.
+  /// Like `drain`, but lasts across restarts.
+  case drainPersistent = "drain-persistent"
+  /// Reverses either kind of drain.
   case undrain
-  /// Like `drain`, but persists across restarts until `serveOn`.
-  case serveOff = "serve-off"
-  /// Reverses `serveOff`.
-  case serveOn = "serve-on"
   /// Asks the leading MDS to hand over to a standby. Any MDS of the cluster accepts it.
   case failover
 }

@@ -151,7 +151,7 @@ extension PeerStatus {
       .single(
         "registered", "1 while registered as a data server.", .gauge, client.isRegistered ? 1 : 0),
       .single(
-        "draining", "1 while the peer is drained or switched off by an operator.", .gauge,
+        "draining", "1 while the peer is drained by an operator.", .gauge,
         client.isDraining ? 1 : 0),
     ]
   }

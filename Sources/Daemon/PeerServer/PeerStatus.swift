@@ -143,7 +143,7 @@ struct PeerStatus: AdminSource {
       ready.reason(after: client.state.withLock { $0.registeredAt })
         .map { .unhealthy(reason: "starting: \($0)") } ?? .healthy
     case .draining: .unhealthy(reason: "draining: clients are directed to other nodes")
-    case .off: .unhealthy(reason: "not serving: switched off or configured with 'serve: false'")
+    case .off: .unhealthy(reason: "not serving: drained persistently, or 'serve: false' is set")
     case .unregistered:
       .unhealthy(reason: "not registered with the metadata server \(settings.mdsText)")
     }

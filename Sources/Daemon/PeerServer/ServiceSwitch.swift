@@ -9,17 +9,22 @@ import Synchronization
 /// The operator's control over whether clients and other peers are directed to this peer.
 ///
 ///     serving ─ drain ─▶ draining ─ undrain, restart ─▶ serving
-///     serving ─ serve-off ─▶ off ─ serve-on ─▶ serving       (off persists across restarts)
+///     serving, draining ─ drain-persistent ─▶ off ─ undrain ─▶ serving
 final class ServiceSwitch: Sendable {
+  private enum Drain {
+    case untilRestart
+    case persistent
+  }
+
   private struct State {
-    var isDraining = false
-    var isOff: Bool
-    /// Whether an operator has switched the peer on since it started.
-    var wasSwitchedOn = false
+    var drain: Drain?
+    /// Whether an operator has undrained the peer since it started. That overrides a marker file
+    /// that is found later.
+    var wasUndrained = false
   }
 
   private let mayServe: Bool
-  /// The marker file that exists while the peer is switched off.
+  /// The marker file that exists during a persistent drain.
   private let path: String
   private let client: MetadataClient
   private let exchange: BlockExchange
@@ -28,7 +33,7 @@ final class ServiceSwitch: Sendable {
 
   /// - Parameters:
   ///   - mayServe: the `serve` setting.
-  ///   - cacheDirectory: the directory in which the off state is persisted.
+  ///   - cacheDirectory: the directory in which a persistent drain is recorded.
   ///   - savedIn: the directory of a copy to read instead.
   init(
     mayServe: Bool, cacheDirectory: String, savedIn: String? = nil, client: MetadataClient,
@@ -42,19 +47,21 @@ final class ServiceSwitch: Sendable {
     self.client = client
     self.exchange = exchange
     self.gossip = gossip
-    state = Mutex(State(isOff: access(saved, F_OK) == 0))
+    state = Mutex(State(drain: access(saved, F_OK) == 0 ? .persistent : nil))
     saveCopy()
     if isOff { apply() }
   }
 
-  var isOff: Bool { state.withLock { $0.isOff } }
+  var isOff: Bool { state.withLock { $0.drain == .persistent } }
 
   /// The state to include in peer reports.
   var reported: PeerReport.State {
-    let state = state.withLock { $0 }
-    if state.isOff || !mayServe { return .off }
-    if state.isDraining { return .draining }
-    return client.isRegistered ? .serving : .unregistered
+    guard mayServe else { return .off }
+    switch state.withLock({ $0.drain }) {
+    case .persistent: return .off
+    case .untilRestart: return .draining
+    case nil: return client.isRegistered ? .serving : .unregistered
+    }
   }
 
   func perform(_ action: AdminAction) -> AdminOutcome {
@@ -62,20 +69,16 @@ final class ServiceSwitch: Sendable {
     let refusal = state.withLock { state -> String? in
       switch action {
       case .failover: return "this node is a peer; run the command on a metadata server"
-      case .drain: state.isDraining = true
-      case .undrain:
-        guard !state.isOff else {
-          return "this peer is switched off; run 'p2pnfs serve on' to switch it on"
-        }
-        state.isDraining = false
-      case .serveOff:
+      case .drain: state.drain = state.drain ?? .untilRestart
+      case .drainPersistent:
         guard keep(true) else { return "cannot write \(path); check the cache disk" }
-        state.isOff = true
-      case .serveOn:
-        guard keep(false) else { return "cannot remove \(path); check the cache disk" }
-        state.isOff = false
-        state.wasSwitchedOn = true
-        state.isDraining = false
+        state.drain = .persistent
+      case .undrain:
+        if state.drain == .persistent, !keep(false) {
+          return "cannot remove \(path); check the cache disk"
+        }
+        state.drain = nil
+        state.wasUndrained = true
       }
       return nil
     }
@@ -85,17 +88,17 @@ final class ServiceSwitch: Sendable {
     return .done(["state": .string(reported.rawValue), "draining": .bool(client.isDraining)])
   }
 
-  /// Call it when the cache directory has been set up late or again. The peer is then switched off
-  /// if it was, or if that directory says so.
+  /// Call it when the cache directory has been set up late or again. The peer is then drained
+  /// persistently if it was, or if that directory says so.
   func save() {
-    if state.withLock({ $0.wasSwitchedOn && !$0.isOff }) { _ = keep(false) }
-    if isOff || access(path, F_OK) == 0 { _ = perform(.serveOff) }
+    if state.withLock({ $0.wasUndrained && $0.drain != .persistent }) { _ = keep(false) }
+    if isOff || access(path, F_OK) == 0 { _ = perform(.drainPersistent) }
   }
 
   private func saveCopy() { RuntimeDirectory.write(isOff ? [] : nil, to: "serve-off") }
 
   private func apply() {
-    let isAway = state.withLock { $0.isDraining || $0.isOff }
+    let isAway = state.withLock { $0.drain != nil }
     // Notify the MDS first, so that it does not send redirected requesters back to this peer.
     client.setDraining(isAway)
     exchange.setDraining(isAway)

@@ -30,7 +30,7 @@ private struct Source: AdminSource {
     switch action {
     case .drain: .done(["draining": true])
     case .undrain: .refused("not today")
-    case .serveOn, .serveOff, .failover: .unknown
+    case .drainPersistent, .failover: .unknown
     }
   }
 }

@@ -46,11 +46,11 @@ extension ServiceTests {
       }
       #expect(mds.logCount("audit=admin_refused ", "caller=uid:4321 ", "/absent") == 1)
 
-      let off = try p2pnfs("serve off --admin \(peer.node.address):9702")
+      let off = try p2pnfs("drain --persistent --admin \(peer.node.address):9702")
       try await check(user + off, on: peer.node, 1, "as root")
       try await check(off, on: cluster.stranger, 1, "as root")
       // The address of another machine does not select the local daemon with that port.
-      try await check(p2pnfs("serve off --admin \(node.address):9702"), on: peer.node, 2)
+      try await check(p2pnfs("drain --persistent --admin \(node.address):9702"), on: peer.node, 2)
       #expect(peer.logCount("audit=admin_action ") == 0)
       try await check(off, on: peer.node, 0)
       #expect(peer.logCount("audit=admin_action ", "caller=uid:0 ", "POST /v1/", "status=200") == 1)

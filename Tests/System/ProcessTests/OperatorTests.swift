@@ -108,9 +108,9 @@ extension ServiceTests {
       }
       #expect(try await why().contains("same address"))
 
-      try await cluster.peer.command("serve", "off", "--token-file", cluster.tokenFile)
+      try await cluster.peer.command("drain", "--persistent", "--token-file", cluster.tokenFile)
       let ready = try await atPeer("status --ready")
-      #expect(ready.status == 1 && ready.text.contains("switched off"))
+      #expect(ready.status == 1 && ready.text.contains("drained persistently"))
       try await waitUntil("why names the MDS") { try await why().contains("from mds") }
 
       try await cluster.peer.start()
@@ -119,7 +119,7 @@ extension ServiceTests {
       // reports.
       for _ in 0..<60 { try #require(try await !cluster.mds.command("peers").contains("0.0.0.0")) }
       #expect(try await cluster.mds.command("peers").contains("\(client):2049"))
-      try await cluster.peer.command("serve", "on", "--token-file", cluster.tokenFile)
+      try await cluster.peer.command("undrain", "--token-file", cluster.tokenFile)
       try await waitUntil("the peer is ready") { try await atPeer("status --ready").status == 0 }
       try await cluster.expectCleanExit()
     }

@@ -15,14 +15,18 @@ struct Drain: AsyncParsableCommand {
       Existing mounts that the peer serves (serve.metadata) keep using it, and block while it is \
       stopped. Unmount them before you remove the peer. New mounts use the metadata server.
 
-      The peer stays drained until 'p2pnfs undrain' or a restart. By default, the command drains \
-      the node at --admin. With --peers, it asks the metadata server to drain the listed peers.
+      The peer stays drained until 'p2pnfs undrain' or, without --persistent, a restart. By \
+      default, the command drains the node at --admin. With --peers, it asks the metadata server \
+      to drain the listed peers.
       """)
 
   private static let mountsNotice =
     "p2pnfs: a drained peer keeps any mounts that it serves; they block while it is stopped"
 
   @OptionGroup var options: JobOptions
+
+  @Flag(help: "Keep the peer drained across restarts. Its state is then listed as 'off'.")
+  var persistent = false
 
   @Flag(help: "Wait until no client reads from the peer with a layout.")
   var wait = false
@@ -41,7 +45,7 @@ struct Drain: AsyncParsableCommand {
     let node = options.node
     let deadline = ContinuousClock.now + .seconds(timeout)
     guard options.peers.isEmpty else { return try await drainPeers(until: deadline) }
-    try await node.perform(.drain)
+    try await node.perform(persistent ? .drainPersistent : .drain)
     if try await node.status().detail["serves_mounts"] == .bool(true) {
       printError(Self.mountsNotice)
     }
@@ -65,7 +69,8 @@ struct Drain: AsyncParsableCommand {
   /// A peer completes the job as soon as it starts to drain. It is shown as done only when no
   /// client reads from it any more.
   private func drainPeers(until deadline: ContinuousClock.Instant) async throws {
-    guard let job = try await options.submit(.drain, [], deadline: wait ? deadline : nil) else {
+    let action: JobAction = persistent ? .drainPersistent : .drain
+    guard let job = try await options.submit(action, [], deadline: wait ? deadline : nil) else {
       return
     }
     printError(Self.mountsNotice)
@@ -105,7 +110,7 @@ struct Drain: AsyncParsableCommand {
 /// `p2pnfs undrain`
 struct Undrain: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Return a drained peer to service.")
+    abstract: "Return a drained peer to service, even after a persistent drain.")
 
   @OptionGroup var options: JobOptions
 

@@ -46,7 +46,7 @@ struct P2PNFS: AsyncParsableCommand {
           Warm.self, Verify.self, Evict.self, Pin.self, Unpin.self, Refresh.self, Jobs.self,
         ]),
       CommandGroup(
-        name: "Node", subcommands: [Drain.self, Undrain.self, Serve.self, FailoverCommand.self]),
+        name: "Node", subcommands: [Drain.self, Undrain.self, FailoverCommand.self]),
       CommandGroup(name: "Configuration", subcommands: [Config.self, Key.self, TLS.self]),
     ])
 }

@@ -12,18 +12,16 @@ public enum JobAction: String, Codable, CaseIterable, Hashable, Sendable {
   case unpin
   /// Redirect clients and other peers to other nodes until `undrain` or a restart.
   case drain
-  /// Undo `drain`.
+  /// Like `drain`, but lasts across restarts.
+  case drainPersistent = "drain-persistent"
+  /// Undo either kind of drain.
   case undrain
-  /// Use the peer again after `serve-off`.
-  case serveOn = "serve-on"
-  /// Like `drain`, but persists across restarts.
-  case serveOff = "serve-off"
 
   /// Whether the action operates on a list of files.
   public var takesFiles: Bool {
     switch self {
     case .warm, .verify, .evict, .pin, .unpin: true
-    case .drain, .undrain, .serveOn, .serveOff: false
+    case .drain, .drainPersistent, .undrain: false
     }
   }
 }

@@ -13,7 +13,7 @@ public struct PeerReport: Codable, Hashable, Sendable {
     case serving
     /// Clients and other peers are directed elsewhere until `undrain` or a restart.
     case draining
-    /// Clients and other peers are directed elsewhere until `serve on`, even after a restart.
+    /// Clients and other peers are directed elsewhere until `undrain`, even after a restart.
     case off
     /// The peer is willing to serve but is not registered with the MDS.
     case unregistered

@@ -111,9 +111,8 @@ package actor JobRunner {
     let action: AdminAction =
       switch part.action {
       case .drain: .drain
-      case .undrain: .undrain
-      case .serveOff: .serveOff
-      default: .serveOn
+      case .drainPersistent: .drainPersistent
+      default: .undrain
       }
     switch perform(action) {
     case .done: jobs[part.id]?.progress.state = .done

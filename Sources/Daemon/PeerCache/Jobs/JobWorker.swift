@@ -100,7 +100,7 @@ package struct JobWorker: Sendable {
       }
       done(heldBytes(file))
       return Outcome()
-    case .drain, .undrain, .serveOn, .serveOff: return Outcome()
+    case .drain, .drainPersistent, .undrain: return Outcome()
     }
   }
 

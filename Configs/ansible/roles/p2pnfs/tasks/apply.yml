@@ -32,7 +32,7 @@
         state: >-
           {{ 'restarted' if p2pnfs_restarts else 'reloaded' if p2pnfs_reloads else 'started' }}
 
-    # A peer that an operator has drained or switched off stays so.
+    # A peer that an operator has drained stays so.
     - name: Wait until the daemon serves with this configuration
       ansible.builtin.shell: p2pnfs config diff {{ p2pnfs_file }} >&2 && p2pnfs status --json
       register: p2pnfs_reply
