@@ -152,26 +152,6 @@ public final class PlainSession {
     }
   }
 
-  /// Returns a load that takes over this session. It overwrites the first 64 MiB of a file again
-  /// and again, in unstable WRITEs of 1 MiB. The last WRITE of each pass is followed by a COMMIT.
-  /// - Throws: `ClientError` if the file cannot be opened, or a socket error.
-  public func writeLoad(_ name: String, in path: String, seconds: Double) throws -> Load {
-    let stateid = try openForWriting(name, in: lookup(path))
-    let file = PUTFH4args(object: try lookup(path + "/" + name))
-    let data = ByteBuffer(repeating: 1, count: 1 << 20)
-    let turns = (0..<64 as Range<UInt64>).map { number in
-      let write = WRITE4args(stateid: stateid, offset: number << 20, stable: .UNSTABLE4, data: data)
-      return [
-        LoadStep(identity: identity) {
-          $0.append(PUTFH.self, file)
-          $0.append(WRITE.self, write)
-          if number == 63 { $0.append(COMMIT.self, COMMIT4args(offset: 0, count: 0)) }
-        }
-      ]
-    }
-    return Load(LoadPlan(turns: turns, slotCount: slotCount, seconds: seconds), over: [self])
-  }
-
   public static func open(_ name: String, owner: String) -> OPEN4args {
     OPEN4args(
       seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ, shareDeny: OPEN4.SHARE_DENY_NONE,
