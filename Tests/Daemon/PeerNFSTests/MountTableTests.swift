@@ -239,6 +239,48 @@ import VFS
     #expect(isPinned == (seconds < 5))
   }
 
+  @Test("a random history keeps the invariants and leaves nothing behind", arguments: 1...10)
+  func randomHistory(seed: Int) throws {
+    var random = SplitMix64(seed: UInt64(seed))
+    var context = context
+    var requests: [MountTable.Sent] = []
+    let verdicts: [PROXY_REOPEN4resok.Verdict] = [.done, .overwritten, .gone, .refused, .undecided]
+    for _ in 0..<500 {
+      let clientid = context.requester.clientid
+      let keys = [7, 8].map { MountOpen.Key(clientid: clientid, owner: [$0], handle: Self.handle) }
+      let key = keys[.random(in: keys.indices, using: &random)]
+      switch Int.random(in: 0..<16, using: &random) {
+      case 0..<4: _ = try open(key)
+      case 4..<7:
+        let stateid = store.withTable { $0.opens[key]?.stateid } ?? .invalid
+        _ = try? store.withTable { try $0.close(stateid, listedIn: Self.source, context) }
+      case 7..<9: if let sent = store.withTable({ $0.send(key) }) { requests.append(sent) }
+      case 9..<12:
+        guard let sent = requests.popLast() else { continue }
+        var result = PROXY_REOPEN4resok.Result(verdicts.randomElement(using: &random) ?? .done)
+        if result.verdict == .done || result.verdict == .overwritten {
+          result.other = Self.mds(0, UInt64(sent.key.owner[0])).other
+        }
+        _ = store.withTable { $0.settle(sent, by: result, now: .zero) }
+      case 12:
+        let stateid = Self.mds(1, UInt64(key.owner[0]))
+        let reads = Bool.random(using: &random)
+        _ = store.withTable { $0.opened(key, as: stateid, reads: reads, by: Self.caller) }
+      case 13: store.withTable { $0.show(nil, of: Self.handle, to: clientid) }
+      case 14: _ = store.withTable { $0.reclaim(key) }
+      default:
+        // The MDS restarts.
+        requests = []
+        add(client: clientid + 1)
+        let requester = Requester(caller: Self.caller, clientid: clientid + 1, mount: nil)
+        context = Call.Context(requester: requester, began: .zero, now: .zero, handle: Self.handle)
+      }
+      for key in keys { store.withTable { $0.assertInvariants(of: key) } }
+    }
+    store.withTable { $0.apply(.client(context.requester.clientid, nil)) }
+    #expect(store.withTable { $0.snapshot.isEmpty })
+  }
+
   @Test("pinned bytes are bounded, and a close frees them")
   func pins() throws {
     let first = try #require(try open(byteCount: MountTable.pinLimitBytes))

@@ -77,10 +77,8 @@ struct Pin: Sendable {
 ///     OPEN at the peer ─▶ pinned and unsettled ─▶ PROXY_REOPEN ─┬─▶ an open at the MDS
 ///                                                               └─▶ pinned; each use asks again
 ///
-/// It has these invariants:
-/// - Every open that a client has at the MDS is listed, so that no open gets a second stateid.
-/// - Every pin belongs to an open, and every open to a client.
-/// - An open is pinned until the MDS has made a statement on it or has answered an OPEN for it.
+/// Every open that a client has at the MDS is listed, so that no open gets a second stateid.
+/// `assertInvariants(of:)` states the other invariants.
 struct MountTable: Sendable {
   typealias Key = MountOpen.Key
 
@@ -167,6 +165,22 @@ struct MountTable: Sendable {
 
   private mutating func save(_ open: MountOpen) { apply(.open(open.key, open)) }
 
+  /// Checks what holds for a key between two calls, in constant time.
+  func assertInvariants(of key: Key) {
+    assert(keys.count <= opens.count, "a stateid has outlived its open")
+    assert(pins.count <= pinCount && pinCount <= opens.count, "the pins are miscounted")
+    assert(!pins.isEmpty || pinCount == 0 && pinnedBytes == 0, "a removed pin is still counted")
+    guard let open = opens[key] else { return assert(pin(key) == nil, "a pin has no open") }
+    assert(clients[key.clientid] != nil, "an open has no client")
+    assert(open.localCount <= open.stateid.seqid, "an OPEN has not raised the seqid")
+    assert(
+      !open.stateid.other.isOfPeer || keys[open.stateid.other] == key,
+      "the peer's stateid does not lead to its open")
+    guard open.upstream == nil, open.verdict == nil else { return }
+    assert(pin(key) != nil, "neither the MDS nor a pin keeps an open file")
+    assert(open.awaitsReclaim || unsettled[key] != nil, "the MDS will never learn of an open")
+  }
+
   // MARK: Clients
 
   /// Records a session that the MDS has created.
@@ -193,6 +207,7 @@ struct MountTable: Sendable {
         open.isOutdated = true
         save(open)
         apply(.pin(open.key, pin))
+        assertInvariants(of: open.key)
       }
     }
     return replaced.flatMap(\.sessions).map(\.id)
@@ -222,6 +237,7 @@ struct MountTable: Sendable {
   /// Opens a file for reading.
   /// - Returns: nil if the MDS must do it.
   mutating func open(_ key: Key, by opener: Caller, pinning pin: Pin) -> Stateid4? {
+    defer { assertInvariants(of: key) }
     var open = opens[key] ?? MountOpen(key: key, stateid: newStateid(), opener: opener)
     guard clients[key.clientid] != nil, !open.isRelayed, !open.awaitsReclaim, open.opener == opener,
       open.verdict ?? .done == .done, !open.isUsedAtMDS, open.localCount < Int32.max
@@ -247,6 +263,7 @@ struct MountTable: Sendable {
 
   /// Restores an open that the MDS never had, and so cannot let the client reclaim.
   mutating func reclaim(_ key: Key) -> Stateid4? {
+    defer { assertInvariants(of: key) }
     guard var open = opens[key], open.awaitsReclaim else { return nil }
     open.stateid = Stateid4(seqid: 1, other: newStateid().other)
     open.localCount = 1
@@ -269,6 +286,7 @@ struct MountTable: Sendable {
       throw .fail(.NFS4ERR_BAD_STATEID)
     }
     guard [0, open.stateid.seqid].contains(stateid.seqid) else { throw .fail(.NFS4ERR_OLD_STATEID) }
+    defer { assertInvariants(of: open.key) }
     apply(.open(open.key, nil))
     guard open.upstream != nil || unsettled[open.key]?.wasSent == true else {
       apply(.unsettled(open.key, nil))
@@ -374,6 +392,7 @@ struct MountTable: Sendable {
   /// - Returns: false if the open has to be sent again.
   mutating func settle(_ sent: Sent, by result: PROXY_REOPEN4resok.Result, now: Instant) -> Bool {
     let key = sent.key
+    defer { assertInvariants(of: key) }
     guard result.verdict != .undecided else {
       unsettled[key]?.dueAt = now + Self.reopenDelay
       return false
@@ -413,6 +432,7 @@ struct MountTable: Sendable {
   /// - Returns: the stateid for the client.
   mutating func opened(_ key: Key, as stateid: Stateid4, reads: Bool, by opener: Caller) -> Stateid4
   {
+    defer { assertInvariants(of: key) }
     guard clients[key.clientid] != nil else { return stateid }
     // With another stateid, the MDS has closed or lost the earlier open.
     if let known = opens[key],
@@ -448,7 +468,7 @@ struct MountTable: Sendable {
     throws(Detour) -> Stateid4
   {
     guard var open = open(stateid.other, of: context.requester.clientid) else { return stateid }
-    assert(open.upstream != nil || open.verdict != nil || pin(open.key) != nil)
+    assertInvariants(of: open.key)
     if unsettled[open.key] != nil || open.upstream == nil, !context.asked.contains(open.key) {
       throw .park(.reopening(open.key))
     }
