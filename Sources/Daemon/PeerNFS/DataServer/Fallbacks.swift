@@ -1,3 +1,4 @@
+import Coherence
 import Logging
 import Support
 
@@ -34,6 +35,16 @@ package enum RelayReason: String, CaseIterable, Sendable {
   case timeout
   /// A call of the peer's own, in a client's session.
   case renewal
+
+  /// - Returns: nil if the peer answers the OPEN.
+  init?(_ decision: OpenPolicy.Decision) {
+    switch decision {
+    case .answer: return nil
+    case .notRegular: self = .operation
+    case .tooLarge: self = .largeFile
+    case .wantsDelegation: self = .openAtMDS
+    }
+  }
 
   init(_ fallback: ReadFallback) {
     switch fallback {

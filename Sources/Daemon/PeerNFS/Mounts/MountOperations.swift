@@ -29,12 +29,9 @@ final class MountOperations: Sendable {
   private let reader: ObjectReader
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
-  /// The files that have been locked recently. Their OPENs are relayed, so that the client gets a
-  /// delegation. Without one, each lock is a call to the MDS and empties the page cache.
-  private let locked = TableLock(BoundedCache<FileID, Bool>(capacity: 4096))
   /// The files whose READs the MDS wants to serve itself, according to its last statement on them.
   private let direct = TableLock(BoundedCache<NfsFh4, Bool>(capacity: 256))
-  private let repeated = TableLock(RepeatedOpens())
+  private let policy = TableLock(OpenPolicy())
 
   init(lease: DirectoryLease, reader: ObjectReader) {
     self.lease = lease
@@ -43,20 +40,18 @@ final class MountOperations: Sendable {
   }
 
   var unavailableCount: Int {
-    unavailable.withLock { $0.count } + locked.withLock { $0.count } + direct.withLock { $0.count }
-      + repeated.withLock { $0.count }
+    unavailable.withLock { $0.count } + policy.withLock { $0.count } + direct.withLock { $0.count }
   }
 
   func expire(now: Instant) {
     unavailable.withLock { $0.expire(now: now) }
-    locked.withLock { $0.expire(now: now) }
     direct.withLock { $0.expire(now: now) }
-    repeated.withLock { $0.expire(now: now) }
+    policy.withLock { $0.expire(now: now) }
   }
 
   /// Records that the MDS has granted a lock on a file.
   func recordLock(on handle: NfsFh4, hasWriter: Bool) {
-    locked.withLock { $0[FileID(hashing: handle.bytes)] = true }
+    policy.withLock { $0.recordLock(on: FileID(hashing: handle.bytes)) }
     if hasWriter { relayReads(of: handle, for: Self.writerMemory) }
   }
 
@@ -293,47 +288,46 @@ final class MountOperations: Sendable {
 
   // MARK: Opens
 
-  /// Opens a small file for reading, and pins it until the MDS has opened it too.
+  /// Answers an OPEN if `OpenPolicy` allows that.
   private func open(
     _ arguments: OPEN4args, _ run: CompoundRun, _ context: inout Call.Context
   ) throws(Detour) -> OPEN4resok {
-    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
-    guard arguments.shareAccess & ~OPEN4.extendedShareAccessBits == OPEN4.SHARE_ACCESS_READ | want,
-      want <= OPEN4.SHARE_ACCESS_WANT_CANCEL, arguments.shareDeny == OPEN4.SHARE_DENY_NONE,
-      case .nocreate = arguments.openhow,
-      Self.cannotNeedRelay(after: run, hasFile: arguments.claim != .previous(.OPEN_DELEGATE_NONE))
+    guard let target = OpenPolicy.target(of: arguments),
+      Self.cannotNeedRelay(after: run, hasFile: target != .previousOpen)
     else { throw .relay(.operation) }
-    var key = MountOpen.Key(
-      clientid: context.requester.clientid, owner: arguments.owner.owner,
-      handle: try context.currentHandle())
-    var results = OPEN4resok(
-      stateid: .invalid, cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),
-      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: Bitmap4(),
-      delegation: want == 0 ? .none : .noneExt(.notWanted))
-    let file: ListedFile
-    switch arguments.claim {
-    case .null(let name):
-      file = try withObjects(context) { [context] view throws(Detour) in
+    let owner = arguments.owner.owner
+    let stateid: Stateid4
+    switch target {
+    case .name(let name):
+      let file = try withObjects(context) { [context] view throws(Detour) in
         try view.lookup(name, context)
       }
-    case .fh: file = try listedFile(&context)
-    case .previous(.OPEN_DELEGATE_NONE):
-      guard let stateid = store.withTable({ $0.reclaim(key) }) else { throw .relay(.openAtMDS) }
-      results.stateid = stateid
-      context.stateid = stateid
-      context.hasOpened = true
-      return results
-    default: throw .relay(.operation)
+      stateid = try open(file, for: owner, &context)
+    case .currentFile: stateid = try open(listedFile(&context), for: owner, &context)
+    case .previousOpen: stateid = try reclaim(for: owner, context)
     }
-    guard file.type == .NF4REG else { throw .relay(.operation) }
-    guard file.size <= PROXY_REOPEN.fileLimitBytes else { throw .relay(.largeFile) }
-    guard locked.withLock({ $0[file.id] == nil }) else { throw .relay(.openAtMDS) }
-    // The MDS does not delegate a filer's files.
-    if !file.permissions.isRemote,
-      repeated.withLock({ [now = context.now] in $0.wantsDelegation(file.id, now: now) })
-    {
-      throw .relay(.openAtMDS)
-    }
+    context.stateid = stateid
+    context.hasOpened = true
+    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
+    return OPEN4resok(
+      stateid: stateid, cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),
+      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: Bitmap4(),
+      delegation: want == 0 ? .none : .noneExt(.notWanted))
+  }
+
+  private func reclaim(for owner: [UInt8], _ context: Call.Context) throws(Detour) -> Stateid4 {
+    let key = MountOpen.Key(
+      clientid: context.requester.clientid, owner: owner, handle: try context.currentHandle())
+    guard let stateid = store.withTable({ $0.reclaim(key) }) else { throw .relay(.openAtMDS) }
+    return stateid
+  }
+
+  /// Opens a small file for reading, and pins it until the MDS has opened it too.
+  private func open(
+    _ file: ListedFile, for owner: [UInt8], _ context: inout Call.Context
+  ) throws(Detour) -> Stateid4 {
+    let decision = policy.withLock { [now = context.now] in $0.decide(on: file, now: now) }
+    if let reason = RelayReason(decision) { throw .relay(reason) }
     let access = try requireData(of: file, includesWriting: true, context)
     let contents = reader.contents(of: file, loaded: context.loaded?.object)
     let range = contents.range(offset: 0, count: Int(file.size)).range
@@ -342,11 +336,11 @@ final class MountOperations: Sendable {
       throw .relay(.blockUnavailable)
     }
     assert(data.readableBytes == file.size)
-    key.handle = file.handle
+    let key = MountOpen.Key(clientid: context.requester.clientid, owner: owner, handle: file.handle)
     context.now = MonotonicClock.now()
     // Check again and record the open under the lock that applies the log, so that the peer cannot
     // acknowledge a later entry without it.
-    results.stateid = try withObjects(context) { [context] view throws(Detour) in
+    let stateid: Stateid4 = try withObjects(context) { [context] view throws(Detour) in
       let source = try view.directory(file.source.directory, part: file.source.part, context)
       guard source.name == file.source else { throw .relay(.changed) }
       show(try view.usable(file, now: context.now), context)
@@ -357,12 +351,10 @@ final class MountOperations: Sendable {
       }
       return stateid
     }
-    context.hasOpened = true
     reader.recordOpen(of: file)
     context.set(file.handle, file: file)
-    context.stateid = results.stateid
     context.access = access
-    return results
+    return stateid
   }
 
   /// Whether the peer is sure to answer the operations that follow an OPEN, which cannot be undone.

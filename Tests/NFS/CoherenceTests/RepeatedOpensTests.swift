@@ -1,7 +1,7 @@
 import Support
 import Testing
 
-@testable import PeerNFS
+@testable import Coherence
 
 @Suite struct RepeatedOpensTests {
   @Test("a program that starts on each of 128 cores opens only a few of its files at the MDS")

@@ -1,0 +1,66 @@
+import NFSv4
+import Support
+
+/// Decides which OPENs of its mounts a peer answers, and which it leaves to the MDS.
+package struct OpenPolicy: Sendable {
+  /// How an OPEN that a peer can answer names its file.
+  package enum Target: Equatable, Sendable {
+    case name(Component4)
+    case currentFile
+    /// The client reclaims an open after a restart of the MDS.
+    case previousOpen
+  }
+
+  /// Whether the peer opens a file, or else why the MDS does.
+  package enum Decision: Sendable {
+    /// The peer answers if the caller may read the file and its contents can be pinned.
+    case answer
+    case notRegular
+    case tooLarge
+    /// A delegation from the MDS saves the client more calls than it costs.
+    case wantsDelegation
+  }
+
+  /// The files that have been locked recently. Without a delegation, each lock is a call to the MDS
+  /// and empties the page cache.
+  private var locked = BoundedCache<FileID, Bool>(capacity: 4096)
+  private var repeated = RepeatedOpens()
+
+  package init() {}
+
+  package var count: Int { locked.count + repeated.count }
+
+  /// Returns nil unless an OPEN only reads an existing file, and denies nothing to others.
+  package static func target(of arguments: OPEN4args) -> Target? {
+    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
+    guard arguments.shareAccess & ~OPEN4.extendedShareAccessBits == OPEN4.SHARE_ACCESS_READ | want,
+      want <= OPEN4.SHARE_ACCESS_WANT_CANCEL, arguments.shareDeny == OPEN4.SHARE_DENY_NONE,
+      case .nocreate = arguments.openhow
+    else { return nil }
+    switch arguments.claim {
+    case .null(let name): return .name(name)
+    case .fh: return .currentFile
+    case .previous(.OPEN_DELEGATE_NONE): return .previousOpen
+    default: return nil
+    }
+  }
+
+  /// Counts an OPEN of a file, and decides who answers it.
+  package mutating func decide(on file: ListedFile, now: Instant) -> Decision {
+    guard file.type == .NF4REG else { return .notRegular }
+    guard file.size <= PROXY_REOPEN.fileLimitBytes else { return .tooLarge }
+    guard locked[file.id] == nil else { return .wantsDelegation }
+    // The MDS does not delegate a filer's files.
+    guard !file.permissions.isRemote else { return .answer }
+    return repeated.wantsDelegation(file.id, now: now) ? .wantsDelegation : .answer
+  }
+
+  /// Records that the MDS has granted a lock on a file.
+  package mutating func recordLock(on file: FileID) { locked[file] = true }
+
+  /// Call it about once a second.
+  package mutating func expire(now: Instant) {
+    locked.expire(now: now)
+    repeated.expire(now: now)
+  }
+}
