@@ -126,6 +126,9 @@ package final class ObjectReader: Sendable {
   /// Decides whether to read a small file from its bundle, alone, or under its own name, which are
   /// the `choices`. Any copy on this node is best, and any copy on another peer is better than one
   /// from the MDS.
+  ///
+  /// Each name saves something. The shared bundle brings many files in one request, the bundle of
+  /// one file brings no unused bytes, and a read with a layout knows only the file's own name.
   private func choose(
     among choices: [BlockFile], _ file: ListedFile, _ member: DirectoryObject.Member
   ) -> BlockFile {
