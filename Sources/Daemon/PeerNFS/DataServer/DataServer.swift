@@ -382,19 +382,19 @@ package final class DataServer: RPCService {
     case .directory(let source): return source
     case .grant(let stateid):
       guard let cookie = grants.cookie else { throw .relay(.noLease) }
-      var routed = ByteBuffer(integer: cookie)
-      routed.writeImmutableBuffer(handle.bytes)
-      return try mounts.operations.source(grant(NfsFh4(routed), stateid, &context), context)
+      let grant = try grant(handle, stateid, mountCookie: cookie, &context)
+      return try mounts.operations.source(grant, context)
     }
   }
 
   private func grant(
-    _ handle: NfsFh4, _ stateid: Stateid4, _ context: inout Call.Context
+    _ handle: NfsFh4, _ stateid: Stateid4, mountCookie: UInt64? = nil, _ context: inout Call.Context
   ) throws(Detour) -> Grant {
     let (caller, now) = (context.caller, context.now)
-    let key = GrantKey(
+    var key = GrantKey(
       client: context.requester.clientid, stateid: stateid.other, handle: handle,
       principal: caller.principal, isPrivileged: caller.isPrivileged)
+    key.mountCookie = mountCookie
     let hadGrant = exchange(&context.hasUsedGrant, with: true)
     let grant =
       grants.grant(for: key, now: now)
@@ -539,7 +539,7 @@ package final class DataServer: RPCService {
     broker.acquire(
       local,
       asking: PROXY_OPEN4args(
-        fh: local.handle, stateid: Stateid4(seqid: seqid, other: key.stateid), access: 1,
+        fh: local.routedHandle, stateid: Stateid4(seqid: seqid, other: key.stateid), access: 1,
         client: owner, cred: credential.xdr, from: from)
     ) { [self] outcome in
       guard case .failure(let status) = outcome else { return resume(.success(nil)) }
@@ -548,7 +548,7 @@ package final class DataServer: RPCService {
         if !caller.isPrivileged, sessions.withTable({ $0.secureExports }) == .SECURE1_ALL {
           problems.reportUnprivileged(caller, using: "READ")
         } else {
-          problems.logger.audit(.openRefused, by: caller, handle: key.handle)
+          problems.logger.audit(.openRefused, by: caller, handle: key.routedHandle)
         }
       }
       let hasLease = grants.lease.isValid(now: MonotonicClock.now())

@@ -10,8 +10,11 @@ package struct GrantKey: Hashable, Sendable {
   package var client: Clientid4
   /// The stateid of the READ without its seqid, which stock clients set to 0.
   package var stateid: StateidOther
-  /// The filehandle as the client presents it, routing cookie included.
+  /// The filehandle as the client presents it. That of a layout starts with a routing cookie.
   package var handle: NfsFh4
+  /// The cookie of the peer's registration, if the client has mounted the peer and so presents the
+  /// MDS's filehandle; nil if it has a layout.
+  package var mountCookie: UInt64?
   /// The user who reads.
   package var principal: RPCPrincipal
   /// See `Caller.isPrivileged`. Part of the key, so that a grant obtained from a reserved port
@@ -27,6 +30,14 @@ package struct GrantKey: Hashable, Sendable {
     self.handle = handle
     self.principal = principal
     self.isPrivileged = isPrivileged
+  }
+
+  /// The registration and the file, as `PROXY_OPEN4args.fh` encodes them.
+  package var routedHandle: NfsFh4 {
+    guard let mountCookie else { return handle }
+    var bytes = ByteBuffer(integer: mountCookie)
+    bytes.writeImmutableBuffer(handle.bytes)
+    return NfsFh4(bytes)
   }
 }
 

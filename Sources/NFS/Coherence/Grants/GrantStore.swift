@@ -139,7 +139,7 @@ package final class GrantStore: Sendable {
     blockBytes: Int, now: Instant,
     isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool
   ) -> Grant? {
-    guard lease.isValid(now: now), let cookie,
+    guard key.mountCookie == nil, lease.isValid(now: now), let cookie,
       let registration = table.withLock({ $0.registration }),
       let signed = SignedGrant(
         handle: key.handle, cookie: cookie, registration: registration, client: client,

@@ -174,9 +174,9 @@ package struct GrantTable: Sendable {
   /// Removes the grants of a client that this data server has dropped.
   package mutating func drop(localClient client: Clientid4) { removeAll(byLocalClient[client]) }
 
-  /// Removes the grants whose layout filehandles match.
+  /// Removes the grants whose routed filehandles match.
   mutating func drop(handles isMeant: (NfsFh4) -> Bool) {
-    for id in entries.filter({ isMeant($0.value.key.handle) }).keys.sorted() { remove(id) }
+    for id in entries.filter({ isMeant($0.value.key.routedHandle) }).keys.sorted() { remove(id) }
   }
 
   /// Removes grants, and keeps a client from presenting them again as signed grants.
