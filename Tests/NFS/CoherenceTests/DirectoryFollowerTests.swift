@@ -1,4 +1,6 @@
+import ClusterWire
 import NFSv4
+import NIOCore
 import Support
 import Testing
 
@@ -20,6 +22,31 @@ import Testing
   mutating func unused() {
     sync(at: .seconds(1))
     #expect(follower.wanted.isEmpty)
+  }
+
+  @Test("a call is answered only from a loaded object, under a lease that outlasts the margin")
+  mutating func decisions() {
+    let handle = NfsFh4(ByteBuffer(repeating: 0, count: 16))
+    let own = DirectoryObject.Entry(name: [], cookie: 0, handle: handle, attributes: Fattr4())
+    var object = DirectoryObject(directory: own, class: .init(id: 1))
+    object.region = PROXY_SYNC.Region.empty
+    var reply = PROXY_SYNC4resok(
+      epoch: 1, position: 0, leaseSeconds: 90, exports: [handle.exportID], entries: [])
+    let now = Instant.seconds(1)
+    var steps: [String] = []
+    for margin in [0, 0, 0, 5] {
+      reply.leases = follower.wanted.map { .init($0, seconds: 5) }
+      _ = follower.apply(reply, sentAt: now, to: &cache)
+      let query = DirectoryQuery(handle, arrival: now)
+      switch query.decide(&cache, &follower, now: now, margin: .seconds(margin)).decision {
+      case .answer: steps.append("answer")
+      case .fetch(let name):
+        steps.append("fetch")
+        cache.insert(Directory(object, named: name), named: name, now: now)
+      case let other: steps.append("\(other)")
+      }
+    }
+    #expect(steps == ["noLease", "fetch", "answer", "noLease"])
   }
 
   @Test("without calls, a short lease lapses and a long one is renewed")

@@ -26,23 +26,17 @@ struct DirectoryView: Sendable {
   mutating func directory(_ handle: NfsFh4, part: UInt32 = 0, _ context: Call.Context)
     throws(Detour) -> Directory
   {
-    switch cache.directory(handle, part: part, now: context.now) {
-    case .found(let directory):
-      try requireLease(on: directory.region, context)
-      let verdict = cache[revalidationOf: directory.name]?.verdict(
-        for: context.use, arrival: context.began, after: consistencyPoint, now: context.now)
-      switch verdict {
-      case nil, .answer: return directory
-      case .ask(let since): throw .park(.revalidation(directory.name, since: since))
-      case .relay: throw .relay(.revalidation)
-      }
+    let query = DirectoryQuery(
+      handle, part: part, for: context.use, arrival: context.began, after: consistencyPoint)
+    let result = query.decide(&cache, &follower, now: context.now, margin: DirectoryLease.margin)
+    if result.isSyncDue { isSyncDue = true }
+    switch result.decision {
+    case .answer(let directory): return directory
+    case .revalidate(let name, let since): throw .park(.revalidation(name, since: since))
+    case .noLease: throw context.now < nextWait ? .relay(.noLease) : .park(.lease)
     case .unavailable: throw .relay(.noDirectory)
-    case .missing(let name):
-      // Without a lease, the peer's copy of the log may be too old to name the object.
-      if !follower.hasLease(in: handle.exportID, at: context.now) {
-        try requireLease(
-          on: .init(export: handle.exportID, label: PROXY_SYNC.Region.empty), context)
-      }
+    case .unchecked: throw .relay(.revalidation)
+    case .fetch(let name):
       guard let known = cache.permissionClass(of: handle) else {
         throw .park(.verdict(ADMIT1args(object: handle, directory: handle, permissionClass: 0)))
       }
@@ -50,15 +44,6 @@ struct DirectoryView: Sendable {
         try verdict(on: known.id, of: handle, in: handle, context).requireData()
       }
       throw .park(.directory(name))
-    }
-  }
-
-  private mutating func requireLease(on region: PROXY_SYNC.Region, _ context: Call.Context)
-    throws(Detour)
-  {
-    if follower.use(region, now: context.now) { isSyncDue = true }
-    guard follower.hasLease(on: region, at: context.now + DirectoryLease.margin) else {
-      throw context.now < nextWait ? .relay(.noLease) : .park(.lease)
     }
   }
 

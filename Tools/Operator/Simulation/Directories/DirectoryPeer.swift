@@ -7,7 +7,7 @@ import Support
 import VFS
 
 /// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
-/// cache, and mirrors the steps of `DirectoryLease` and `DirectoryView`.
+/// cache, decides with `DirectoryQuery`, and mirrors the requests of `DirectoryLease`.
 final class DirectoryPeer: CoherenceParty {
   let host: CoherenceHost
   let session: CoherenceSession
@@ -131,15 +131,18 @@ final class DirectoryPeer: CoherenceParty {
   private func cached(_ id: UInt64) -> DirectoryCache.Lookup {
     let (now, export) = (now, CoherenceTree.Object(id: id).exportID)
     guard cache.exports?.contains(export) == true else { return .unavailable }
-    let found = cache.directory(CoherenceTree.Object(id: id).handle, now: now)
-    var region = PROXY_SYNC.Region(export: export, label: PROXY_SYNC.Region.empty)
-    if case .found(let directory) = found { region.label = directory.region.label }
-    if follower.use(region, now: now) { requestSync() }
-    guard follower.hasLease(on: region, at: now) || flaw == .repliesAfterLapse else {
+    let handle = CoherenceTree.Object(id: id).handle
+    let result = DirectoryQuery(handle, arrival: now).decide(&cache, &follower, now: now)
+    if result.isSyncDue { requestSync() }
+    switch result.decision {
+    case .answer(let directory): return .found(directory)
+    case .fetch(let name): return .missing(name)
+    case .noLease where flaw == .repliesAfterLapse: return cache.directory(handle, now: now)
+    case .noLease:
       oracle.count(.callWithoutLease)
       return .unavailable
+    case .revalidate, .unavailable, .unchecked: return .unavailable
     }
-    return found
   }
 
   /// Calls `completion` with the directory's current object, or with nil if the call is forwarded.
