@@ -10,7 +10,7 @@ import ONCRPC
 /// server sent. Calls block, and only one thread may use a client. Unless stated otherwise, a
 /// method throws `CompoundError` if an operation fails, and ``RawConnection/Failure`` if the
 /// connection fails or the reply is malformed.
-public final class RawClient {
+public final class RawClient: BlockingClient {
   /// An open file.
   public typealias File = (handle: NfsFh4, stateid: Stateid4)
 
@@ -136,37 +136,11 @@ public final class RawClient {
     return results
   }
 
-  /// Runs one operation in the session, after PUTFH if there is a filehandle.
-  @discardableResult
-  public func perform<Op: NfsOperation>(
-    _ operation: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4? = nil
-  ) throws -> Op.Resok {
-    var results = try compound {
-      if let handle { $0.append(PUTFH.self, PUTFH4args(object: handle)) }
-      $0.append(operation, arguments)
-    }
-    if handle != nil { _ = try results.next(PUTFH.self) }
-    return try results.next(operation)
-  }
-
-  /// Runs a COMPOUND that looks up the names and continues with the operations of `build`.
-  /// - Returns: the results of those operations.
-  private func walk(
-    _ names: [Substring], from directory: NfsFh4? = nil,
-    then build: (inout CompoundBuilder) -> Void
-  ) throws -> CompoundResults {
-    var results = try compound {
-      if let directory {
-        $0.append(PUTFH.self, PUTFH4args(object: directory))
-      } else {
-        $0.append(PUTROOTFH.self, Void4())
-      }
-      for name in names { $0.append(LOOKUP.self, LOOKUP4args(objname: Array(name.utf8))) }
-      build(&$0)
-    }
-    _ = try directory == nil ? results.next(PUTROOTFH.self) : results.next(PUTFH.self)
-    for _ in names { _ = try results.next(LOOKUP.self) }
-    return results
+  public func call<Value>(_ build: (inout CompoundBuilder) -> Void, read: Reader<Value>) throws
+    -> Value
+  {
+    var results = try compound(build)
+    return try read(&results)
   }
 
   // MARK: Files
@@ -174,14 +148,6 @@ public final class RawClient {
   /// Sends RECLAIM_COMPLETE. It is not an error if another session of the client has sent it.
   public func completeReclaims() throws {
     try compound { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }
-  }
-
-  /// Returns the filehandle of a path, which starts at the root unless a directory is given.
-  public func lookup(_ path: String, in directory: NfsFh4? = nil) throws -> NfsFh4 {
-    var results = try walk(path.split(separator: "/"), from: directory) {
-      $0.append(GETFH.self, Void4())
-    }
-    return try results.next(GETFH.self).object.detached()
   }
 
   /// Returns the arguments of an OPEN of an existing file that declines delegations.
@@ -195,24 +161,18 @@ public final class RawClient {
 
   /// Opens the file at a path, by default for reading.
   @discardableResult
-  public func open(_ path: String, access: UInt32 = OPEN4.SHARE_ACCESS_READ) throws -> File {
+  public func open(
+    _ path: String, in directory: NfsFh4? = nil, access: UInt32 = OPEN4.SHARE_ACCESS_READ
+  ) throws -> File {
     var names = path.split(separator: "/")
     let arguments = opening(String(names.popLast() ?? ""), access: access)
-    var results = try walk(names) {
+    return try walk(names, from: directory) {
       $0.append(OPEN.self, arguments)
       $0.append(GETFH.self, Void4())
+    } read: { results throws(CompoundError) in
+      let stateid = try results.next(OPEN.self).stateid
+      return (try results.next(GETFH.self).object.detached(), stateid)
     }
-    let stateid = try results.next(OPEN.self).stateid
-    return (try results.next(GETFH.self).object.detached(), stateid)
-  }
-
-  /// Reads a range of a file.
-  @discardableResult
-  public func read(
-    _ handle: NfsFh4, _ stateid: Stateid4 = .anonymous, offset: UInt64 = 0, count: UInt32 = 64
-  ) throws -> [UInt8] {
-    try perform(READ.self, READ4args(stateid: stateid, offset: offset, count: count), on: handle)
-      .data.flatMap { Array($0.readableBytesView) }
   }
 
   /// Writes to stable storage at offset 0.

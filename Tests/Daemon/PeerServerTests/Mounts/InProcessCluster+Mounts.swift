@@ -30,22 +30,8 @@ extension InProcessCluster {
     try wait(for: "the peer to answer by itself") {
       try client.attributes(FATTR4.CHANGE, of: directory)
       let before = try peer.counter("mount_forwarded_calls")
-      for name in names { try client.close(client.openFile(name, in: directory)) }
+      for name in names { try client.close(client.open(name, in: directory)) }
       return try peer.counter("mount_forwarded_calls") == before
     }
-  }
-}
-
-extension RawClient {
-  /// Opens a file for reading in a known directory, as Linux does.
-  func openFile(_ name: String, in directory: NfsFh4) throws -> File {
-    var results = try compound {
-      $0.append(PUTFH.self, PUTFH4args(object: directory))
-      $0.append(OPEN.self, opening(name))
-      $0.append(GETFH.self, Void4())
-    }
-    _ = try results.next(PUTFH.self)
-    let stateid = try results.next(OPEN.self).stateid
-    return (try results.next(GETFH.self).object.detached(), stateid)
   }
 }

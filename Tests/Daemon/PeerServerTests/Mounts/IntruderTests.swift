@@ -64,14 +64,14 @@ struct IntruderTests {
       let locked = (handle: written.handle, stateid: try client.lock(written, .WRITE_LT))
       let contended = try other.open(".direct/env/written/file")
       try cluster.warm(names, in: directory, by: client, of: cluster.peers[0])
-      let lasting = try [names[2], "large"].map { ($0, try client.openFile($0, in: directory)) }
+      let lasting = try [names[2], "large"].map { ($0, try client.open($0, in: directory)) }
       var fixed = lasting + [("directory", (directory, written.stateid)), ("locked", locked)]
       if let layout = try other.layout(of: other.open(".direct/env/read/large")) {
         fixed.append(("layout", (layout.file.handle, lasting[1].1.stateid)))
       }
       for round in 0..<rounds {
         // The MDS has not yet heard of these opens.
-        let brief = try names.prefix(2).map { ($0, try client.openFile($0, in: directory)) }
+        let brief = try names.prefix(2).map { ($0, try client.open($0, in: directory)) }
         intruder.targets = (brief + fixed).map { (name: $0.0, file: $0.1) }
         for _ in 0..<40 { try intruder.step() }
         for (_, file) in brief + lasting { try expect(contents, in: file) }

@@ -68,14 +68,14 @@ import Testing
       }
       for batch in batches {
         let directory = try warm("env/\(batch)", on: cluster.peers[0], in: cluster)
-        let files = try (0..<950).map { try user.openFile("\($0)", in: directory) }
+        let files = try (0..<950).map { try user.open("\($0)", in: directory) }
         // A change makes the peer tell the MDS of its opens.
         try chmod(files[0])
         for file in files { try user.close(file) }
       }
       let reader = try client(of: cluster.peers[1])
       let directory = try warm("env/kept", on: cluster.peers[1], in: cluster)
-      let files = try ["0", "1"].map { try reader.openFile($0, in: directory) }
+      let files = try ["0", "1"].map { try reader.open($0, in: directory) }
       try replace("0", in: directory, by: writer, in: cluster)
       try chmod(files[1])
       // The files must outlast every lease on the directory object from which they were opened.
@@ -106,7 +106,7 @@ import Testing
       _ = try warm(paths[0], on: cluster.peers[1], in: cluster)
       let readers = try (0..<clientCount).map { number in
         let reader = try client(of: cluster.peers[number % 2])
-        return (reader, try names.map { try reader.openFile($0, in: directories[number / 50]) })
+        return (reader, try names.map { try reader.open($0, in: directories[number / 50]) })
       }
       let writer = try client(of: cluster.mds, uid: geteuid())
       for directory in directories {

@@ -1,5 +1,6 @@
 import Glibc
 import InProcessCluster
+import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -11,7 +12,7 @@ import TestHistory
 ///
 /// It keeps its session when a connection breaks. It replaces the session only in ``recover()``, so
 /// any other loss of state shows in a result.
-final class RawMount: HistoryClient {
+final class RawMount: BlockingClient, HistoryClient {
   /// What all opens of one file by one user share.
   private final class OpenState {
     let handle: NfsFh4
@@ -57,12 +58,12 @@ final class RawMount: HistoryClient {
     self.server = server
     self.cluster = cluster
     isWriter = writes
-    client = try RawClient(Self.connect(to: server))
+    client = try RawClient(server.nfsConnection())
   }
 
   func perform(_ request: MountHistory.Request, in directory: Int, as user: Int) throws -> String {
     self.user = 0
-    let parent = try directories[directory] ?? lookup("\(export)/\(directory)", in: nil).handle
+    let parent = try directories[directory] ?? stat("\(export)/\(directory)", in: nil).handle
     directories[directory] = parent
     self.user = user
     var result = ""
@@ -78,19 +79,19 @@ final class RawMount: HistoryClient {
     switch (request, files[directory]) {
     case (.list, _):
       // Linux revalidates a directory when it is opened.
-      try call(GETATTR.self, Self.getattr, on: parent)
+      try perform(GETATTR.self, Self.getattr, on: parent)
       var arguments = READDIR4args(
         cookie: 0, cookieverf: 0, dircount: 0, maxcount: 8192, attrRequest: Self.getattr.attrRequest
       )
       var names: [String] = []
       while true {
-        let reply = try call(READDIR.self, arguments, on: parent)
+        let reply = try perform(READDIR.self, arguments, on: parent)
         names += reply.entries.map { String(decoding: $0.name, as: UTF8.self) }
         guard !reply.eof, let last = reply.entries.last else { return names.joined(separator: " ") }
         arguments.cookie = last.cookie
       }
     case (.stat(let name), _):
-      let found = try lookup(name, in: parent).attributes
+      let found = try stat(name, in: parent).attributes
       return describe(found)
         + ", links \(found.numlinks ?? 0), inode \(found.fileid ?? 0), change \(found.change ?? 0)"
     case (.execute(let name), _):
@@ -115,7 +116,7 @@ final class RawMount: HistoryClient {
     case (_, let state?) where state.isLost: return "lost"
     case (.read, let state?), (.readAsAnother, let state?): return try read(state, byteCount: .max)
     case (.fstat, let state?):
-      let reply = try call(GETATTR.self, Self.getattr, on: state.handle)
+      let reply = try perform(GETATTR.self, Self.getattr, on: state.handle)
       let found = try FileAttributes(decoding: reply.objAttributes)
       return describe(found) + ", links \(found.numlinks ?? 0)"
     case (.toggleLock, let state?): try state.lock == nil ? lock(state) : unlock(state)
@@ -129,11 +130,9 @@ final class RawMount: HistoryClient {
 
   // MARK: Calls
 
-  private static func connect(to server: InProcessNode) throws -> RawConnection {
-    let connection = try RawConnection(
-      to: server.address, port: UInt16(server.port), fromReservedPort: false)
-    connection.setTimeout(.seconds(60))
-    return connection
+  func call<Value>(_ build: (inout CompoundBuilder) -> Void, read: Reader<Value>) throws -> Value {
+    var results = try send(on: nil, build)
+    return try read(&results)
   }
 
   /// Sends a COMPOUND until its reply is final, and returns the results after those of PUTFH.
@@ -157,7 +156,7 @@ final class RawMount: HistoryClient {
       do {
         reply = try client.connection.results(of: call)
       } catch let failure as RawConnection.Failure where !failure.isTimeout {
-        if let next = try? Self.connect(to: server) { client = RawClient(next, sharing: client) }
+        if let next = try? server.nfsConnection() { client = RawClient(next, sharing: client) }
         client.credential = AuthsysParms(uid: uid, gid: gid).credential
         return false
       }
@@ -182,12 +181,12 @@ final class RawMount: HistoryClient {
     return results
   }
 
+  /// Runs an operation that changes state, so the server is asked to cache the reply.
   @discardableResult
   private func call<Op: NfsOperation>(_: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4?)
     throws -> Op.Resok
   {
-    let changesState = ![.OP_READ, .OP_READDIR, .OP_GETATTR].contains(Op.opnum)
-    var results = try send(on: handle, changesState: changesState) { $0.append(Op.self, arguments) }
+    var results = try send(on: handle, changesState: true) { $0.append(Op.self, arguments) }
     return try results.next(Op.self)
   }
 
@@ -197,7 +196,7 @@ final class RawMount: HistoryClient {
       try nfsStatus { try send(on: nil) { _ in } } == .NFS4ERR_BADSESSION
     }
     try cluster.wait(for: "a new session") {
-      let next = try? RawClient(Self.connect(to: server), parameters: client.session.parameters)
+      let next = try? RawClient(server.nfsConnection(), parameters: client.session.parameters)
       client = next ?? client
       return next != nil
     }
@@ -222,20 +221,16 @@ final class RawMount: HistoryClient {
 
   // MARK: Files
 
-  private func lookup(_ path: String, in directory: NfsFh4?) throws -> (
+  private func stat(_ path: String, in directory: NfsFh4?) throws -> (
     handle: NfsFh4, attributes: FileAttributes
   ) {
-    let names = path.split(separator: "/")
-    var results = try send(on: directory) {
-      if directory == nil { $0.append(PUTROOTFH.self, Void4()) }
-      for name in names { $0.append(LOOKUP.self, LOOKUP4args(objname: Array(name.utf8))) }
+    let (handle, found) = try walk(path.split(separator: "/"), from: directory) {
       $0.append(GETFH.self, Void4())
       $0.append(GETATTR.self, Self.getattr)
+    } read: { results throws(CompoundError) in
+      (try results.next(GETFH.self).object.detached(), try results.next(GETATTR.self))
     }
-    if directory == nil { _ = try results.next(PUTROOTFH.self) }
-    for _ in names { _ = try results.next(LOOKUP.self) }
-    let handle = try results.next(GETFH.self).object.detached()
-    return (handle, try FileAttributes(decoding: results.next(GETATTR.self).objAttributes))
+    return (handle, try FileAttributes(decoding: found.objAttributes))
   }
 
   private func opening(_ claim: OpenClaim4) -> OPEN4args {
@@ -249,7 +244,7 @@ final class RawMount: HistoryClient {
   private func open(
     _ name: String, in directory: NfsFh4, isCached: Bool = false, how: Openflag4 = .nocreate
   ) throws -> (state: OpenState, access: Access4, attributes: FileAttributes) {
-    let known = isCached ? try lookup(name, in: directory).handle : nil
+    let known = isCached ? try stat(name, in: directory).handle : nil
     var arguments = opening(isCached ? .fh : .null(Array(name.utf8)))
     arguments.openhow = how
     var results: CompoundResults
@@ -305,7 +300,7 @@ final class RawMount: HistoryClient {
       let arguments = READ4args(
         stateid: stateid, offset: UInt64(bytes.readableBytes),
         count: UInt32(min(byteCount - bytes.readableBytes, 1 << 18)))
-      let reply = try call(READ.self, arguments, on: state.handle)
+      let reply = try perform(READ.self, arguments, on: state.handle)
       for part in reply.data { bytes.writeImmutableBuffer(part) }
       if reply.eof { break }
     }
@@ -346,7 +341,7 @@ final class RawMount: HistoryClient {
     }
     func set(_ name: String) throws {
       let arguments = SETATTR4args(stateid: .anonymous, objAttributes: Fattr4(attributes))
-      try call(SETATTR.self, arguments, on: lookup(name, in: parent).handle)
+      try call(SETATTR.self, arguments, on: stat(name, in: parent).handle)
     }
     func run<Op: NfsOperation>(_: Op.Type, _ arguments: Op.Arguments, saved: NfsFh4) throws {
       var results = try send(on: saved, changesState: true) {
@@ -363,13 +358,13 @@ final class RawMount: HistoryClient {
     switch change {
     case .write(let name, _): try write(name, in: parent)
     case .replace(let name, _):
-      let root = try lookup(export, in: nil).handle
+      let root = try stat(export, in: nil).handle
       try write("new", in: root)
       try rename("new", in: root, to: name)
     case .remove(let name): try call(REMOVE.self, REMOVE4args(target: Array(name.utf8)), on: parent)
     case .rename(let name, let new): try rename(name, in: parent, to: new)
     case .link(let name, let new):
-      let file = try lookup(name, in: parent).handle
+      let file = try stat(name, in: parent).handle
       try run(LINK.self, LINK4args(newname: Array(new.utf8)), saved: file)
     case .chmod(let name, let mode):
       attributes.mode = mode

@@ -3,13 +3,12 @@ import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
-import RawNFS
 import Support
 import Testing
 import VFS
 
 /// A client of a `TestServer`, with one session.
-final class TestClient {
+final class TestClient: BlockingClient {
   let server: TestServer
   let owner: ClientOwner4
   var connection: ConnectionID
@@ -82,6 +81,11 @@ final class TestClient {
     return results
   }
 
+  func call<Value>(_ build: (inout CompoundBuilder) -> Void, read: Reader<Value>) throws -> Value {
+    var results = try compound(build)
+    return try read(&results)
+  }
+
   /// Sends SEQUENCE and returns its status flags.
   func flags() throws -> Seq4Status {
     let reply = server.reply(request { _ in }, caller: caller, connection: connection)
@@ -94,12 +98,7 @@ final class TestClient {
   func run<Op: NfsOperation>(
     _ operation: Op.Type, _ arguments: Op.Arguments, on object: MemoryTree.Object? = nil
   ) throws -> Op.Resok {
-    var results = try compound {
-      if let object { $0.append(PUTFH.self, PUTFH4args(object: object.handle)) }
-      $0.append(operation, arguments)
-    }
-    if object != nil { _ = try results.next(PUTFH.self) }
-    return try results.next(operation)
+    try perform(operation, arguments, on: object?.handle)
   }
 
   // MARK: Common setup

@@ -29,8 +29,8 @@ public final class Load {
       let slotCount = min(plan.slotCount, session.slotCount, LoadConnection.slotLimit)
       defer { firstTurn += slotCount }
       return LoadConnection(
-        socket: session.channel.socket, sessionid: session.sessionid, slotCount: slotCount,
-        sequenceid: session.sequenceid, firstTurn: firstTurn,
+        socket: session.channel.socket, sessionid: session.raw.id, slotCount: slotCount,
+        sequenceid: session.raw.slots[0], firstTurn: firstTurn,
         recordBytes: Self.longestRecord(of: plan), kerberos: session.channel.kerberos)
     }
   }

@@ -170,13 +170,7 @@ extension PlainSession {
     var (cookie, verifier) = (UInt64(0), Verifier4(0))
     while names.count < limit {
       let arguments = Self.readdir(cookie: cookie, verifier: verifier)
-      let reply = try call { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: directory))
-        builder.append(READDIR.self, arguments)
-      } read: { results throws(CompoundError) in
-        _ = try results.next(PUTFH.self)
-        return try results.next(READDIR.self)
-      }
+      let reply = try perform(READDIR.self, arguments, on: directory)
       names += reply.entries.filter { entry in
         !ofFiles || (try? FileAttributes(decoding: entry.attrs))?.type == .NF4REG
       }.map(\.name)

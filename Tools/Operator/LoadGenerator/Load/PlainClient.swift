@@ -13,7 +13,6 @@ public final class PlainClient {
   let server: ServerAddress
   let identity: ClientIdentity
   private let role: ServerRole
-  private var clientid: Clientid4 = 0
   /// `csa_sequence` of the next CREATE_SESSION; nil before the first.
   private var createSequence: UInt32?
 
@@ -29,8 +28,7 @@ public final class PlainClient {
   /// - Parameter slotCount: the number of slots to request. The server may grant fewer.
   /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
   public func session(slotCount: Int) throws -> PlainSession {
-    let channel = PlainChannel(
-      socket: try PlainSocket(to: server), minorversion: identity.minorversion)
+    let channel = PlainChannel(socket: try PlainSocket(to: server))
     if let (server, cache, service) = identity.kerberos {
       channel.kerberos = try GSSClient(server: server, cache: cache, service: service) {
         try channel.exchange(NFS4.PROC_NULL, $1, as: $0)
@@ -42,30 +40,28 @@ public final class PlainClient {
     parameters.foreChannel.maxoperations = 16
     parameters.foreChannel.maxrequests = UInt32(clamping: slotCount)
     parameters.backChannel.maxrequests = 1
-    if createSequence == nil {
-      let client = try channel.call(EXCHANGE_ID.self, parameters.exchangeId, as: identity.machine)
-      clientid = client.clientid
-      createSequence = client.sequenceid
+    let raw = try withClientErrors {
+      try RawSession(parameters, sequence: createSequence) {
+        try channel.send($0, as: identity.machine)
+      }
     }
-    let sequence = createSequence ?? 0
-    let made = try channel.call(
-      CREATE_SESSION.self, parameters.createSession(clientid, sequence: sequence),
-      as: identity.machine)
-    createSequence = sequence &+ 1
-    let session = PlainSession(
-      channel: channel, identity: identity, sessionid: made.sessionid,
-      slotCount: min(slotCount, Int(made.foreChanAttrs.maxrequests)))
+    createSequence = raw.createSequence &+ 1
+    let session = PlainSession(raw, channel: channel, identity: identity)
     try session.reclaimComplete()
     return session
   }
 
   /// Destroys the client's only session and then its client ID.
   private func leave(_ session: PlainSession) throws {
-    _ = try session.channel.call(
-      DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: session.sessionid),
-      as: identity.machine)
-    _ = try session.channel.call(
-      DESTROY_CLIENTID.self, DESTROY_CLIENTID4args(clientid: clientid), as: identity.machine)
+    func send<Op: NfsOperation>(_ operation: Op.Type, _ arguments: Op.Arguments) throws {
+      _ = try RawSession.alone(operation, arguments, minorversion: identity.minorversion) {
+        try session.channel.send($0, as: identity.machine)
+      }
+    }
+    try withClientErrors {
+      try send(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: session.raw.id))
+      try send(DESTROY_CLIENTID.self, DESTROY_CLIENTID4args(clientid: session.raw.clientid))
+    }
   }
 }
 
@@ -83,47 +79,30 @@ extension PlainClient {
   }
 }
 
+/// Runs `body`, and converts the failure of an operation to a `ClientError`.
+func withClientErrors<Value>(_ body: () throws -> Value) throws -> Value {
+  do { return try body() } catch let error as CompoundError { throw ClientError(error) }
+}
+
 /// Calls and replies over one socket, one at a time.
 final class PlainChannel {
   let socket: PlainSocket
   var kerberos: GSSClient?
-  private let minorversion: UInt32
   private var xid: UInt32 = 1
 
-  init(socket: PlainSocket, minorversion: UInt32) {
+  init(socket: PlainSocket) {
     self.socket = socket
-    self.minorversion = minorversion
   }
 
-  /// Sends an operation without SEQUENCE and returns its result.
-  func call<Op: NfsOperation>(
-    _ operation: Op.Type, _ arguments: Op.Arguments, as credential: OpaqueAuth
-  ) throws -> Op.Resok {
-    try call(as: credential) { builder in
-      builder.append(operation, arguments)
-    } read: { results throws(CompoundError) in
-      try results.next(operation)
-    }
-  }
-
-  /// Sends one COMPOUND, and retries on NFS4ERR_DELAY and NFS4ERR_GRACE.
-  func call<Value>(
-    as credential: OpaqueAuth, _ build: (inout CompoundBuilder) -> Void,
-    read: (inout CompoundResults) throws(CompoundError) -> Value
-  ) throws -> Value {
+  /// Sends one COMPOUND. After NFS4ERR_DELAY or NFS4ERR_GRACE, it is encoded and sent again.
+  func send(_ compound: @autoclosure () -> ByteBuffer, as credential: OpaqueAuth) throws
+    -> ByteBuffer
+  {
     for _ in 0..<600 {
-      var builder = CompoundBuilder(minorversion: minorversion)
-      build(&builder)
-      var results = try CompoundResults(
-        exchange(NFS4.PROC_COMPOUND, builder.finish(), as: credential))
-      do throws(CompoundError) {
-        return try read(&results)
-      } catch {
-        guard case .status(let status, _) = error,
-          status == .NFS4ERR_DELAY || status == .NFS4ERR_GRACE
-        else { throw ClientError(error) }
-        usleep(100_000)
-      }
+      let reply = try exchange(NFS4.PROC_COMPOUND, compound(), as: credential)
+      let status = try CompoundResults(reply).status
+      guard status == .NFS4ERR_DELAY || status == .NFS4ERR_GRACE else { return reply }
+      usleep(100_000)
     }
     throw ClientError.status(.NFS4ERR_DELAY, operation: "COMPOUND")
   }
