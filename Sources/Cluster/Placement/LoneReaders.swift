@@ -71,8 +71,8 @@ public struct LoneReaders: Sendable {
   /// How long `Verdict.fetching` lasts. It has to cover a reader's use of its read-ahead window.
   private static let fetchMemory = Duration.seconds(5)
 
-  /// See `Policy.directLoad`.
-  public var loadLimit = Policy.Default.directLoad
+  /// The MDS's traffic to other hosts, in MB/s, up to which it serves a lone reader.
+  public var loadLimit = Policy.fields.directLoad.default
   private var streams = BoundedCache<File, Stream>(capacity: 65_536)
   private var lastFetches = BoundedCache<HostAddress, Instant>(capacity: 8192)
   private var traffic = (previous: Traffic(), current: Traffic(), since: Instant.zero)

@@ -2,81 +2,60 @@
 /// which is the same on all nodes. A nil field takes its default.
 ///
 /// JSON uses the same keys as the file, and durations are strings such as `"300ms"`.
+@dynamicMemberLookup
 public struct Policy: Hashable, Sendable {
-  /// Identifies one field, for code that handles all fields uniformly.
-  public enum Knob: CaseIterable, Hashable, Sendable, CodingKey {
-    case fanoutCost, tierCost, turnLength
-    case uploadSlots, uploadSlotsPerMember, uploadSlotsFar
-    case hedgeAfter, hysteresis, clientHysteresis
-    case originSlots, originSlotsPerMember, directLoad
+  /// The declaration of each field. Parsing, validation, JSON and the policy's optional property of
+  /// the same name all follow from it.
+  public struct Fields: Sendable {
+    /// The penalty per existing downloader when a parent is chosen by cost, in block transfer
+    /// times. It does not affect requesters that join a chain.
+    public let fanoutCost = Field("fanout_cost", default: 20.0, in: 0...10_000)
+    /// The penalty for a parent in another rack, in block transfer times. It is doubled for another
+    /// zone.
+    public let tierCost = Field("tier_cost", default: 40.0, in: 0...10_000)
+    /// In a large zone, the number of readers in a rack that take turns uploading to another rack.
+    public let turnLength = Field("turn_length", default: 16, in: 1...256)
+    /// The maximum number of blocks on a peer's link.
+    public let uploadSlots = Field("upload_slots", default: 4, in: 1...64)
+    /// The maximum number of concurrent uploads to one peer. Values above `uploadSlots` have no
+    /// effect.
+    public let uploadSlotsPerMember = Field("upload_slots_per_member", default: 2, in: 1...64)
+    /// The maximum number of concurrent uploads to all peers in other racks. Stalled uploads do not
+    /// count.
+    public let uploadSlotsFar = Field("upload_slots_far", default: 1, in: 1...64)
+    /// The least time for which a source may be unresponsive before its blocks are requested
+    /// elsewhere.
+    public let hedgeAfter = Field("hedge_after", default: Duration.milliseconds(300), in: 0.01...60)
+    /// A source is abandoned if it is this many times slower than other peers.
+    public let hysteresis = Field("hysteresis", default: 4.0, in: 2...64)
+    /// How much shorter the queue of an equally near data server must be for a client to be sent
+    /// there instead.
+    public let clientHysteresis = Field(
+      "client_hysteresis", default: Duration.milliseconds(100), in: 0...60, isMDSOnly: true)
+    /// The maximum number of blocks on the MDS's link.
+    public let originSlots = Field("origin_slots", default: 6, in: 1...256, isMDSOnly: true)
+    /// The maximum number of concurrent uploads from the MDS to one peer. Values above
+    /// `originSlots` have no effect.
+    public let originSlotsPerMember = Field(
+      "origin_slots_per_member", default: 3, in: 1...256, isMDSOnly: true)
+    /// The MDS's traffic to other hosts, in MB/s, up to which it serves the only reader of a large
+    /// file itself. 0 switches that off. See ``LoneReaders``.
+    public let directLoad = Field("direct_load", default: 10.0, in: 0...10_000, isMDSOnly: true)
   }
 
-  /// The penalty per existing downloader when a parent is chosen by cost, in block transfer times.
-  /// It does not affect requesters that join a chain.
-  public var fanoutCost: Double?
-  /// The penalty for a parent in another rack, in block transfer times. It is doubled for another
-  /// zone.
-  public var tierCost: Double?
-  /// In a large zone, the number of readers in a rack that take turns uploading to another rack.
-  public var turnLength: Int?
-  /// The maximum number of blocks on a peer's link.
-  public var uploadSlots: Int?
-  /// The maximum number of concurrent uploads to one peer. Values above `uploadSlots` have no
-  /// effect.
-  public var uploadSlotsPerMember: Int?
-  /// The maximum number of concurrent uploads to all peers in other racks. Stalled uploads do not
-  /// count.
-  public var uploadSlotsFar: Int?
-  /// The least time for which a source may be unresponsive before its blocks are requested
-  /// elsewhere.
-  public var hedgeAfter: Duration?
-  /// A source is abandoned if it is this many times slower than other peers.
-  public var hysteresis: Double?
-  /// How much shorter the queue of an equally near data server must be for a client to be sent
-  /// there instead.
-  public var clientHysteresis: Duration?
-  /// The maximum number of blocks on the MDS's link.
-  public var originSlots: Int?
-  /// The maximum number of concurrent uploads from the MDS to one peer. Values above `originSlots`
-  /// have no effect.
-  public var originSlotsPerMember: Int?
-  /// The MDS's traffic to other hosts, in MB/s, up to which it serves the only reader of a large
-  /// file itself. 0 switches that off. See ``LoneReaders``.
-  public var directLoad: Double?
+  /// The declarations of all fields.
+  public static let fields = Fields()
+
+  /// The fields that are set, by their keys.
+  private var numbers: [String: Double] = [:]
 
   /// Creates a policy with no fields set.
   public init() {}
 
-  /// The value of each field when the configuration omits it.
-  public enum Default {
-    public static let fanoutCost = 20.0
-    public static let tierCost = 40.0
-    public static let turnLength = 16
-    public static let uploadSlots = 4
-    public static let uploadSlotsPerMember = 2
-    public static let uploadSlotsFar = 1
-    public static let hedgeAfter = Duration.milliseconds(300)
-    public static let hysteresis = 4.0
-    public static let originSlots = 6
-    public static let originSlotsPerMember = 3
-    public static let directLoad = 10.0
-  }
-
   /// A policy with every field set to its default.
   public static var defaults: Policy {
     var policy = Policy()
-    policy.fanoutCost = Default.fanoutCost
-    policy.tierCost = Default.tierCost
-    policy.turnLength = Default.turnLength
-    policy.uploadSlots = Default.uploadSlots
-    policy.uploadSlotsPerMember = Default.uploadSlotsPerMember
-    policy.uploadSlotsFar = Default.uploadSlotsFar
-    policy.hedgeAfter = Default.hedgeAfter
-    policy.hysteresis = Default.hysteresis
-    policy.originSlots = Default.originSlots
-    policy.originSlotsPerMember = Default.originSlotsPerMember
-    policy.directLoad = Default.directLoad
-    policy.clientHysteresis = Ranking.defaultHysteresis
+    for knob in Knob.allCases { policy[knob] = knob.defaultNumber }
     return policy
   }
 
@@ -98,72 +77,77 @@ public struct Policy: Hashable, Sendable {
 
   /// A field's value as a number. Durations are in seconds.
   public subscript(knob: Knob) -> Double? {
-    get {
-      switch knob {
-      case .fanoutCost: fanoutCost
-      case .tierCost: tierCost
-      case .turnLength: turnLength.map(Double.init)
-      case .uploadSlots: uploadSlots.map(Double.init)
-      case .uploadSlotsPerMember: uploadSlotsPerMember.map(Double.init)
-      case .uploadSlotsFar: uploadSlotsFar.map(Double.init)
-      case .hedgeAfter: hedgeAfter.map { $0 / .seconds(1) }
-      case .hysteresis: hysteresis
-      case .clientHysteresis: clientHysteresis.map { $0 / .seconds(1) }
-      case .originSlots: originSlots.map(Double.init)
-      case .originSlotsPerMember: originSlotsPerMember.map(Double.init)
-      case .directLoad: directLoad
-      }
-    }
+    get { numbers[knob.name] }
     set {
-      let count = newValue.map { Int($0.rounded()) }
-      let duration = newValue.map { Duration.milliseconds(Int64(($0 * 1000).rounded())) }
-      switch knob {
-      case .fanoutCost: fanoutCost = newValue
-      case .tierCost: tierCost = newValue
-      case .turnLength: turnLength = count
-      case .uploadSlots: uploadSlots = count
-      case .uploadSlotsPerMember: uploadSlotsPerMember = count
-      case .uploadSlotsFar: uploadSlotsFar = count
-      case .hedgeAfter: hedgeAfter = duration
-      case .hysteresis: hysteresis = newValue
-      case .clientHysteresis: clientHysteresis = duration
-      case .originSlots: originSlots = count
-      case .originSlotsPerMember: originSlotsPerMember = count
-      case .directLoad: directLoad = newValue
-      }
+      let scale = knob.isDuration ? 1000.0 : 1
+      numbers[knob.name] = newValue.map { knob.isWhole ? ($0 * scale).rounded() / scale : $0 }
     }
+  }
+
+  /// A field's value, or nil if it is not set.
+  public subscript<Value>(dynamicMember field: KeyPath<Fields, Field<Value>>) -> Value? {
+    get { self[Self.fields[keyPath: field].knob].flatMap(Field<Value>.value) }
+    set { self[Self.fields[keyPath: field].knob] = newValue.flatMap(Field<Value>.number) }
+  }
+
+  /// Returns a field's value, or its default if it is not set.
+  public func effective<Value>(_ field: KeyPath<Fields, Field<Value>>) -> Value {
+    self[dynamicMember: field] ?? Self.fields[keyPath: field].default
+  }
+}
+
+extension Policy {
+  /// The declaration of one field, whose value is an `Int`, a `Double` or a `Duration`.
+  public struct Field<Value: Sendable>: Sendable {
+    /// The value when the configuration omits the field.
+    public let `default`: Value
+    /// The field's key and bounds.
+    public let knob: Knob
+
+    init(
+      _ name: String, default value: Value, in bounds: ClosedRange<Double>, isMDSOnly: Bool = false
+    ) {
+      self.default = value
+      knob = Knob(
+        name: name, bounds: bounds, isWhole: Value.self != Double.self,
+        isDuration: Value.self == Duration.self,
+        isMDSOnly: isMDSOnly, defaultNumber: Self.number(value))
+    }
+
+    static func number(_ value: Value) -> Double? {
+      if let duration = value as? Duration { return duration / .seconds(1) }
+      return (value as? Int).map { Double($0) } ?? value as? Double
+    }
+
+    static func value(_ number: Double) -> Value? {
+      if Value.self == Double.self { return number as? Value }
+      if Value.self == Int.self { return Int(number) as? Value }
+      return Duration.milliseconds(Int64((number * 1000).rounded())) as? Value
+    }
+  }
+
+  /// A field without its type, for code that handles all fields uniformly.
+  public struct Knob: CaseIterable, Hashable, Sendable {
+    /// All fields, in the order of their declarations.
+    public static let allCases: [Knob] = Mirror(reflecting: Policy.fields).children.compactMap {
+      Mirror(reflecting: $0.value).descendant("knob") as? Knob
+    }
+
+    /// The key in the configuration: `fanout_cost`.
+    public let name: String
+    /// The values that are allowed. Durations are in seconds.
+    public let bounds: ClosedRange<Double>
+    /// Whether the value must be an integer, or for a duration a whole number of milliseconds.
+    public let isWhole: Bool
+    /// Whether the value is a duration, written as a string such as `300ms`.
+    public let isDuration: Bool
+    /// Whether a peer ignores the field.
+    public let isMDSOnly: Bool
+    let defaultNumber: Double?
   }
 }
 
 extension Policy.Knob {
-  /// The key in the configuration: `fanout_cost`.
-  public var name: String {
-    stringValue.reduce(into: "") { $0 += $1.isUppercase ? "_" + $1.lowercased() : String($1) }
-  }
-
-  /// The values that are allowed.
-  public var bounds: ClosedRange<Double> {
-    switch self {
-    case .fanoutCost, .tierCost, .directLoad: 0...10_000
-    case .uploadSlots, .uploadSlotsPerMember, .uploadSlotsFar: 1...64
-    case .turnLength, .originSlots, .originSlotsPerMember: 1...256
-    case .hedgeAfter: 0.01...60
-    case .hysteresis: 2...64
-    case .clientHysteresis: 0...60
-    }
-  }
-
-  /// Whether the value must be an integer, or for a duration a whole number of milliseconds.
-  public var isWhole: Bool {
-    switch self {
-    case .fanoutCost, .tierCost, .hysteresis, .directLoad: false
-    default: true
-    }
-  }
-
-  /// Whether the value is a duration, written as a string such as `300ms`.
-  public var isDuration: Bool { self == .hedgeAfter || self == .clientHysteresis }
-
   /// The allowed range for messages, such as `1 to 64` or `10ms to 60s`.
   public var expected: String { "\(text(bounds.lowerBound)) to \(text(bounds.upperBound))" }
 
@@ -191,6 +175,27 @@ extension Policy.Knob {
   private static func number(_ value: Double) -> String {
     Int(exactly: value).map(String.init) ?? "\(value)"
   }
+}
+
+extension Policy.Knob: CodingKey {
+  /// The key in camel case, which the JSON coders convert like the name of a property.
+  public var stringValue: String {
+    let words = name.split(separator: "_")
+    return words.dropFirst().reduce(String(words[0])) {
+      "\($0)\($1.prefix(1).uppercased())\($1.dropFirst())"
+    }
+  }
+
+  public var intValue: Int? { nil }
+
+  public init?(stringValue: String) {
+    guard let knob = Self.allCases.first(where: { $0.stringValue == stringValue }) else {
+      return nil
+    }
+    self = knob
+  }
+
+  public init?(intValue: Int) { nil }
 }
 
 extension Policy: Codable {

@@ -95,7 +95,7 @@ public enum Ranking {
   ///     of a sort.
   public static func ranked(
     _ candidates: some Sequence<Candidate>, for client: ClientLocation,
-    hysteresis: Duration = defaultHysteresis, limit: Int = .max
+    hysteresis: Duration = Policy.fields.clientHysteresis.default, limit: Int = .max
   ) -> [RankedCandidate] {
     let seed = client.address.reduce(UInt64(0xcbf2_9ce4_8422_2325)) {
       ($0 ^ UInt64($1)) &* 0x100_0000_01b3
@@ -125,9 +125,6 @@ public enum Ranking {
     }
     return order.map(\.candidate)
   }
-
-  /// The default of `Policy.clientHysteresis`.
-  public static let defaultHysteresis = Duration.milliseconds(100)
 
   /// The best candidate; nil when there is none.
   public static func best(

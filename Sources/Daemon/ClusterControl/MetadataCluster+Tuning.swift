@@ -129,8 +129,12 @@ extension MetadataCluster {
       var settings = fileSettings
       state.policies.local?.apply(to: &settings)
       service.origin.withExchange { $0.settings = settings }
-      service.operations.withState { $0.devices.clientHysteresis = settings.clientHysteresis }
-      service.operations.loneReaders.withLock { $0.loadLimit = settings.directLoad }
+      service.operations.withState {
+        $0.devices.clientHysteresis = settings.policy.effective(\.clientHysteresis)
+      }
+      service.operations.loneReaders.withLock {
+        $0.loadLimit = settings.policy.effective(\.directLoad)
+      }
     }
   }
 }

@@ -14,12 +14,15 @@ import Testing
     var (peer, origin) = (Exchange.Settings(), OriginExchange.Settings())
     policy.apply(to: &peer)
     policy.apply(to: &origin)
-    var expected = Policy.defaults
-    expected.fanoutCost = 3
-    expected.uploadSlots = 8
-    expected.originSlots = 9
-    #expect(Policy(peer: peer, origin: origin) == expected)
-    #expect(origin.tracker.fanoutCost == 3)
+    var expectedPeer = Exchange.Settings()
+    expectedPeer.tracker.fanoutCost = 3
+    expectedPeer.uploads.slots = 8
+    #expect(peer == expectedPeer)
+    var expectedOrigin = OriginExchange.Settings()
+    expectedOrigin.policy = policy
+    expectedOrigin.tracker.fanoutCost = 3
+    expectedOrigin.uploads.slots = 9
+    #expect(origin == expectedOrigin)
   }
 
   @Test("every field has a default within its bounds and round-trips as a number")

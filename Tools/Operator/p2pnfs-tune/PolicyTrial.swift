@@ -200,10 +200,7 @@ struct PolicyTrial {
       case is Interrupted: "interrupted"
       default: "the metadata server refused the policy or is not responding"
       }
-    let current = try? await live.policy()
-    if let current,
-      current.trial?.policy != policy || current.trial?.number != number ?? current.trial?.number
-    {
+    if let current = try? await live.policy(), !isOwn(current.trial, number: number) {
       // The trial was never accepted or has already ended.
       print("the trial is not running: \(reason)")
       throw Exit.failed
@@ -220,6 +217,12 @@ struct PolicyTrial {
         """)
     }
     throw (error as? ExitCode) ?? Exit.failed
+  }
+
+  /// - Parameter number: nil if the MDS's reply to the start of the trial was lost.
+  private func isOwn(_ trial: PolicyDocument.Trial?, number: Int?) -> Bool {
+    guard let trial, trial.policy == policy else { return false }
+    return number == nil || trial.number == number
   }
 
   /// Waits until peers have received the rollback with their next reports. A second signal ends the

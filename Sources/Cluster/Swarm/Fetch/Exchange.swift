@@ -25,9 +25,9 @@ public struct Exchange: Sendable {
     public var waiterLimit = 16_384
     /// The minimum time for which a source may be unresponsive before its blocks are requested
     /// elsewhere. The timeout grows with the source's reply time.
-    public var hedgeAfter = Policy.Default.hedgeAfter
+    public var hedgeAfter = Policy.fields.hedgeAfter.default
     /// A source is abandoned if it is this many times slower than other members.
-    public var hysteresis = Policy.Default.hysteresis
+    public var hysteresis = Policy.fields.hysteresis.default
     public var tracker = Tracker.Settings()
     public var uploads = UploadScheduler.Settings()
 

@@ -7,18 +7,16 @@ import Support
 /// tracker of last resort by redirecting later requesters to a peer.
 public struct OriginExchange: Sendable {
   public struct Settings: Hashable, Sendable {
-    /// See `Policy.clientHysteresis`.
-    public var clientHysteresis = Ranking.defaultHysteresis
-    /// See `Policy.directLoad`.
-    public var directLoad = Policy.Default.directLoad
+    /// The policy that has been applied, including the fields for other parts of the MDS.
+    public internal(set) var policy = Policy()
     public var tracker = Tracker.Settings()
     public var uploads = UploadScheduler.Settings()
 
     public init() {
       tracker.chunkLimit = 32_768
       tracker.memberLimit = 64
-      uploads.slots = Policy.Default.originSlots
-      uploads.slotsPerMember = Policy.Default.originSlotsPerMember
+      uploads.slots = Policy.fields.originSlots.default
+      uploads.slotsPerMember = Policy.fields.originSlotsPerMember.default
       uploads.limit = 32_768
       // The MDS already prepares the blocks of a manifest together.
       uploads.formsRuns = false

@@ -15,11 +15,11 @@ public struct UploadScheduler: Sendable {
   public struct Settings: Hashable, Sendable {
     /// The maximum number of blocks on the link. More keep the link busy; fewer reduce the latency
     /// of demand reads.
-    public var slots = Policy.Default.uploadSlots
+    public var slots = Policy.fields.uploadSlots.default
     /// The maximum number of blocks being sent to one member.
-    public var slotsPerMember = Policy.Default.uploadSlotsPerMember
+    public var slotsPerMember = Policy.fields.uploadSlotsPerMember.default
     /// The maximum number of blocks being sent to other racks.
-    public var slotsFar = Policy.Default.uploadSlotsFar
+    public var slotsFar = Policy.fields.uploadSlotsFar.default
     /// The maximum number of queued uploads. Further requests are refused as busy.
     public var limit = 16_384
     /// The upload rate limit; nil for none.
@@ -199,7 +199,7 @@ public struct UploadScheduler: Sendable {
     }
     let usual = read.upload.isFar ? sendTime.far : sendTime.near
     active[token]?.since = now
-    active[token]?.deadline = now + max(Policy.Default.hedgeAfter, usual * 2)
+    active[token]?.deadline = now + max(Policy.fields.hedgeAfter.default, usual * 2)
     if !read.upload.isFar { speeds.began(bytes, to: read.upload.member, now: now) }
   }
 

@@ -26,7 +26,7 @@ struct LoneReaderExplainer {
     }
     let load =
       "\(Int(readers.load(besides: client, now: now))) MB/s to other hosts now; "
-      + "placement.direct_load is \(Policy.Knob.directLoad.text(readers.loadLimit))"
+      + "placement.direct_load is \(Policy.fields.directLoad.knob.text(readers.loadLimit))"
     let cause: String
     switch verdicts.first(where: { $0 != .shared }) ?? .shared {
     case .ineligible where version.size < LoneReaders.fileBytes: return

@@ -33,7 +33,9 @@ public struct DeviceRegistry: Sendable {
   public private(set) var choiceGeneration: UInt64 = 1
   /// How much lower another data server's load must be before a client is sent there. See
   /// `Ranking`.
-  public var clientHysteresis = Ranking.defaultHysteresis { didSet { choiceGeneration += 1 } }
+  public var clientHysteresis = Policy.fields.clientHysteresis.default {
+    didSet { choiceGeneration += 1 }
+  }
 
   /// The data servers that new layouts may name.
   public var candidates: [Candidate] {

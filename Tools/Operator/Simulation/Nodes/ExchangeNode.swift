@@ -95,7 +95,7 @@ public struct ExchangeNode: SimulatedNode {
     startNanoseconds = workload.readerStarts[node].wholeNanoseconds
     held = Array(repeating: false, count: files.blockCount)
     let topology = topology
-    loneReaders.loadLimit = originSettings.directLoad
+    loneReaders.loadLimit = originSettings.policy.effective(\.directLoad)
     let neighbor = { Self.neighbor($0, in: topology) }
     gossip = workload.scenario.gossip.map { Gossip(settings: $0.settings, pool: pool) }
     let known = gossip == nil ? workload.scenario.peers : 0..<0

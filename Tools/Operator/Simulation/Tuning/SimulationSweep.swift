@@ -39,11 +39,11 @@ public struct SimulationSweep: Sendable {
       Sweep.Knob(name: knob.name, ladder: knob.ladder, start: policy[knob] ?? 0)
     }
     if scenarios.allSatisfy({ $0.topology.racks.count == 1 }) {
-      let ofRacks = [Policy.Knob.tierCost, .uploadSlotsFar].map(\.name)
+      let ofRacks = [Policy.fields.tierCost.knob, Policy.fields.uploadSlotsFar.knob].map(\.name)
       knobs.removeAll { ofRacks.contains($0.name) }
     }
     if scenarios.allSatisfy({ $0.peers.count < Policy.largeZonePeers }) {
-      knobs.removeAll { $0.name == Policy.Knob.turnLength.name }
+      knobs.removeAll { $0.name == Policy.fields.turnLength.knob.name }
     }
     knobs.append(
       Sweep.Knob(
@@ -132,20 +132,19 @@ extension Policy.Knob {
   /// The candidate values, or none if the setting has no effect in simulation.
   fileprivate var ladder: [Double] {
     switch self {
-    case .fanoutCost: [0, 2, 5, 10, 20, 50]
-    case .tierCost: [0, 10, 40, 160]
-    case .turnLength: [8, 12, 16, 24, 256]
-    case .uploadSlots: [1, 2, 4, 6, 8, 16]
-    case .uploadSlotsPerMember: [1, 2, 4]
-    case .uploadSlotsFar: [1, 2, 4]
-    case .hedgeAfter: [0.1, 0.2, 0.3, 0.6, 1.2]
-    case .hysteresis: [2, 4, 8, 16]
-    // Each simulated reader has a peer on its own node, which is always preferred.
-    case .clientHysteresis: []
-    // The simulator shows the copies that direct reads cost, but not the CPU time that they save.
-    case .directLoad: []
-    case .originSlots: [2, 4, 6, 12, 24]
-    case .originSlotsPerMember: [1, 2, 3, 6]
+    case Policy.fields.fanoutCost.knob: [0, 2, 5, 10, 20, 50]
+    case Policy.fields.tierCost.knob: [0, 10, 40, 160]
+    case Policy.fields.turnLength.knob: [8, 12, 16, 24, 256]
+    case Policy.fields.uploadSlots.knob: [1, 2, 4, 6, 8, 16]
+    case Policy.fields.uploadSlotsPerMember.knob: [1, 2, 4]
+    case Policy.fields.uploadSlotsFar.knob: [1, 2, 4]
+    case Policy.fields.hedgeAfter.knob: [0.1, 0.2, 0.3, 0.6, 1.2]
+    case Policy.fields.hysteresis.knob: [2, 4, 8, 16]
+    case Policy.fields.originSlots.knob: [2, 4, 6, 12, 24]
+    case Policy.fields.originSlotsPerMember.knob: [1, 2, 3, 6]
+    // Each simulated reader has a peer on its own node, which is always preferred. The simulator
+    // shows the copies that direct reads cost, but not the CPU time that they save.
+    default: []
     }
   }
 }
