@@ -52,22 +52,9 @@ cache:
   free_space_floor: 1GiB
 
 placement:
-  # Use the same placement section on all nodes; each role reads the keys that apply to it. See
+  # Use the same placement section on all nodes; a peer ignores the metadata server's keys. See
   # docs/guides/tuning.md, and "p2pnfs-tune sweep" to search for good values.
   #
-  # Clients read files smaller than this from the metadata server. For a small file, authorizing a
-  # peer costs about as much as serving the file. Used by the metadata server. Bytes. Default 0.
-  min_file_bytes: 0
-  # Files up to this size are read from the metadata server on their first open, and from peers
-  # after that. Most small files are read only once, so this lowers latency, but it costs one extra
-  # copy of each file that is read again. It is suspended while more than one open in nine is such a
-  # repeat, as in a boot storm. Used by the metadata server. Bytes; 0 disables it. Default 16KiB.
-  first_read_bytes: 16KiB
-  # How far from a client its data server may be: node, rack, zone or any. A client without a peer
-  # within that distance reads from the metadata server. "node" keeps a faulty or compromised node
-  # from affecting the clients of other nodes. It does not limit where peers fetch blocks. Only the
-  # metadata server uses this key. Default any.
-  max_distance: any
   # The penalty per existing downloader when choosing a source, in block transfer times: 0 to 10000.
   # It applies to a reader with no chain to join, such as a late one. High values prefer idle
   # holders, and low values near ones. Default 20.
@@ -94,19 +81,6 @@ placement:
   # A source is abandoned if its link is this many times slower than most others: 2 to 64. Lower
   # values limit the harm of a slow peer; higher values cause fewer repeated requests. Default 4.
   hysteresis: 4
-  # How much shorter another peer's send queue must be before the metadata server moves a client to
-  # it (0ms to 60s). This affects only clients that have no peer on their own node. Lower values
-  # relieve busy peers sooner; higher values cache fewer blocks twice. Default 100ms.
-  client_hysteresis: 100ms
-  # The number of blocks on the metadata server's link at one time, not counting stalled
-  # uploads (1 to 256). Default 6.
-  origin_slots: 6
-  # How many of these slots one peer may use. Default 3.
-  origin_slots_per_member: 3
-  # The metadata server itself serves the first, fast reader of an uncached file of 64 MiB or more,
-  # unless it sends more than this many MB/s to other hosts (0 to 10000). That reader does not wait
-  # for hashing and compression, but a second one costs another copy. 0 disables it. Default 10.
-  direct_load: 10
 
 # The location of this node. Clients and peers prefer the nearest source, so a rack does not fetch a
 # block that it already has. The metadata server's "localities" overrides these values, and also

@@ -93,7 +93,7 @@ extension PeerSettings {
       "log_level": logLevel.rawValue,
       "log_format": logFormat.rawValue,
     ]
-    for (key, value) in placement.values { values[key] = value }
+    for (key, value) in placement.peerValues { values[key] = value }
     values.merge(admin.values) { $1 }
     values.add(locality, under: "locality")
     values.add(tls.files)

@@ -53,6 +53,12 @@ public struct PlacementSettings: Hashable, Sendable {
     }
     return values
   }
+
+  /// The part of `values` that a peer uses.
+  var peerValues: [String: String] {
+    let keys = Policy.Knob.allCases.filter { !$0.isMDSOnly }.map { "placement.\($0.name)" }
+    return values.filter { keys.contains($0.key) }
+  }
 }
 
 extension Policy {
