@@ -138,6 +138,7 @@ package struct GrantTable: Sendable {
     byLocalClient[key.client, default: []].insert(grant.id)
     order.append(grant.id)
     if order.count > 2 * entries.count + 64 { order.removeAll(where: { entries[$0] == nil }) }
+    assertInvariants()
     return grant
   }
 
@@ -193,16 +194,28 @@ package struct GrantTable: Sendable {
 
   private mutating func remove(_ id: UInt64) {
     guard let entry = entries.removeValue(forKey: id) else { return }
-    if ids[entry.key] == id { ids[entry.key] = nil }
+    assert(ids[entry.key] == id)
+    ids[entry.key] = nil
     Self.remove(id, under: entry.grant.clientid, from: &byClient)
     Self.remove(id, under: entry.grant.proxyStateid, from: &byProxyStateid)
     Self.remove(id, under: entry.grant.file.id, from: &byFile)
     Self.remove(id, under: entry.key.client, from: &byLocalClient)
+    assertInvariants()
+  }
+
+  private func assertInvariants() {
+    assert(ids.count == count, "a key has one grant")
+    assert(count <= limit && count <= order.count, "eviction can reach every grant")
+    assert(
+      max(max(byClient.count, byLocalClient.count), max(byFile.count, byProxyStateid.count))
+        <= count,
+      "the indexes keep nothing of a removed grant")
   }
 
   private static func remove<Name>(
     _ id: UInt64, under name: Name, from index: inout [Name: Set<UInt64>]
   ) {
+    assert(index[name]?.contains(id) == true, "each kind of revocation can find the grant")
     index[name]?.remove(id)
     if index[name]?.isEmpty == true { index[name] = nil }
   }

@@ -204,6 +204,11 @@ public struct DirectoryLog: Sendable {
     holder.isNotified = false
     holder.isAccepting = peer != nil && request.state == .accepting
     holder.host = peer == nil ? [] : request.host
+    assert(holder.acknowledged <= head && sent <= head, "no peer is ahead of the log")
+    assert(reply.leases.isEmpty || sent == head, "a lease comes with the whole log")
+    assert(
+      reply.leases.allSatisfy { holder.leaseEnd(on: $0.region) <= holder.expiry },
+      "a peer is remembered until its leases have ended")
     holders[clientid] = holder
     return reply
   }
@@ -275,8 +280,10 @@ public struct DirectoryLog: Sendable {
       entry.holders.removeLast()
     }
     for number in entry.objects {
+      assert(objects[number]?.ended == serial, "one entry invalidates an object")
       describers.remove(objects.removeValue(forKey: number)?.files ?? [], of: number)
     }
+    assertInvariants()
     return true
   }
 
@@ -339,6 +346,16 @@ public struct DirectoryLog: Sendable {
     let awaited = holders.map { ($0, leaseEnd($1)) }.filter { $0.1 > .zero }
     lagging.formUnion(awaited.map(\.0))
     pending[head] = Pending(objects: numbers, holders: awaited)
+    assertInvariants()
+  }
+
+  private func assertInvariants() {
+    assert((entries.last?.number ?? 0) == position, "a peer can read the log to its end")
+    assert(versions.count <= entries.count && entries.count <= 2 * versions.count)
+    assert(
+      pending.isEmpty ? objects.count == distributed.count : objects.count >= distributed.count,
+      "an object is distributed or has a pending entry")
+    assert(!objects.isEmpty || describers.count == 0, "only objects describe files")
   }
 
   /// Returns the objects that were invalidated since the last call, and whether each has an entry
@@ -403,6 +420,7 @@ public struct DirectoryLog: Sendable {
     for number in fileids.flatMap({ describers[$0] }) {
       if let serial = objects[number]?.ended, !isAcknowledged(serial, now: now) { return serial }
     }
+    assert(!fileids.contains { isDescribed($0) }, "no peer can reply about a file that changes")
     for fileid in fileids { changing[fileid, default: 0] += 1 }
     return nil
   }
@@ -491,8 +509,10 @@ public struct DirectoryLog: Sendable {
     objects[lastObject] = Object(
       key: key, region: region, directory: directory, files: files, head: head?.key,
       usedAt: build.began)
+    assert(distributed[key] == nil, "a version is distributed once")
     distributed[key] = lastObject
     describers.insert(files, of: lastObject)
+    assertInvariants()
     return true
   }
 

@@ -78,6 +78,7 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   }
 
   mutating func add(_ grant: ProxyGrant, in index: inout StateIndex<OpenFile>) {
+    assert(!index.files.isClosedToPeers(grant.file), "a file that may change gets no grant")
     grants[grant.stateid.other] = grant
     grantByKey[Key(grant)] = grant.stateid.other
     grantsByState[grant.basis, default: []].insert(grant.stateid.other)
@@ -86,6 +87,17 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     index.clients[creating: grant.server].grants.asServer.insert(grant.stateid.other)
     delegationUses.retain(grant.file, at: grant.server)
     index.clients.chargeRecallable(1, to: grant.reader)
+    assertIndexed(grant, in: index)
+  }
+
+  /// Asserts that each event that must revoke a grant can find it. This takes constant time.
+  private func assertIndexed(_ grant: ProxyGrant, in index: StateIndex<OpenFile>) {
+    let id = grant.stateid.other
+    assert(grantByKey[Key(grant)] == id && grantByKey.count == grants.count)
+    assert(grantsByState[grant.basis]?.contains(id) == true)
+    assert(index.files[grant.file]?.grants.ids.contains(id) == true)
+    assert(index.clients[grant.reader]?.grants.asReader.contains(id) == true)
+    assert(index.clients[grant.server]?.grants.asServer.contains(id) == true)
   }
 
   // MARK: Revoking
@@ -200,7 +212,9 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   }
 
   private mutating func remove(_ other: StateidOther, in index: inout StateIndex<OpenFile>) {
-    guard let grant = grants.removeValue(forKey: other) else { return }
+    guard let grant = grants[other] else { return }
+    assertIndexed(grant, in: index)
+    grants[other] = nil
     grantByKey[Key(grant)] = nil
     grantsByState[grant.basis]?.remove(other)
     if grantsByState[grant.basis]?.isEmpty == true { grantsByState[grant.basis] = nil }
@@ -291,6 +305,9 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     _ id: UInt64, in index: inout StateIndex<OpenFile>
   ) -> PendingRevocation? {
     guard let revocation = revocations.removeValue(forKey: id) else { return nil }
+    assert(
+      revocation.files.allSatisfy { index.files[$0]?.grants.revocations.contains(id) == true },
+      "a revocation blocks changes to its files until it ends")
     index.clients[revocation.server]?.grants.revocations.remove(id)
     return revocation
   }

@@ -66,6 +66,12 @@ struct ShareCounts: Sendable {
     if deny & OPEN4.SHARE_DENY_WRITE != 0 { writeDeniers += sign }
   }
 
+  /// Whether this many opens can add up to these counts.
+  func arePossible(openCount: Int) -> Bool {
+    min(min(readers, writers), min(readDeniers, writeDeniers)) >= 0
+      && max(max(readers, writers), max(readDeniers, writeDeniers)) <= openCount
+  }
+
   func conflicts(access: UInt32, deny: UInt32) -> Bool {
     access & OPEN4.SHARE_ACCESS_READ != 0 && readDeniers > 0
       || access & OPEN4.SHARE_ACCESS_WRITE != 0 && writeDeniers > 0

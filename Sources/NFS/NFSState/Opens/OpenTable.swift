@@ -14,6 +14,8 @@ struct FileOpens: Sendable {
     shares.add(access: open.access, deny: open.deny, sign)
     if open.isIdle { idleCount += sign }
     assert((0...shares.writers).contains(idleCount))
+    assert(!open.isIdle || open.access & OPEN4.SHARE_ACCESS_WRITE != 0, "only a writer is idle")
+    assert(shares.arePossible(openCount: ids.count), "each open is counted once")
   }
 }
 
@@ -162,7 +164,9 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
       isIdle: isIdle && access & OPEN4.SHARE_ACCESS_WRITE != 0, openFile: openFile, opener: opener)
     opens[stateid.other] = open
     openByKey[OpenKey(clientid: owner.clientid, owner: owner.owner, file: file)] = stateid.other
+    assert(openByKey.count == opens.count, "an owner has one open of a file")
     index.files.update(file) {
+      assert(!$0.opens.shares.conflicts(access: access, deny: deny), "opens do not conflict")
       $0.opens.ids.insert(stateid.other)
       $0.opens.count(open, 1)
     }
@@ -170,6 +174,7 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
       $0.opens.ids.insert(stateid.other)
       $0.opens.refusals = nil
       if open.isIdle { $0.opens.idleCount += 1 }
+      assert($0.opens.idleCount <= $0.opens.ids.count, "each idle open is counted once")
       $0.exclusionCount += Self.exclusions(access: access, deny: deny)
     }
     index.clients.chargeRequired(of: owner.clientid)
@@ -272,11 +277,14 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     guard let open = opens.removeValue(forKey: other) else { return false }
     index.events.closed.append(open.openFile)
     openByKey[OpenKey(clientid: open.clientid, owner: open.owner, file: open.file)] = nil
+    assert(openByKey.count == opens.count, "a key ends with its open")
     index.files.update(open.file) {
+      assert($0.opens.ids.contains(other), "a file lists all its opens")
       $0.opens.ids.remove(other)
       $0.opens.count(open, -1)
     }
     index.clients.change(open.clientid) {
+      assert($0.opens.ids.contains(other), "a client lists all its opens")
       $0.opens.ids.remove(other)
       if open.isIdle { $0.opens.idleCount -= 1 }
       $0.exclusionCount -= Self.exclusions(access: open.access, deny: open.deny)
