@@ -135,8 +135,12 @@ let package = Package(
     .library(
       "Tests/Support/InProcessCluster", ["MetadataServer", "PeerServer", "TestSupport"],
       .testable + .unoptimized),
+    .library(
+      "Tests/Support/ScriptedNFS",
+      ["AdminAPI", "ClusterNode", "NFSSessions", "TestPKI", "TestSupport"], .testable + .unoptimized
+    ),
     .library("Tests/Tools/Support/LabTraits", ["Lab"]),
-    .library("Tests/Tools/Support/ScriptedPNFS", ["LoadGenerator", "NFSServer"]),
+    .library("Tests/Tools/Support/ScriptedPNFS", ["LoadGenerator", "ScriptedNFS"]),
 
     .tests("Tests/Base/KerberosTests", ["Kerberos"]),
     .tests("Tests/Base/SupportTests", ["Support", .nioEmbedded]),
@@ -176,7 +180,10 @@ let package = Package(
     .tests("Tests/Daemon/PeerNFSTests", ["PeerNFS", "TestSupport"]),
     .tests(
       "Tests/Daemon/PeerServerTests",
-      ["InProcessCluster", "PeerServer", "RawNFS", "TestBlocks", "TestHistory", "TestMember"]),
+      [
+        "InProcessCluster", "PeerServer", "RawNFS", "ScriptedNFS", "TestBlocks", "TestHistory",
+        "TestMember",
+      ]),
     .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
     .tests("Tests/Daemon/StateStorageTests", ["MetadataServer", "StateStorage", "TestSupport"]),
     .tests("Tests/Daemon/SupervisionTests", ["Supervision", "TestSupport"]),

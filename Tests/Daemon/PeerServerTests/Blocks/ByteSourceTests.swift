@@ -14,16 +14,17 @@ import VFS
 
 @testable import BlockStore
 @testable import PeerCache
+@testable import ScriptedNFS
 
 /// The sources to which a peer attributes the bytes that it sends to clients.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct ByteSourceTests {
-  private static let routed = ScriptedMetadataServer.routedHandle
+  private static let routed = ScriptedServer.routedHandle
   private static let fileBytes = 12 * 65_536 + 1000
 
   /// No two pages of the file are equal. A copy of a page that has already arrived would be taken
   /// from the cache, and its source would depend on the order of the replies.
-  private static func script(byteCount: Int = fileBytes) -> ScriptedMetadataServer.Script {
-    var script = ScriptedMetadataServer.Script()
+  private static func script(byteCount: Int = fileBytes) -> ScriptedServer.Script {
+    var script = ScriptedServer.Script()
     script.content = (0..<byteCount).map { UInt8(truncatingIfNeeded: ($0 / 4096) >> ($0 % 2 * 8)) }
     return script
   }
@@ -115,7 +116,7 @@ import VFS
   @Test("a block that was prefetched from a peer counts for that peer, and then for RAM")
   func prefetchedFromPeer() async throws {
     try await RunningExchange.with(Self.script()) { running async throws in
-      let (mount, other) = (Mount(running), ScriptedMetadataServer(script: Self.script()))
+      let (mount, other) = (Mount(running), ScriptedServer(script: Self.script()))
       try await running.meet(other, as: MemberID(2), holding: running.key(0))
       await mount.prefetch()
       #expect(try await mount.read(0..<1000) == SourceCounts(peer: 1000))

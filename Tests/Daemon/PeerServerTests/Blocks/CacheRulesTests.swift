@@ -4,10 +4,11 @@ import TestSupport
 import Testing
 
 @testable import PeerCache
+@testable import ScriptedNFS
 @testable import TestBlocks
 
 @Suite(.timeLimit(.minutes(1))) struct CacheRulesTests {
-  private static let file = FileID(hashing: ScriptedMetadataServer.handle.bytes)
+  private static let file = FileID(hashing: ScriptedServer.handle.bytes)
 
   private func answer(_ rules: UInt64, forbidden: [UInt64] = []) -> KEEP1res {
     KEEP1res(rules: rules, forbidden: forbidden, exports: [Self.file.export])
@@ -15,7 +16,7 @@ import Testing
 
   /// Runs `body` while a peer with one cached block enforces the cache rules.
   private func keeping(
-    _ script: ScriptedMetadataServer.Script, interval: Duration,
+    _ script: ScriptedServer.Script, interval: Duration,
     _ body: (RunningExchange) async throws -> Void
   ) async throws {
     var script = script
@@ -34,7 +35,7 @@ import Testing
 
   @Test("nothing is evicted while the rules are unknown or change during the scan")
   func changing() async throws {
-    var script = ScriptedMetadataServer.Script()
+    var script = ScriptedServer.Script()
     // The rules are unknown, then known, then changed by the time the peer checks its files.
     script.keepAnswers = [answer(0), answer(5), answer(6, forbidden: [Self.file.high])]
     try await keeping(script, interval: .milliseconds(1)) { running in
@@ -58,7 +59,7 @@ import Testing
 
   @Test("a failed poll of the MDS is retried without waiting for the poll interval")
   func silence() async throws {
-    var script = ScriptedMetadataServer.Script()
+    var script = ScriptedServer.Script()
     script.keepRefusals = 2
     try await keeping(script, interval: .seconds(3600)) { running in
       await running.eventually { running.server.seen.withLock { $0.keeps.count >= 3 } }

@@ -17,11 +17,12 @@ import Testing
 @testable import BlockStore
 @testable import PeerCache
 @testable import PeerServer
+@testable import ScriptedNFS
 @testable import TestMember
 
 @Suite(.timeLimit(.minutes(1))) struct BlockExchangeTests {
-  private static func script() -> ScriptedMetadataServer.Script {
-    var script = ScriptedMetadataServer.Script()
+  private static func script() -> ScriptedServer.Script {
+    var script = ScriptedServer.Script()
     script.content = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 / 100) }
     return script
   }
@@ -33,13 +34,13 @@ import Testing
 
   @Test(
     "a member that sends a corrupt block is reported, and another source is used",
-    arguments: ScriptedMetadataServer.Corruption.allCases)
-  func wrongBlock(corruption: ScriptedMetadataServer.Corruption) async throws {
+    arguments: ScriptedServer.Corruption.allCases)
+  func wrongBlock(corruption: ScriptedServer.Corruption) async throws {
     let script = Self.script()
     try await RunningExchange.with(script) { running in
       var lie = script
       lie.corruption = corruption
-      let liar = ScriptedMetadataServer(script: lie)
+      let liar = ScriptedServer(script: lie)
       try await running.meet(liar, as: MemberID(2), holding: running.key(0))
       let block = try await running.fetch(0)
       #expect(Array(block.bytes.readableBytesView) == Array(script.content.prefix(65_536)))
@@ -126,7 +127,7 @@ import Testing
   func rightBlock() async throws {
     let script = Self.script()
     try await RunningExchange.with(script) { running in
-      let other = ScriptedMetadataServer(script: script)
+      let other = ScriptedServer(script: script)
       try await running.meet(other, as: MemberID(2), holding: running.key(0))
       #expect(try await running.fetch(0).source == .peer)
       #expect(running.server.seen.withLock { $0.blocks.isEmpty })
@@ -255,7 +256,7 @@ import Testing
   func falseSize() async throws {
     let script = Self.script()
     try await RunningExchange.with(script) { running in
-      let honest = ScriptedMetadataServer(script: script)
+      let honest = ScriptedServer(script: script)
       try await running.meet(honest, as: MemberID(2), holding: running.key(0))
       let member = try await TestMember(port: running.port)
       var file = named(running.file)

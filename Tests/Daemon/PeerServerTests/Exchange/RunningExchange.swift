@@ -15,6 +15,7 @@ import Testing
 @testable import BlockStore
 @testable import ClusterRPC
 @testable import PeerCache
+@testable import ScriptedNFS
 @testable import TestMember
 
 /// A running exchange for member 1, with its cache and a scripted MDS.
@@ -22,19 +23,19 @@ struct RunningExchange {
   static let blockBytes = 65_536
 
   let exchange: BlockExchange
-  let server: ScriptedMetadataServer
+  let server: ScriptedServer
   let threads: NIOThreadPool
   /// The port on which it accepts calls from other members.
   let port: Int
   let group: MultiThreadedEventLoopGroup
 
   static func with(
-    _ script: ScriptedMetadataServer.Script, _ body: (RunningExchange) async throws -> Void
+    _ script: ScriptedServer.Script, _ body: (RunningExchange) async throws -> Void
   ) async throws {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let threads = NIOThreadPool(numberOfThreads: 2)
     threads.start()
-    let server = ScriptedMetadataServer(script: script)
+    let server = ScriptedServer(script: script)
     let origin = try await server.listen(on: group)
     let directory = TemporaryDirectory()
     let store = try BlockStore(
@@ -51,7 +52,7 @@ struct RunningExchange {
     // A busy test machine must not cause failovers.
     exchange.state.withLock { $0.exchange.settings.hedgeAfter = .seconds(60) }
     exchange.setSigningKey(server.signingKey)
-    let export = FileID(hashing: ScriptedMetadataServer.handle.bytes).export
+    let export = FileID(hashing: ScriptedServer.handle.bytes).export
     exchange.gate.update(KEEP1res(rules: 1, forbidden: [], exports: [export]))
     let calls = BlockCalls(handler: exchange)
     let (listener, port) = try await MemberService(calls: calls).listen()
@@ -70,7 +71,7 @@ struct RunningExchange {
   var file: BlockFile {
     let script = server.script.withLock { $0 }
     return BlockFile(
-      handle: ScriptedMetadataServer.handle, change: script.change,
+      handle: ScriptedServer.handle, change: script.change,
       size: UInt64(script.content.count), blockBytes: Self.blockBytes)
   }
 
@@ -87,7 +88,7 @@ struct RunningExchange {
   }
 
   /// Adds another member that advertises the block `key`.
-  func meet(_ member: ScriptedMetadataServer, as id: MemberID, holding key: BlockKey) async throws {
+  func meet(_ member: ScriptedServer, as id: MemberID, holding key: BlockKey) async throws {
     // A tracker that holds the block assigns itself.
     member.script.withLock { $0.locateReply = .parent(member: id, rank: 1) }
     // The listener runs until the event loop group shuts down.

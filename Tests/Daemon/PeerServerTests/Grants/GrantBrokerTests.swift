@@ -15,6 +15,7 @@ import Testing
 @testable import NFSClient
 @testable import PeerCache
 @testable import PeerNFS
+@testable import ScriptedNFS
 
 @Suite struct GrantBrokerTests {
   @Test("no READ error makes the Linux client sleep, fail or send every READ twice")
@@ -58,7 +59,7 @@ import Testing
     }
 
     func ask(_ stateid: UInt64) {
-      let handle = ScriptedMetadataServer.routedHandle
+      let handle = ScriptedServer.routedHandle
       let other = StateidOther(high: stateid, low: 1)
       let key = GrantKey(
         client: 1, stateid: other, handle: handle, principal: .sys(uid: 1, gid: 1, gids: []),

@@ -18,13 +18,14 @@ import Testing
 @testable import PeerCache
 @testable import PeerNFS
 @testable import PeerServer
+@testable import ScriptedNFS
 @testable import TestBlocks
 
 @Suite(.timeLimit(.minutes(1))) struct JobRunnerTests {
   private static let fileBytes = 4000
 
-  private static func script() -> ScriptedMetadataServer.Script {
-    var script = ScriptedMetadataServer.Script()
+  private static func script() -> ScriptedServer.Script {
+    var script = ScriptedServer.Script()
     script.content = Array(repeating: 5, count: fileBytes)
     return script
   }
@@ -60,7 +61,7 @@ import Testing
   /// Returns files in the scripted server's export, all with the same content.
   private func files(_ numbers: Range<Int>) -> [JobFile] {
     numbers.map { number in
-      let handle = Array(ScriptedMetadataServer.handle.bytes.readableBytesView) + [UInt8(number)]
+      let handle = Array(ScriptedServer.handle.bytes.readableBytesView) + [UInt8(number)]
       return JobFile(
         handle: Data(handle).base64EncodedString(), change: 1, size: UInt64(Self.fileBytes))
     }

@@ -12,6 +12,7 @@ import TestSupport
 import Testing
 
 @testable import PeerNFS
+@testable import ScriptedNFS
 
 @Suite(.timeLimit(.minutes(1))) struct MetadataClientTests {
   @Test(
@@ -19,7 +20,7 @@ import Testing
     arguments: [false, true])
   func impostor(isPeer: Bool) async throws {
     let (pki, group) = (TestPKI.shared, MultiThreadedEventLoopGroup.singleton)
-    let server = ScriptedMetadataServer(script: ScriptedMetadataServer.Script())
+    let server = ScriptedServer(script: ScriptedServer.Script())
     let listener = try await server.listen(
       on: group, as: isPeer ? pki.credentials(name: "other") : TestPKI().credentials(role: .mds))
     let warnings = Warnings()

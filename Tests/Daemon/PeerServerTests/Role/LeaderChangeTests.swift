@@ -2,22 +2,24 @@ import NFSv4
 import Synchronization
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct LeaderChangeTests {
-  private static let routed = ScriptedMetadataServer.routedHandle
+@testable import ScriptedNFS
 
-  private static func script(epoch: UInt64) -> ScriptedMetadataServer.Script {
-    var script = ScriptedMetadataServer.Script()
+@Suite(.timeLimit(.minutes(1))) struct LeaderChangeTests {
+  private static let routed = ScriptedServer.routedHandle
+
+  private static func script(epoch: UInt64) -> ScriptedServer.Script {
+    var script = ScriptedServer.Script()
     script.content = [1, 2, 3]
     script.epoch = epoch
     script.leaseSeconds = 90
     return script
   }
 
-  private static func standby(epoch: UInt64) -> ScriptedMetadataServer {
+  private static func standby(epoch: UInt64) -> ScriptedServer {
     var script = Self.script(epoch: epoch)
     script.refusesConnections = true
     script.cookie = 99
-    return ScriptedMetadataServer(script: script)
+    return ScriptedServer(script: script)
   }
 
   private static func wait(until condition: () -> Bool) async throws {
@@ -37,10 +39,10 @@ import Testing
       }
       try await Self.wait { next.heldCount > 0 }
       #expect(try await reader.read(Self.routed, offset: 0, count: 3).bytes == [1, 2, 3])
-      let hasCompleted = next.seen.withLock { $0.hasCompletedReclaim }
+      let hasCompleted = next.count(.OP_RECLAIM_COMPLETE) > 0
       #expect(!hasCompleted)
       next.release()
-      try await Self.wait { next.seen.withLock { $0.hasCompletedReclaim } }
+      try await Self.wait { next.count(.OP_RECLAIM_COMPLETE) > 0 }
       #expect(try await reader.read(Self.routed, offset: 0, count: 3).status == .NFS4ERR_STALE)
     }
   }

@@ -9,13 +9,14 @@ import Testing
 @testable import ClusterRPC
 @testable import NFSClient
 @testable import PeerNFS
+@testable import ScriptedNFS
 
 @Suite(.serialized, .timeLimit(.minutes(1))) struct PeerRoleTests {
-  private static let routed = ScriptedMetadataServer.routedHandle
+  private static let routed = ScriptedServer.routedHandle
 
   /// Returns a script whose file is compressible and slightly longer than four blocks.
-  private static func script() -> ScriptedMetadataServer.Script {
-    var script = ScriptedMetadataServer.Script()
+  private static func script() -> ScriptedServer.Script {
+    var script = ScriptedServer.Script()
     script.content = (0..<(4 * 65536 + 1000)).map { UInt8(truncatingIfNeeded: $0 / 7 ^ $0 >> 9) }
     return script
   }
@@ -95,11 +96,11 @@ import Testing
   func cookies() async throws {
     try await RunningPeer.with(Self.script()) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
-      var old = ByteBuffer(integer: ScriptedMetadataServer.cookie + 1)
+      var old = ByteBuffer(integer: ScriptedServer.cookie + 1)
       old.writeString("handle")
       #expect(
         try await reader.read(NfsFh4(old), offset: 0, count: 10).status == .NFS4ERR_STALE)
-      let short = NfsFh4(ByteBuffer(integer: ScriptedMetadataServer.cookie))
+      let short = NfsFh4(ByteBuffer(integer: ScriptedServer.cookie))
       #expect(try await reader.read(short, offset: 0, count: 10).status == .NFS4ERR_BADHANDLE)
     }
   }
@@ -128,8 +129,8 @@ import Testing
       let answer = try await peer.server.callback(
         CB_PROXY_REVOKE.self,
         CB_PROXY_REVOKE4args(
-          clientid: ScriptedMetadataServer.readerID, all: true, stateids: []))
-      #expect(answer?.status == .NFS4_OK)
+          clientid: ScriptedServer.readerID, all: true, stateids: []))
+      #expect(answer == .NFS4_OK)
       #expect(
         try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4ERR_PNFS_NO_LAYOUT)
     }
@@ -144,14 +145,14 @@ import Testing
       let answer = try await peer.server.callback(
         CB_RECALL.self,
         CB_RECALL4args(
-          stateid: ScriptedMetadataServer.delegation, truncate: false,
-          fh: ScriptedMetadataServer.handle))
-      #expect(answer?.status == .NFS4_OK)
+          stateid: ScriptedServer.delegation, truncate: false,
+          fh: ScriptedServer.handle))
+      #expect(answer == .NFS4_OK)
       #expect(
         try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4ERR_PNFS_NO_LAYOUT)
-      await peer.eventually { peer.server.seen.withLock { !$0.delegReturns.isEmpty } }
+      await peer.eventually { peer.server.seen.withLock { !$0.returnedDelegations.isEmpty } }
       #expect(
-        peer.server.seen.withLock { $0.delegReturns } == [ScriptedMetadataServer.delegation])
+        peer.server.seen.withLock { $0.returnedDelegations } == [ScriptedServer.delegation])
     }
   }
 
@@ -162,12 +163,12 @@ import Testing
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       async let read = reader.read(Self.routed, offset: 0, count: 10)
-      await peer.eventually { peer.server.seen.withLock { !$0.proxyOpens.isEmpty } }
+      await peer.eventually { peer.server.heldCount > 0 }
       _ = try await peer.server.callback(
         CB_PROXY_REVOKE.self,
         CB_PROXY_REVOKE4args(
-          clientid: ScriptedMetadataServer.readerID, all: false,
-          stateids: [ScriptedMetadataServer.proxyStateid]))
+          clientid: ScriptedServer.readerID, all: false,
+          stateids: [ScriptedServer.proxyStateid]))
       peer.server.release()
       #expect(try await read.status == .NFS4ERR_PNFS_NO_LAYOUT)
     }
@@ -248,7 +249,7 @@ import Testing
     try await RunningPeer.with(Self.script()) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
-      let file = FileID(hashing: ScriptedMetadataServer.handle.bytes)
+      let file = FileID(hashing: ScriptedServer.handle.bytes)
       peer.server.script.withLock { $0.forbidden = [file.high] }
       // After the eviction, the block has to be fetched again.
       while peer.server.seen.withLock({ $0.blocks.filter { $0 == 0 }.count }) == 1 {
@@ -296,8 +297,8 @@ import Testing
       await peer.eventually { reader.connection.lastHeard?.byteCount != heardBytes }
       let answer = try await peer.server.callback(
         CB_PROXY_REVOKE.self,
-        CB_PROXY_REVOKE4args(clientid: ScriptedMetadataServer.readerID, all: true, stateids: []))
-      #expect(answer?.status == .NFS4_OK)
+        CB_PROXY_REVOKE4args(clientid: ScriptedServer.readerID, all: true, stateids: []))
+      #expect(answer == .NFS4_OK)
       try await channel.setOption(.autoRead, value: true).get()
       #expect(try await late.status == .NFS4_OK)
     }
@@ -308,7 +309,7 @@ import Testing
     try await RunningPeer.with(Self.script()) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
-      peer.server.sessions.withTable { table in
+      peer.server.sessions.withLock({ $0 }).withTable { table in
         table.expire(now: .seconds(1 << 30))
         _ = table.takeDropped()
       }
@@ -339,7 +340,9 @@ import Testing
       await peer.eventually { peer.server.seen.withLock { $0.unregistrations == 1 } }
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
       // The session is destroyed last.
-      await peer.eventually { peer.server.sessions.withTable { $0.clientCount } == 0 }
+      await peer.eventually {
+        peer.server.sessions.withLock({ $0 }).withTable { $0.clientCount } == 0
+      }
     }
   }
 
@@ -369,7 +372,7 @@ import Testing
       #expect(connections.count == 7)
       // The peer reconnects three times, then binds the backchannel and keeps the connection.
       #expect(Set(connections.prefix(4)).count == 4 && Set(connections.suffix(4)).count == 1)
-      let bound = ScriptedMetadataServer.Step(
+      let bound = ScriptedServer.Step(
         opnum: .OP_BIND_CONN_TO_SESSION, connection: connections[3])
       #expect(steps[attempts[3] + 1] == bound)
     }

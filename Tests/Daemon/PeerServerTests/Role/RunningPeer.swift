@@ -10,9 +10,11 @@ import Support
 import TestPKI
 import TestSupport
 
+@testable import ScriptedNFS
+
 /// A running peer and its scripted MDS on the loopback interface.
 struct RunningPeer {
-  let server: ScriptedMetadataServer
+  let server: ScriptedServer
   let group: MultiThreadedEventLoopGroup
   /// The peer's NFS port.
   let port: Int
@@ -22,13 +24,13 @@ struct RunningPeer {
   /// Runs a peer in a directory of its own until `body` is done.
   /// - Parameter standby: a second server for the peer's `mds` list.
   static func with(
-    _ script: ScriptedMetadataServer.Script, memoryBytes: Int = 64 << 20, logger: Logger = quiet,
-    standby: ScriptedMetadataServer? = nil, _ body: (RunningPeer) async throws -> Void
+    _ script: ScriptedServer.Script, memoryBytes: Int = 64 << 20, logger: Logger = quiet,
+    standby: ScriptedServer? = nil, _ body: (RunningPeer) async throws -> Void
   ) async throws {
     let directory = TemporaryDirectory()
     let tls = try TestPKI.shared.writeSiteFiles(in: directory.path, role: .peer, name: "peer")
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-    let server = ScriptedMetadataServer(script: script)
+    let server = ScriptedServer(script: script)
     let listener = try await server.listen(on: group)
     let standbyListener = try await standby?.listen(on: group)
     let addresses = [standby?.port, server.port].compactMap { $0 }.map { "127.0.0.1:\($0)" }

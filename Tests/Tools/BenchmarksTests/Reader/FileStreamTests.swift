@@ -2,6 +2,7 @@ import NFSv4
 import Testing
 
 @testable import Benchmarks
+@testable import ScriptedNFS
 @testable import ScriptedPNFS
 
 @Suite(.timeLimit(.minutes(1))) struct FileStreamTests {

@@ -5,6 +5,7 @@ import NIOCore
 import Testing
 
 @testable import LoadGenerator
+@testable import ScriptedNFS
 @testable import ScriptedPNFS
 
 @Suite(.timeLimit(.minutes(1))) struct PnfsClientTests {

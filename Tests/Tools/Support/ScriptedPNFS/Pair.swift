@@ -3,6 +3,7 @@ import NIOCore
 import NIOPosix
 
 @testable import LoadGenerator
+@testable import ScriptedNFS
 
 /// A metadata server, a data server, and a client that has mounted.
 struct Pair: Sendable {
@@ -18,13 +19,17 @@ struct Pair: Sendable {
     _ body: (Pair) async throws -> Void
   ) async throws {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-    var (script, dataServerScript) = (script, dataServer)
+    var script = script
+    var dataServerScript = dataServer
     script.content = content
+    script.isStockServer = true
     dataServerScript.content = content
-    let dataServer = try await ScriptedServer.start(
-      dataServerScript, roles: .USE_PNFS_DS, on: group)
+    dataServerScript.isStockServer = true
+    let dataServer = ScriptedServer(script: dataServerScript, roles: .USE_PNFS_DS)
+    let dataServerListener = try await dataServer.listen(on: group)
     if script.dataServerPort == 1 { script.dataServerPort = dataServer.port }
-    let mds = try await ScriptedServer.start(script, roles: .USE_PNFS_MDS, on: group)
+    let mds = ScriptedServer(script: script)
+    let listener = try await mds.listen(on: group)
     let client = try await PnfsClient.mount(
       ServerAddress(host: "127.0.0.1", port: mds.port),
       as: ClientIdentity(name: "client", verifier: 1), group: group,
@@ -39,8 +44,10 @@ struct Pair: Sendable {
     mds.release()
     dataServer.release()
     await client.unmount()
-    await mds.stop()
-    await dataServer.stop()
+    await listener.close()
+    mds.cut()
+    await dataServerListener.close()
+    dataServer.cut()
     try await group.shutdownGracefully()
     try result.get()
   }

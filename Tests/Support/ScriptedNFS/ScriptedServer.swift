@@ -1,28 +1,22 @@
-import AdminAPI
-import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Crypto
-import Logging
-import NFSServer
 import NFSSessions
 import NFSv4
 import NIOCore
-import NIOPosix
 import NodeIdentity
 import ONCRPC
 import RPC
 import Support
-import Swarm
 import Synchronization
 import TestPKI
 import TestSupport
 import VFS
 import XDR
 
-/// A scriptable MDS that exports one file. It can also act as another peer.
-final class ScriptedMetadataServer: RPCService {
+/// A scriptable server of one file. It acts as an MDS, a data server or another peer.
+final class ScriptedServer: RPCService {
   /// The part of a block to corrupt.
   enum Corruption: CaseIterable, Sendable {
     case index, encoding, length, digest, seal, bytes, noBytes
@@ -33,7 +27,7 @@ final class ScriptedMetadataServer: RPCService {
     var change: UInt64 = 1
     var leaseSeconds: UInt32 = 30
     var epoch: UInt64 = 0
-    var cookie = ScriptedMetadataServer.cookie
+    var cookie = ScriptedServer.cookie
     /// Whether calls get no reply.
     var isFrozen = false
     /// While true, replies to REGISTER_DS are held back.
@@ -61,6 +55,22 @@ final class ScriptedMetadataServer: RPCService {
     var keepAnswers: [KEEP1res] = []
     /// The corruption to apply to every block that is sent.
     var corruption: Corruption?
+    /// The status of LAYOUTGET. NFS4_OK grants a layout that points to `dataServerPort`.
+    var layoutStatus = Nfsstat4.NFS4_OK
+    /// Overrides `layoutStatus` for a LAYOUTGET that is sent with OPEN.
+    var layoutStatusInOpen: Nfsstat4?
+    var returnOnClose = false
+    var grantsDelegation = false
+    /// The data server port that GETDEVICEINFO returns.
+    var dataServerPort = 1
+    /// The statuses of the next READs, in order. Later READs get NFS4_OK.
+    var readStatuses: [Nfsstat4] = []
+    /// The maximum number of bytes that a READ returns.
+    var readLimit = Int.max
+    /// Whether READ replies are held until `release` is called.
+    var holdsReads = false
+    /// Whether one byte of each READ reply is corrupted.
+    var corrupts = false
   }
 
   /// An operation and the connection on which it arrived.
@@ -70,17 +80,22 @@ final class ScriptedMetadataServer: RPCService {
   }
 
   struct Seen: Sendable {
+    var operations: [NfsOpnum4] = []
+    var reads: [READ4args] = []
+    var returnedLayouts: [Stateid4] = []
+    var returnedDelegations: [Stateid4] = []
+    var owners: Set<ClientOwner4> = []
+    var connectionCount = 0
     var registrations = 0
     var unregistrations = 0
     var trustCount = 0
-    var hasCompletedReclaim = false
     var proxyOpens: [PROXY_OPEN4args] = []
     var blocks: [UInt32] = []
     /// The number of FETCH calls.
     var fetchCount = 0
-    var delegReturns: [Stateid4] = []
     var connections: [ConnectionID: RPCConnection] = [:]
-    var peer: Clientid4?
+    /// The client that gets callbacks: the last one to register or to open the file.
+    var client: Clientid4?
     /// REGISTER_DS and BIND_CONN_TO_SESSION.
     var steps: [Step] = []
     var keeps: [KEEP1args] = []
@@ -89,27 +104,38 @@ final class ScriptedMetadataServer: RPCService {
 
   static let cookie: UInt64 = 0x0000_0007_0000_0001
   static let handle = NfsFh4(ByteBuffer(string: "the metadata server's handle"))
+  static let dataServerHandle = NfsFh4(ByteBuffer(string: "the file, by a layout"))
+  static let open = Stateid4(seqid: 1, other: StateidOther(high: 1, low: 1))
+  static let layoutOther = StateidOther(high: 3, low: 3)
+  static let device = Deviceid4(high: 4, low: 4)
   static let readerID: Clientid4 = 4711
   static let proxyStateid = Stateid4(seqid: 1, other: StateidOther(high: 5, low: 5))
   static let delegation = Stateid4(seqid: 1, other: StateidOther(high: 6, low: 6))
 
   let script: Mutex<Script>
   let seen = Mutex(Seen())
-  let sessions: SessionService
+  let sessions: Mutex<SessionService>
+  let layoutSeqid = Atomic<UInt32>(0)
   let signer = BlockSigner(secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
+  private let roles: Exchgid4Flags
   private let blockCalls = Mutex<BlockCalls?>(nil)
   /// The listen port, once it is bound.
   private let listening = Atomic<Int>(0)
   private let held = Mutex<[@Sendable () -> Void]>([])
 
-  init(script: Script) {
+  init(script: Script, roles: Exchgid4Flags = .USE_PNFS_MDS) {
     self.script = Mutex(script)
-    sessions = SessionService(
-      identity: ServerIdentity(
-        owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [1], roles: .USE_PNFS_MDS,
-        implementation: nil, instance: 7, leaseSeconds: 90),
-      now: { MonotonicClock.now() }, hasState: { _ in false }, onDropped: { _ in })
+    self.roles = roles
+    sessions = Mutex(Self.service(roles, instance: 7))
     blockCalls.withLock { $0 = BlockCalls(handler: self) }
+  }
+
+  private static func service(_ roles: Exchgid4Flags, instance: UInt32) -> SessionService {
+    SessionService(
+      identity: ServerIdentity(
+        owner: ServerOwner4(minorId: 0, majorId: [UInt8(truncatingIfNeeded: instance)]),
+        scope: [1], roles: roles, implementation: nil, instance: instance, leaseSeconds: 90),
+      now: { MonotonicClock.now() }, hasState: { _ in false }, onDropped: { _ in })
   }
 
   /// The public key that verifies its block signatures.
@@ -124,14 +150,11 @@ final class ScriptedMetadataServer: RPCService {
       host: "127.0.0.1", port: 0, group: group, service: self, limits: RPCConnectionLimits(),
       connectionLimit: 100, security: script.withLock { $0.isStockServer } ? nil : credentials,
       logger: quiet)
-    port = listener.localAddress?.port ?? 0
+    listening.store(listener.localAddress?.port ?? 0, ordering: .relaxed)
     return listener
   }
 
-  var port: Int {
-    get { listening.load(ordering: .relaxed) }
-    set { listening.store(newValue, ordering: .relaxed) }
-  }
+  var port: Int { listening.load(ordering: .relaxed) }
 
   /// The handle that a layout would give to clients.
   static var routedHandle: NfsFh4 {
@@ -140,15 +163,39 @@ final class ScriptedMetadataServer: RPCService {
     return NfsFh4(bytes)
   }
 
+  /// Closes all current and future connections.
+  func refuse() {
+    set { $0.refusesConnections = true }
+    cut()
+  }
+
+  /// Closes every connection but keeps the sessions.
+  func cut() { for connection in seen.withLock({ $0.connections.values }) { connection.close() } }
+
+  /// Drops all clients and sessions, as a restart would.
+  func forget() {
+    let roles = roles
+    sessions.withLock { $0 = Self.service(roles, instance: 8) }
+  }
+
+  func set(_ change: (inout Script) -> Void) { script.withLock { change(&$0) } }
+
+  func count(_ opnum: NfsOpnum4) -> Int {
+    seen.withLock { $0.operations.count { $0 == opnum } }
+  }
+
   func opened(_ connection: RPCConnection) {
+    seen.withLock { seen in
+      seen.connections[connection.id] = connection
+      seen.connectionCount += 1
+    }
     if script.withLock({ $0.refusesConnections }) { return connection.close() }
     blockCalls.withLock { $0 }?.opened(connection)
-    seen.withLock { $0.connections[connection.id] = connection }
   }
 
   func closed(_ connection: RPCConnection) {
     seen.withLock { _ = $0.connections.removeValue(forKey: connection.id) }
-    sessions.connectionClosed(connection.id)
+    _ = sessions.withLock { $0 }.connectionClosed(connection.id)
   }
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
@@ -160,13 +207,8 @@ final class ScriptedMetadataServer: RPCService {
       blockCalls.withLock { $0 }?.received(call, on: connection)
       return
     }
-    var header = XDRDecoder(call.arguments)
-    if (try? CompoundArguments(from: &header)) != nil,
-      (try? header.uint32()) == NfsOpnum4.OP_BIND_CONN_TO_SESSION.rawValue
-    {
-      let step = Step(opnum: .OP_BIND_CONN_TO_SESSION, connection: connection.id)
-      seen.withLock { $0.steps.append(step) }
-    }
+    record(call.arguments, on: connection.id)
+    let sessions = sessions.withLock { $0 }
     let caller = Caller(
       principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1], isPrivileged: true,
       member: connection.identity.member?.id)
@@ -176,23 +218,37 @@ final class ScriptedMetadataServer: RPCService {
     case .run(let run):
       let finish = { @Sendable in
         var run = run
-        self.run(&run)
-        connection.reply(xid: call.xid, .success, results: self.sessions.close(&run))
+        self.run(&run, sessions)
+        connection.reply(xid: call.xid, .success, results: sessions.close(&run))
       }
-      var peek = run.decoder
-      let first = (try? peek.uint32()).flatMap(NfsOpnum4.init(rawValue:))
-      if first == .OP_RECLAIM_COMPLETE { seen.withLock { $0.hasCompletedReclaim = true } }
-      if first == .OP_REGISTER_DS, script.withLock({ $0.holdsRegistration }) {
-        held.withLock { $0.append(finish) }
-      } else if first == .OP_PROXY_OPEN, script.withLock({ $0.holdsProxyOpen }) {
-        // Counted as it arrives, so that a test can wait for it.
-        if let arguments = try? PROXY_OPEN4args(from: &peek) {
-          seen.withLock { $0.proxyOpens.append(arguments) }
-        }
-        held.withLock { $0.append(finish) }
-      } else {
-        finish()
-      }
+      if holds(run.decoder) { held.withLock { $0.append(finish) } } else { finish() }
+    }
+  }
+
+  /// Records sessionless operations, which never reach `run`.
+  private func record(_ arguments: ByteBuffer, on connection: ConnectionID) {
+    var decoder = XDRDecoder(arguments)
+    guard (try? CompoundArguments(from: &decoder)) != nil,
+      let opnum = (try? decoder.uint32()).flatMap({ NfsOpnum4(rawValue: $0) })
+    else { return }
+    seen.withLock { $0.operations.append(opnum) }
+    if opnum == .OP_BIND_CONN_TO_SESSION {
+      seen.withLock { $0.steps.append(Step(opnum: opnum, connection: connection)) }
+    }
+    if opnum == .OP_EXCHANGE_ID, let arguments = try? EXCHANGE_ID4args(from: &decoder) {
+      seen.withLock { _ = $0.owners.insert(arguments.clientowner) }
+    }
+  }
+
+  /// Whether the script holds back the reply to these operations.
+  private func holds(_ operations: XDRDecoder) -> Bool {
+    var decoder = operations
+    switch (try? decoder.uint32()).flatMap(NfsOpnum4.init(rawValue:)) {
+    case .OP_PUTFH: return (try? PUTFH4args(from: &decoder)) != nil && holds(decoder)
+    case .OP_READ: return script.withLock { $0.holdsReads }
+    case .OP_REGISTER_DS: return script.withLock { $0.holdsRegistration }
+    case .OP_PROXY_OPEN: return script.withLock { $0.holdsProxyOpen }
+    default: return false
     }
   }
 
@@ -201,6 +257,7 @@ final class ScriptedMetadataServer: RPCService {
   /// Sends the replies that were held back.
   func release() {
     script.withLock {
+      $0.holdsReads = false
       $0.holdsProxyOpen = false
       $0.holdsRegistration = false
     }
@@ -211,11 +268,13 @@ final class ScriptedMetadataServer: RPCService {
     for body in finish { body() }
   }
 
-  private func run(_ run: inout CompoundRun) {
+  private func run(_ run: inout CompoundRun, _ sessions: SessionService) {
     let script = script.withLock { $0 }
-    let (clientid, connection) = (run.ticket?.clientid, run.connection)
+    let clientid = run.ticket?.clientid
+    let connection = run.connection
     while run.remainingOperations > 0 {
       run.step { opnum, run, encoder throws(OperationFailure) in
+        seen.withLock { $0.operations.append(opnum) }
         switch opnum {
         case .OP_REGISTER_DS:
           try run.run(REGISTER_DS.self, &encoder) { _ throws(Nfsstat4) in
@@ -227,7 +286,7 @@ final class ScriptedMetadataServer: RPCService {
             }
             seen.withLock { seen in
               seen.registrations += 1
-              seen.peer = clientid
+              seen.client = clientid
             }
             return REGISTER_DS4resok(
               stateid: .anonymous, cookie: script.cookie, leaseTime: script.leaseSeconds,
@@ -251,12 +310,12 @@ final class ScriptedMetadataServer: RPCService {
         case .OP_PUTFH: try run.run(PUTFH.self, &encoder) { _ throws(Nfsstat4) in Void4() }
         case .OP_DELEGRETURN:
           try run.run(DELEGRETURN.self, &encoder) { arguments throws(Nfsstat4) in
-            seen.withLock { $0.delegReturns.append(arguments.delegStateid) }
+            seen.withLock { $0.returnedDelegations.append(arguments.delegStateid) }
             return Void4()
           }
         default:
           guard try sessions.performSessionOperation(opnum, &run, &encoder) else {
-            return try run.refuse(opnum)
+            return try runFileOperation(opnum, &run, &encoder)
           }
         }
       }
@@ -274,72 +333,15 @@ final class ScriptedMetadataServer: RPCService {
       delegation: Self.delegation)
   }
 
-  private func kept(_ call: MemberCall) {
-    guard let arguments = try? KEEP1args(xdr: call.body) else { return call.refuse() }
-    seen.withLock { $0.keeps.append(arguments) }
-    let (isRefused, scripted) = script.withLock { script -> (Bool, KEEP1res?) in
-      if script.keepRefusals > 0 {
-        script.keepRefusals -= 1
-        return (true, nil)
-      }
-      return (false, script.keepAnswers.isEmpty ? nil : script.keepAnswers.removeFirst())
-    }
-    if isRefused { return call.refuse() }
-    if let scripted { return call.reply(scripted) }
-    call.reply(rules(for: arguments.files))
-  }
-
-  private func rules(for files: [UInt64]) -> KEEP1res {
-    let forbidden = script.withLock { $0.forbidden }
-    return KEEP1res(
-      rules: forbidden.isEmpty ? 1 : 2, forbidden: files.filter(forbidden.contains),
-      exports: [FileID(hashing: Self.handle.bytes).export])
-  }
-
-  private func taken(_ arguments: FETCH1args) -> FETCH1res {
-    let script = script.withLock { $0 }
-    if !arguments.isDescribeOnly { seen.withLock { $0.blocks.append(arguments.index) } }
-    if let answer = script.takeAnswer { return answer }
-    guard arguments.file.change == script.change, let file = ExchangedFile(arguments.file) else {
-      return .gone
-    }
-    let start = Int(arguments.index) * file.blockBytes
-    guard start < script.content.count else { return .refused }
-    let end = min(start + file.blockBytes, script.content.count)
-    let plain = ByteBuffer(bytes: script.content[start..<end])
-    let key = BlockKey(version: file.version, index: arguments.index)
-    guard let manifest = signer.sign([BlockSigner.digest(of: plain)], from: key),
-      let block = StoredBlock.compressing(plain).attaching(manifest).wire(index: key.index)
-    else { return .busy }
-    return .block(Self.spoilt(block, script.corruption))
-  }
-
-  private static func spoilt(_ block: Block1, _ corruption: Corruption?) -> Block1 {
-    var block = block
-    switch corruption {
-    case nil: break
-    case .index: block.index += 1
-    case .encoding: block.encoding = 7
-    case .length: block.uncompressedBytes -= 1
-    case .digest: block.manifest.digests[0][0] ^= 1
-    case .seal: block.manifest.signature[0] ^= 1
-    case .bytes:
-      var bytes = Array(block.bytes.readableBytesView)
-      bytes[bytes.count - 1] ^= 1
-      block.bytes = ByteBuffer(bytes: bytes)
-    case .noBytes: block.bytes = ByteBuffer()
-    }
-    return block
-  }
-
   // MARK: Callbacks
 
-  /// Sends one callback to the peer and returns its results.
+  /// Sends one callback to the client and returns the status of its reply.
   func callback<Op: NfsCbOperation & SendableMetatype>(
     _ operation: Op.Type, _ arguments: Op.Arguments
-  ) async throws -> CbCompoundResults? {
-    guard let peer = seen.withLock({ $0.peer }),
-      let ticket = sessions.withTable({ $0.takeBackSlot(peer) }),
+  ) async throws -> Nfsstat4? {
+    let sessions = sessions.withLock { $0 }
+    guard let client = seen.withLock({ $0.client }),
+      let ticket = sessions.withTable({ $0.takeBackSlot(client) }),
       let connection = seen.withLock({ $0.connections[ticket.connection] })
     else { return nil }
     var builder = CbCompoundBuilder(minorversion: 2)
@@ -354,43 +356,6 @@ final class ScriptedMetadataServer: RPCService {
       credential: ticket.credential, arguments: builder.finish(), timeout: .seconds(60)
     ).get()
     sessions.withTable { $0.releaseBackSlot(ticket, .seen) }
-    return try CbCompoundResults(reply)
-  }
-}
-
-extension ScriptedMetadataServer: MemberCallHandler {
-  func received(_ call: MemberCall) {
-    switch call.procedure {
-    case .FETCH:
-      guard var arguments = try? FETCH1args(xdr: call.body) else { return call.refuse() }
-      seen.withLock { $0.fetchCount += 1 }
-      for part in call.split(Int(arguments.count)) {
-        switch taken(arguments) {
-        case .block(let block): part.reply(FETCH1res.block(part.needed(of: block)))
-        case let refusal: part.reply(refusal)
-        }
-        arguments.index += 1
-      }
-    case .LOCATE: call.reply(script.withLock { $0.locateReply })
-    case .STATUS: call.reply(STATUS1res(isQueued: false))
-    case .REPORT_CORRUPT:
-      if let arguments = try? REPORT_CORRUPT1args(xdr: call.body) {
-        seen.withLock { $0.reportedCorrupt.append(arguments.member) }
-      }
-      call.reply([])
-    case .CANCEL: call.reply([])
-    case .KEEP: kept(call)
-    case .REPORT:
-      let json = ByteBuffer(bytes: (try? ReportReply(intervalSeconds: 2).json()) ?? [])
-      call.reply(REPORT1reply(jobs: REPORT1(json: json), rules: rules(for: [])))
-    case .TRUST:
-      // Nothing changes, so a call that waits for the next version gets no reply.
-      guard (try? TRUST1args(xdr: call.body))?.version == 0 else { return }
-      var reply = TRUST1res(version: 1, gossipKeys: [[UInt8](repeating: 7, count: 32)])
-      reply.epoch = script.withLock { $0.epoch }
-      seen.withLock { $0.trustCount += 1 }
-      call.reply(reply)
-    default: call.refuse()
-    }
+    return try CbCompoundResults(reply).status
   }
 }
