@@ -104,7 +104,7 @@ let package = Package(
     .library("Tools/Operator/Setup", ["AdminAPI", "ClusterRPC", "Settings", .subprocess]),
     .library(
       "Tools/Operator/Simulation",
-      ["BlockCache", "LoadGenerator", "NFSServer", "Settings", "Swarm"]),
+      ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm"]),
     .library("Tools/Operator/Benchmarks", ["Simulation"]),
     .shippedProgram("Tools/Operator/p2pnfs", ["Commands", "Doctor", "Reports", "Setup"]),
     .shippedProgram("Tools/Operator/p2pnfs-tune", ["Benchmarks", "Commands", "Reports"]),
@@ -120,6 +120,7 @@ let package = Package(
       "Tools/Developer/p2pnfs-fuzz", ["MetadataServer", "PeerServer", "RawNFS"], exclude: ["Corpus"]
     ),
 
+    .library("Tests/Tools/Support/CoherenceSimulation", ["NFSServer", "Simulation"]),
     .library("Tests/Support/TestSupport", [.logging], .testable + .unoptimized),
     .library("Tests/Support/TestHistory", ["Support"], .testable + .unoptimized),
     .library("Tests/Support/TestWire", ["NFSv4"], .testable + .unoptimized),
@@ -193,7 +194,8 @@ let package = Package(
     .tests("Tests/Tools/LoadGeneratorTests", ["LoadGenerator", "ScriptedPNFS"]),
     .tests("Tests/Tools/ReportsTests", ["ClusterControl", "Reports", "TestReports"]),
     .tests("Tests/Tools/SetupTests", ["Setup"]),
-    .tests("Tests/Tools/SimulationTests", ["Simulation"], exclude: ["Scenarios"]),
+    .tests(
+      "Tests/Tools/SimulationTests", ["CoherenceSimulation", "TestSupport"], exclude: ["Scenarios"]),
     .tests("Tests/Tools/TerminalTests", ["Terminal"]),
     .tests("Tests/System/HouseTests", ["Support", "TestSupport", .yams]),
     .tests(

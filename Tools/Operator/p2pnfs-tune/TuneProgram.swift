@@ -10,8 +10,7 @@ struct TuneProgram: AsyncParsableCommand {
     abstract: "Evaluate placement and transfer settings before deploying them.",
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     subcommands: [
-      SimulateCommand.self, ImportCommand.self, FaultsCommand.self,
-      CoherenceCommand.self, CacheCommand.self,
+      SimulateCommand.self, ImportCommand.self, FaultsCommand.self, CacheCommand.self,
       RecordCommand.self, ObserveCommand.self, ApplyCommand.self, SweepCommand.self,
       ReportCommand.self,
     ])

@@ -1,9 +1,9 @@
-import Simulation
+import CoherenceSimulation
+import TestHistory
 import Testing
 
 /// Seeded histories of an MDS, peers and clients with injected faults.
 @Suite struct CoherenceTests {
-  /// Use `Tools/tune coherence` to run more histories.
   @Test("no client reads stale data in 3,000 histories")
   func histories() async {
     let taskCount = 4
@@ -41,6 +41,16 @@ import Testing
     #expect(all.failoverCount > 1000 && all.retainedCount > 50)
     for fate in SignedGrantFate.allCases {
       #expect(all.signedGrants[fate, default: 0] > 50, "\(fate)")
+    }
+  }
+
+  @Test("the histories that the environment selects have no violation")
+  func search() {
+    for seed in TestLength.seeds {
+      guard let failure = CoherenceHistory.run(seed: seed).failure else { continue }
+      _ = CoherenceHistory.run(seed: seed) { print($0) }
+      Issue.record("seed \(seed): \(failure)")
+      return
     }
   }
 

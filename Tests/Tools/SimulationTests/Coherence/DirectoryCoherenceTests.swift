@@ -1,9 +1,9 @@
-import Simulation
+import CoherenceSimulation
+import TestHistory
 import Testing
 
 /// Seeded histories of changes to directories that peers serve, with injected faults.
 @Suite struct DirectoryCoherenceTests {
-  /// Use `Tools/tune coherence --directories` to run more histories.
   @Test("no peer replies from an outdated directory, and every change ends, in 300 histories")
   func histories() {
     var counts: [DirectoryHistory.Event: Int] = [:]
@@ -17,6 +17,16 @@ import Testing
     #expect(counts[.reply, default: 0] > 10_000)
     for event in DirectoryHistory.Event.allCases {
       #expect(counts[event, default: 0] > 10, "\(event)")
+    }
+  }
+
+  @Test("the histories that the environment selects have no violation")
+  func search() {
+    for seed in TestLength.seeds {
+      guard let failure = DirectoryHistory.run(seed: seed).failure else { continue }
+      _ = DirectoryHistory.run(seed: seed) { print($0) }
+      Issue.record("seed \(seed): \(failure)")
+      return
     }
   }
 

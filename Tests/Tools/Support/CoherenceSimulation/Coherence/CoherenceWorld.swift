@@ -1,3 +1,4 @@
+import Simulation
 import Support
 
 /// A simulated host whose process can be paused, killed or partitioned.
