@@ -120,7 +120,9 @@ let package = Package(
       "Tools/Developer/p2pnfs-fuzz", ["MetadataServer", "PeerServer", "RawNFS"], exclude: ["Corpus"]
     ),
 
-    .library("Tests/Tools/Support/CoherenceSimulation", ["NFSServer", "Simulation"]),
+    .library(
+      "Tests/Tools/Support/CoherenceSimulation", ["NFSServer", "Simulation", "TestMemoryTree"]),
+    .library("Tests/Support/TestMemoryTree", ["VFS"]),
     .library("Tests/Support/TestSupport", [.logging], .testable + .unoptimized),
     .library("Tests/Support/TestHistory", ["Support"], .testable + .unoptimized),
     .library("Tests/Support/TestWire", ["NFSv4"], .testable + .unoptimized),
@@ -153,7 +155,8 @@ let package = Package(
     .tests("Tests/NFS/CoherenceTests", ["Coherence", "TestSupport"]),
     .tests("Tests/NFS/NFSClientTests", ["NFSClient"]),
     .tests(
-      "Tests/NFS/NFSServerTests", ["NFSServer", "RawNFS", "TestSessions", "TestSupport"],
+      "Tests/NFS/NFSServerTests",
+      ["NFSServer", "TestMemoryTree", "TestSessions", "TestSupport"],
       exclude: ["Errors/README.md"]),
     .tests("Tests/NFS/NFSSessionsTests", ["NFSSessions", "TestSessions"]),
     .tests("Tests/NFS/NFSStateTests", ["NFSState", "TestSessions", "TestSupport"]),
@@ -195,7 +198,8 @@ let package = Package(
     .tests("Tests/Tools/ReportsTests", ["ClusterControl", "Reports", "TestReports"]),
     .tests("Tests/Tools/SetupTests", ["Setup"]),
     .tests(
-      "Tests/Tools/SimulationTests", ["CoherenceSimulation", "TestSupport"], exclude: ["Scenarios"]),
+      "Tests/Tools/SimulationTests", ["CoherenceSimulation", "TestHistory"],
+      exclude: ["Scenarios"]),
     .tests("Tests/Tools/TerminalTests", ["Terminal"]),
     .tests("Tests/System/HouseTests", ["Support", "TestSupport", .yams]),
     .tests(

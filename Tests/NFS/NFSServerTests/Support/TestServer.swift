@@ -6,7 +6,8 @@ import NIOCore
 import ONCRPC
 import Support
 import Synchronization
-// Almost every file of this target uses it.
+// Almost every file of this target uses these two.
+@_exported import TestMemoryTree
 @_exported import TestSessions
 import Testing
 import VFS

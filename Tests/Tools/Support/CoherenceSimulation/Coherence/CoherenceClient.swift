@@ -5,6 +5,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import Support
+import TestMemoryTree
 import VFS
 
 /// A simulated client that behaves like a stock one. It opens a file, requests a layout, and reads
@@ -181,7 +182,7 @@ final class CoherenceClient: CoherenceParty {
   }
 
   private static func id(of handle: NfsFh4) -> UInt64 {
-    handle.bytes.getInteger(at: handle.bytes.readerIndex) ?? 0
+    MemoryTree.id(of: handle) ?? 0
   }
 
   // MARK: Opening

@@ -27,8 +27,6 @@ public struct CoherenceHistory {
     public var failoverCount = 0
     /// The number of signed grants that clients presented to peers, by outcome.
     public var signedGrants: [SignedGrantFate: Int] = [:]
-    /// The longest time for which stale data was read after a direct change on the server.
-    public var worstLocalSeconds = 0.0
 
     /// Creates an empty outcome.
     public init() {}
@@ -115,7 +113,6 @@ public struct CoherenceHistory {
     while failure(cast) == nil, world.step(until: end) {}
     outcome.failure = failure(cast) ?? recover(cast)
     outcome.readCount = cast.tree.withOracle { $0.readCount }
-    outcome.worstLocalSeconds = cast.tree.withOracle { $0.worstLocal.inSeconds }
     outcome.operationCount = cast.clients.reduce(0) { $0 + $1.doneCount }
     outcome.servedCount = cast.peers.reduce(0) { $0 + $1.servedCount }
     for peer in cast.peers { outcome.signedGrants.merge(peer.signedGrants, uniquingKeysWith: +) }

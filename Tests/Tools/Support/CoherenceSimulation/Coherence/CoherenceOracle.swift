@@ -21,8 +21,6 @@ struct CoherenceOracle {
   let localBound: Duration
   private var versions: [Block: [Version]] = [:]
   private(set) var readCount = 0
-  /// The longest time that a version was read after it had been replaced locally.
-  private(set) var worstLocal = Duration.zero
 
   init(localBound: Duration) { self.localBound = localBound }
 
@@ -55,7 +53,6 @@ struct CoherenceOracle {
       guard replaced.isLocal else { continue }
       let late = began.time - replaced.time
       guard late <= localBound else { continue }
-      worstLocal = max(worstLocal, late)
       return nil
     }
     let current = known.last?.stamp.map { "\($0)" } ?? "nothing"

@@ -6,6 +6,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import Support
+import TestMemoryTree
 import VFS
 
 /// A bug that is injected into a `CoherenceHistory` to test that the checker detects it.
@@ -217,7 +218,7 @@ final class CoherencePeer: CoherenceParty {
     let violations = replies.compactMap { block, reply -> String? in
       guard grants.holds(reply.grant, for: reply.key, now: world.now) else { return nil }
       let handle = reply.grant.file.handle.bytes
-      let file: UInt64 = handle.getInteger(at: handle.readerIndex) ?? 0
+      let file = MemoryTree.id(of: NfsFh4(handle)) ?? 0
       let stamp: UInt64? = reply.plain.getInteger(at: reply.plain.readerIndex)
       return oracle.read(file, block.index, stamp, began: (moment, world.now), now: moment)
     }

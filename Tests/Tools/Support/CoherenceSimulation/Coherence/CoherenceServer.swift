@@ -5,6 +5,7 @@ import NFSv4
 import NIOCore
 import Support
 import Synchronization
+import TestMemoryTree
 import VFS
 
 /// The state of the simulated MDS that survives a restart.
@@ -33,8 +34,8 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   /// The source of this server's directory objects, if it has any.
   weak var origin: DirectoryOrigin?
   let sessions: SessionService
-  let operations: MetadataOperations<CoherenceTree>
-  private let watch: ChangeWatch<CoherenceTree>
+  let operations: MetadataOperations<MemoryTree>
+  private let watch: ChangeWatch<MemoryTree>
   private let lease: Duration
   /// The sessions that receive callbacks, by client ID.
   private var receivers: [Clientid4: CoherenceSession] = [:]
@@ -61,7 +62,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
     // With a limit this low, delegations are refused all the time.
     if world.chance(1, in: 4) { policy.delegatedFiles = 1 }
     operations = MetadataOperations(
-      fileSystem: tree, servePolicy: tree, policy: policy, identity: identity,
+      fileSystem: tree.memory, servePolicy: tree.memory, policy: policy, identity: identity,
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: store.history, leaseSeconds: leaseSeconds, now: world.now,
@@ -162,6 +163,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   /// reading.
   func block(_ handle: NfsFh4, _ key: BlockKey) -> Result<ByteBuffer, BlockRefusal> {
     let caller = Caller(principal: .none, address: [], isPrivileged: true)
+    let tree = tree.memory
     guard let object = try? tree.object(handle, for: caller), tree.mayBeServedByPeers(object),
       let file = try? tree.openUnchecked(object), let before = try? tree.version(of: file),
       before.change == key.version.change, before.isSettled

@@ -90,7 +90,7 @@ public struct DirectoryHistory {
     func startServer(servesMetadata: Bool) {
       world.note("the server starts \(servesMetadata ? "with" : "without") metadata on peers")
       world.start(serverHost)
-      tree.servesMetadata.withLock { $0 = servesMetadata }
+      tree.memory.servesMetadata.withLock { $0 = servesMetadata }
       if flaw == .forgetsLeaseHolders { disk.value.records = [:] }
       for (key, record) in disk.value.records where flaw == .forgetsIdleOpens {
         disk.value.records[key]?.excludes = min(record.excludes, .caching)

@@ -1,4 +1,3 @@
-import NFSServer
 import NFSv4
 import NIOCore
 import VFS
@@ -6,7 +5,7 @@ import VFS
 /// Space allocation, byte-range locks and extended attributes. Bytes with value zero count as
 /// holes.
 extension MemoryTree {
-  func seek(
+  package func seek(
     _ file: OpenFile, from offset: UInt64, to what: DataContent4
   ) throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64) {
     let content = try node(file.id).content
@@ -19,30 +18,30 @@ extension MemoryTree {
     return (false, UInt64(index))
   }
 
-  func allocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
+  package func allocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     guard file.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     guard count > 0, count < 1 << 30, offset < 1 << 30 else { throw .NFS4ERR_INVAL }
     change(try object(file.id)) { node in
       let missing = Int(offset + count) - node.content.count
       if missing > 0 { node.content += Array(repeating: 0, count: missing) }
-      node.change += 1
+      node.advanceChange(simulation)
     }
   }
 
-  func deallocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
+  package func deallocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     guard file.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     guard count > 0 else { throw .NFS4ERR_INVAL }
     change(try object(file.id)) { node in
       let end = min(UInt64(node.content.count), offset.addingReportingOverflow(count).partialValue)
       for index in Int(min(offset, end))..<Int(end) { node.content[index] = 0 }
-      node.change += 1
+      node.advanceChange(simulation)
     }
   }
 
   /// The maximum number of bytes that one call of `copy` copies.
-  static var copySliceBytes: UInt64 { 4 }
+  package static var copySliceBytes: UInt64 { 4 }
 
-  func copy(
+  package func copy(
     from source: OpenFile, at sourceOffset: UInt64, to target: OpenFile,
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) -> UInt64 {
@@ -59,7 +58,7 @@ extension MemoryTree {
     return UInt64(bytes.readableBytes)
   }
 
-  func clone(
+  package func clone(
     from source: OpenFile, at sourceOffset: UInt64, to target: OpenFile,
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) {
@@ -75,14 +74,14 @@ extension MemoryTree {
   // MARK: Byte-range locks
 
   /// The lock owner that represents a local process.
-  static var processOwner: UInt64 { 0 }
+  package static var processOwner: UInt64 { 0 }
 
-  func confirmReclaim(on file: OpenFile, isLocked: Bool) -> Bool { isLocked }
-  func awaitsReclaims(_ file: NfsFh4) -> Bool { false }
-  func separatesOwners(of file: OpenFile) -> Bool { false }
-  func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile? { nil }
+  package func confirmReclaim(on file: OpenFile, isLocked: Bool) -> Bool { isLocked }
+  package func awaitsReclaims(_ file: NfsFh4) -> Bool { false }
+  package func separatesOwners(of file: OpenFile) -> Bool { false }
+  package func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile? { nil }
 
-  func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder {
+  package func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder {
     let owner = nextLocks.withLock { next in
       defer { next += 1 }
       return next
@@ -91,14 +90,14 @@ extension MemoryTree {
   }
 
   /// Locks a range on behalf of a local process.
-  func lockLocally(_ object: Object, _ range: LockRange, isExclusive: Bool = true) {
+  package func lockLocally(_ object: Object, _ range: LockRange, isExclusive: Bool = true) {
     change(object) {
       $0.locks.append(
         MemoryLock(owner: Self.processOwner, range: range, isExclusive: isExclusive))
     }
   }
 
-  func conflict(
+  package func conflict(
     with range: LockRange, isExclusive: Bool, on file: OpenFile
   ) throws(Nfsstat4) -> RangeConflict? {
     try makeLockHolder(on: file).conflict(with: range, isExclusive: isExclusive)
@@ -106,7 +105,7 @@ extension MemoryTree {
 
   // MARK: Extended attributes
 
-  func extendedAttribute(
+  package func extendedAttribute(
     _ name: [UInt8], of object: Object, for caller: Caller
   ) throws(Nfsstat4) -> [UInt8] {
     let node = try node(object.id)
@@ -115,7 +114,7 @@ extension MemoryTree {
     return value
   }
 
-  func setExtendedAttribute(
+  package func setExtendedAttribute(
     _ name: [UInt8], to value: UnsafeRawBufferPointer, _ option: SetxattrOption4,
     of object: Object, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
@@ -130,12 +129,12 @@ extension MemoryTree {
     let bytes = Array(value)
     change(object) {
       $0.extended[name] = bytes
-      $0.change += 1
+      $0.advanceChange(simulation)
     }
     return ChangeInfo4(atomic: false, before: node.change, after: node.change + 1)
   }
 
-  func listExtendedAttributes(
+  package func listExtendedAttributes(
     of object: Object, after cookie: UInt64, for caller: Caller,
     _ body: (_ name: [UInt8], _ cookie: UInt64) -> Bool
   ) throws(Nfsstat4) -> Bool {
@@ -146,7 +145,7 @@ extension MemoryTree {
     return true
   }
 
-  func removeExtendedAttribute(
+  package func removeExtendedAttribute(
     _ name: [UInt8], of object: Object, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
     let node = try node(object.id)
@@ -155,14 +154,14 @@ extension MemoryTree {
     guard node.extended[name] != nil else { throw .NFS4ERR_NOXATTR }
     change(object) {
       $0.extended[name] = nil
-      $0.change += 1
+      $0.advanceChange(simulation)
     }
     return ChangeInfo4(atomic: false, before: node.change, after: node.change + 1)
   }
 }
 
 extension MemoryTree.RangeLocks: RangeLockHolder {
-  func lock(
+  package func lock(
     _ range: LockRange, isExclusive: Bool
   ) throws(Nfsstat4) -> RangeConflict? {
     if let conflict = try conflict(with: range, isExclusive: isExclusive) {
@@ -176,7 +175,7 @@ extension MemoryTree.RangeLocks: RangeLockHolder {
     return nil
   }
 
-  func conflict(
+  package func conflict(
     with range: LockRange, isExclusive: Bool
   ) throws(Nfsstat4) -> RangeConflict? {
     let held = try tree.node(file).locks.first {
@@ -189,7 +188,7 @@ extension MemoryTree.RangeLocks: RangeLockHolder {
     }
   }
 
-  func unlock(_ range: LockRange) throws(Nfsstat4) {
+  package func unlock(_ range: LockRange) throws(Nfsstat4) {
     let failure = tree.lockFailure.withLock { failure in
       defer { failure = nil }
       return failure

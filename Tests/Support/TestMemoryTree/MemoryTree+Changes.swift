@@ -1,26 +1,25 @@
-import NFSServer
 import NFSv4
 import NIOCore
 import VFS
 
 /// A byte-range lock and its owner.
-struct MemoryLock: Sendable {
-  let owner: UInt64
-  let range: LockRange
-  let isExclusive: Bool
+package struct MemoryLock: Sendable {
+  package let owner: UInt64
+  package let range: LockRange
+  package let isExclusive: Bool
 
-  func overlaps(_ other: LockRange) -> Bool {
+  package func overlaps(_ other: LockRange) -> Bool {
     range.offset <= other.last && other.offset <= range.last
   }
 }
 
 extension LockRange {
   /// The offset of the last byte.
-  var last: UInt64 { count == .max ? .max : offset + count - 1 }
+  package var last: UInt64 { count == .max ? .max : offset + count - 1 }
 }
 
 extension MemoryTree {
-  final class RangeLocks: Sendable {
+  package final class RangeLocks: Sendable {
     let file: UInt64
     let owner: UInt64
     let tree: MemoryTree
@@ -36,13 +35,13 @@ extension MemoryTree {
     }
   }
 
-  func isReadOnly(_ object: Object, for caller: Caller) -> Bool { isReadOnly }
+  package func isReadOnly(_ object: Object, for caller: Caller) -> Bool { isReadOnly }
 
-  func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool {
+  package func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool {
     owns(try node(object.id), caller)
   }
 
-  func supportedAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {
+  package func supportedAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {
     Bitmap4(attributes: [
       FATTR4.FH_EXPIRE_TYPE, FATTR4.LINK_SUPPORT, FATTR4.SYMLINK_SUPPORT, FATTR4.NAMED_ATTR,
       FATTR4.UNIQUE_HANDLES, FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.FSID, FATTR4.FILEID,
@@ -52,7 +51,7 @@ extension MemoryTree {
     ]).union(moreAttributes.withLock { $0 })
   }
 
-  func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {
+  package func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {
     Bitmap4(attributes: [
       FATTR4.SIZE, FATTR4.MODE, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.MODE_UMASK,
     ])
@@ -66,9 +65,10 @@ extension MemoryTree {
       return interlude
     }
     body?()
+    simulation?.interleave()
   }
 
-  func checkName(_ name: [UInt8]) throws(Nfsstat4) {
+  package func checkName(_ name: [UInt8]) throws(Nfsstat4) {
     guard !name.isEmpty else { throw .NFS4ERR_INVAL }
     guard name.count <= NFS4.nameLimitBytes else { throw .NFS4ERR_NAMETOOLONG }
     guard !name.contains(UInt8(ascii: "/")), !name.contains(0) else { throw .NFS4ERR_BADCHAR }
@@ -87,8 +87,9 @@ extension MemoryTree {
   private func bump(_ directory: UInt64) -> ChangeInfo4 {
     nodes.withLock { nodes in
       let before = nodes[directory]?.change ?? 0
-      nodes[directory]?.change = before + 1
-      return ChangeInfo4(atomic: true, before: before, after: before + 1)
+      nodes[directory]?.advanceChange(simulation)
+      return ChangeInfo4(
+        atomic: true, before: before, after: nodes[directory]?.change ?? before + 1)
     }
   }
 
@@ -110,10 +111,12 @@ extension MemoryTree {
 
   private func set(_ attributes: FileAttributes) -> Bitmap4 { Fattr4(attributes).attrmask }
 
-  func create(
+  package func create(
     _ name: [UInt8], in directory: Object, _ mode: CreateMode, attributes: FileAttributes,
     access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> CreateResult<Object, OpenFile> {
+    simulation?.interleave()
+    defer { simulation?.interleave() }
     try checkName(name)
     let node = try node(directory.id)
     guard node.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
@@ -143,10 +146,11 @@ extension MemoryTree {
       attributesSet: attributesSet, directoryChange: bump(directory.id))
   }
 
-  func makeNode(
+  package func makeNode(
     _ type: Createtype4, named name: [UInt8], in directory: Object, attributes: FileAttributes,
     for caller: Caller
   ) throws(Nfsstat4) -> CreateResult<Object, OpenFile> {
+    simulation?.interleave()
     try checkName(name)
     let parent = try changeable(directory, caller)
     guard !parent.names.contains(name) else { throw .NFS4ERR_EXIST }
@@ -168,14 +172,16 @@ extension MemoryTree {
     }
     let made = node
     let object = nodes.withLock { Self.insert(made, as: name, in: directory.id, &$0) }
+    defer { simulation?.interleave() }
     return CreateResult(
       object: object, file: nil, attributesSet: set(attributes),
       directoryChange: bump(directory.id))
   }
 
-  func link(
+  package func link(
     _ object: Object, as name: [UInt8], in directory: Object, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
+    simulation?.interleave()
     try checkName(name)
     let parent = try changeable(directory, caller)
     guard object.type != .NF4DIR else { throw .NFS4ERR_ISDIR }
@@ -183,10 +189,11 @@ extension MemoryTree {
     _ = try node(object.id)
     nodes.withLock { nodes in
       nodes[object.id]?.linkCount += 1
-      nodes[object.id]?.change += 1
+      nodes[object.id]?.advanceChange(simulation)
       nodes[directory.id]?.names.append(name)
       nodes[directory.id]?.children.append(object.id)
     }
+    defer { simulation?.interleave() }
     return bump(directory.id)
   }
 
@@ -194,7 +201,7 @@ extension MemoryTree {
     switch expected {
     case .anything: true
     case .nothing: id == nil
-    case .object(let handle): id.map { NfsFh4(ByteBuffer(integer: $0)) } == handle
+    case .object(let handle): id.map(Self.handle) == handle
     }
   }
 
@@ -206,11 +213,11 @@ extension MemoryTree {
       nodes[directory]?.names.remove(at: index)
       nodes[directory]?.children.remove(at: index)
       nodes[id]?.linkCount -= 1
-      nodes[id]?.change += 1
+      nodes[id]?.advanceChange(simulation)
     }
   }
 
-  func remove(
+  package func remove(
     _ name: [UInt8], in directory: Object, expecting expected: ExpectedEntry, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
     pause()
@@ -221,10 +228,11 @@ extension MemoryTree {
     let node = try node(parent.children[index])
     guard node.type != .NF4DIR || node.names.isEmpty else { throw .NFS4ERR_NOTEMPTY }
     unlink(name, in: directory.id)
+    defer { simulation?.interleave() }
     return bump(directory.id)
   }
 
-  func rename(
+  package func rename(
     _ name: [UInt8], in directory: Object, to newName: [UInt8], in newDirectory: Object,
     expecting expectedSource: ExpectedEntry, replacing expectedTarget: ExpectedEntry,
     for caller: Caller
@@ -245,7 +253,7 @@ extension MemoryTree {
       guard (moved.type == .NF4DIR) == (old.type == .NF4DIR), old.names.isEmpty else {
         throw .NFS4ERR_EXIST
       }
-      unlink(newName, in: newDirectory.id)
+      if name != newName || directory.id != newDirectory.id { unlink(newName, in: newDirectory.id) }
     }
     nodes.withLock { nodes in
       if let index = nodes[directory.id]?.names.firstIndex(of: name) {
@@ -254,18 +262,21 @@ extension MemoryTree {
       }
       nodes[newDirectory.id]?.names.append(newName)
       nodes[newDirectory.id]?.children.append(id)
-      nodes[id]?.change += 1
+      nodes[id]?.advanceChange(simulation)
     }
     let change = bump(directory.id)
+    defer { simulation?.interleave() }
     return RenameResult(
       source: change, target: directory.id == newDirectory.id ? change : bump(newDirectory.id))
   }
 
   // MARK: Attributes and content
 
-  func setAttributes(
+  package func setAttributes(
     _ attributes: FileAttributes, of object: Object, through file: OpenFile?, for caller: Caller
   ) -> SetAttributesResult {
+    simulation?.interleave()
+    defer { simulation?.interleave() }
     if let fault = fault.withLock({ $0 }) {
       return SetAttributesResult(status: fault, set: Bitmap4())
     }
@@ -296,11 +307,11 @@ extension MemoryTree {
       change(object) { $0.uid = uid }
       done.insert(bit: FATTR4.OWNER)
     }
-    change(object) { $0.change += 1 }
+    change(object) { $0.advanceChange(simulation) }
     return SetAttributesResult(status: .NFS4_OK, set: done.union(set(attributes)))
   }
 
-  func write(
+  package func write(
     _ file: OpenFile, at offset: UInt64, _ data: UnsafeRawBufferPointer, stability: StableHow4
   ) throws(Nfsstat4) -> (count: Int, committed: StableHow4) {
     pause()
@@ -308,20 +319,21 @@ extension MemoryTree {
     guard file.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     if let failure = node.changeFailure { throw failure }
     guard offset < 1 << 40 else { throw .NFS4ERR_FBIG }
-    let bytes = Array(data)
+    let bytes = simulation?.nextBlock() ?? Array(data)
     change(try object(file.id)) { node in
       let end = Int(offset) + bytes.count
       if node.content.count < end {
         node.content += Array(repeating: 0, count: end - node.content.count)
       }
       node.content.replaceSubrange(Int(offset)..<end, with: bytes)
-      node.change += 1
+      node.advanceChange(simulation)
       node.isDirty = stability == .UNSTABLE4
     }
+    defer { simulation?.interleave() }
     return (bytes.count, stability)
   }
 
-  func commit(_ file: OpenFile) throws(Nfsstat4) {
+  package func commit(_ file: OpenFile) throws(Nfsstat4) {
     let node = try node(file.id)
     if let failure = node.changeFailure { throw failure }
     change(try object(file.id)) { $0.isDirty = false }
@@ -330,20 +342,20 @@ extension MemoryTree {
     throw .NFS4ERR_IO
   }
 
-  func isUncommitted(_ file: OpenFile) -> Bool {
+  package func isUncommitted(_ file: OpenFile) -> Bool {
     file.access.contains(.write) && nodes.withLock { $0[file.id]?.isDirty == true }
   }
 
   /// Simulates evicting a file from the page cache, which also discards any pending writeback
   /// error.
-  func forget(_ object: Object) {
+  package func forget(_ object: Object) {
     change(object) {
       $0.isDirty = false
       $0.isDoomed = false
     }
   }
 
-  var dataLossCount: UInt32 { losses.load(ordering: .relaxed) }
+  package var dataLossCount: UInt32 { losses.load(ordering: .relaxed) }
 
-  var currentTime: Nfstime4 { Nfstime4(seconds: 1_000_000_000, nseconds: 7) }
+  package var currentTime: Nfstime4 { Nfstime4(seconds: 1_000_000_000, nseconds: 7) }
 }

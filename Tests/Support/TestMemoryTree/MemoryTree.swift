@@ -1,4 +1,3 @@
-import NFSServer
 import NFSv4
 import NIOCore
 import Support
@@ -6,101 +5,122 @@ import Synchronization
 import VFS
 
 /// An exported tree in memory.
-final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, ServerSideCopy,
+package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement,
+  ServerSideCopy,
   ExtendedAttributeWriting, ByteRangeLocking, ServePolicy
 {
-  struct Object: FileObject {
-    let id: UInt64
-    let type: NfsFtype4
-    let exportID: UInt32
-    var handle: NfsFh4 { NfsFh4(ByteBuffer(integer: id)) }
+  package struct Object: FileObject {
+    package let id: UInt64
+    package let type: NfsFtype4
+    package let exportID: UInt32
+    package var handle: NfsFh4 { MemoryTree.handle(of: id) }
+
+    package init(id: UInt64, type: NfsFtype4, exportID: UInt32) {
+      self.id = id
+      self.type = type
+      self.exportID = exportID
+    }
   }
 
-  struct OpenFile: Sendable {
-    let id: UInt64
-    var access: FileAccess = .read
+  package struct OpenFile: Sendable {
+    package let id: UInt64
+    package var access: FileAccess
+
+    package init(id: UInt64, access: FileAccess = .read) {
+      self.id = id
+      self.access = access
+    }
   }
 
-  struct Node: Sendable {
-    var type: NfsFtype4
-    var parent: UInt64
-    var names: [[UInt8]] = []
-    var children: [UInt64] = []
-    var content: [UInt8] = []
-    var mode: UInt32
-    var uid: UInt32 = 0
-    var gid: UInt32 = 0
-    var linkCount: UInt32 = 1
-    var device = Specdata4(specdata1: 0, specdata2: 0)
+  package struct Node: Sendable {
+    package var type: NfsFtype4
+    package var parent: UInt64
+    package var names: [[UInt8]] = []
+    package var children: [UInt64] = []
+    package var content: [UInt8] = []
+    package var mode: UInt32
+    package var uid: UInt32 = 0
+    package var gid: UInt32 = 0
+    package var linkCount: UInt32 = 1
+    package var device = Specdata4(specdata1: 0, specdata2: 0)
     /// The verifier of the EXCLUSIVE4_1 create that made the file.
-    var verifier: Verifier4?
-    var extended: [[UInt8]: [UInt8]] = [:]
-    var locks: [MemoryLock] = []
+    package var verifier: Verifier4?
+    package var extended: [[UInt8]: [UInt8]] = [:]
+    package var locks: [MemoryLock] = []
     /// Whether the file has uncommitted writes.
-    var isDirty = false
+    package var isDirty = false
     /// Whether writeback of the dirty data will fail. The error is reported once, to the next
     /// commit.
-    var isDoomed = false
-    var change: Changeid4 = 1
-    var isSettled = true
-    var isBeingWritten = false
-    var isServed = true
+    package var isDoomed = false
+    package var change: Changeid4 = 1
+    package var isSettled = true
+    package var isBeingWritten = false
+    package var isServed = true
+    package var isWorldReadable = false
     /// The error with which every query of the file's version fails.
-    var versionFailure: Nfsstat4?
+    package var versionFailure: Nfsstat4?
     /// The number of further opens that fail as stale.
-    var staleOpens = 0
+    package var staleOpens = 0
     /// The error with which the next WRITE, COMMIT or SETATTR fails.
-    var changeFailure: Nfsstat4?
+    package var changeFailure: Nfsstat4?
+
+    mutating func advanceChange(_ simulation: (any MemoryTreeSimulation)?) {
+      change = simulation?.change(after: change) ?? change + 1
+    }
   }
 
-  static let rootID: UInt64 = 1
-  static let rootObject = Object(id: rootID, type: .NF4DIR, exportID: 0)
+  package static let rootID: UInt64 = 1
+  package static let rootObject = Object(id: rootID, type: .NF4DIR, exportID: 0)
 
-  let nodes = Mutex<[UInt64: Node]>([
+  package let nodes = Mutex<[UInt64: Node]>([
     MemoryTree.rootID: Node(type: .NF4DIR, parent: MemoryTree.rootID, mode: 0o755)
   ])
 
   /// Whether all metadata counts as cached, so that operations can run inline on an event loop.
-  let isAtHand = Atomic<Bool>(true)
+  package let isAtHand = Atomic<Bool>(true)
   /// Whether file content counts as cached too.
-  let isContentAtHand = Atomic<Bool>(true)
+  package let isContentAtHand = Atomic<Bool>(true)
   /// An address that may not use the export.
-  let refusedAddress = Mutex<HostAddress?>(nil)
+  package let refusedAddress = Mutex<HostAddress?>(nil)
   /// A peer that may serve nothing.
-  let refusedPeer = Mutex<HostAddress?>(nil)
+  package let refusedPeer = Mutex<HostAddress?>(nil)
   /// Whether export 1 has `serve.metadata`. Its pseudo path is /env.
-  let servesMetadata = Mutex(false)
+  package let servesMetadata = Mutex(false)
   /// Whether writers get a delegation without requesting one.
-  let delegatesUnasked = Mutex(false)
+  package let delegatesUnasked = Mutex(false)
   /// The version of every directory, and the recently changed objects.
-  let listing = Mutex<(version: Int64?, changed: Set<UInt64>)>((nil, []))
+  package let listing = Mutex<(version: Int64?, changed: Set<UInt64>)>((nil, []))
   /// The error with which every operation on an object fails, once its filehandle has been
   /// resolved.
-  let fault = Mutex<Nfsstat4?>(nil)
+  package let fault = Mutex<Nfsstat4?>(nil)
   private let readOnly = Mutex(false)
   /// Makes the whole export read-only.
-  func setReadOnly() { readOnly.withLock { $0 = true } }
-  var isReadOnly: Bool { readOnly.withLock { $0 } }
+  package func setReadOnly() { readOnly.withLock { $0 = true } }
+  package var isReadOnly: Bool { readOnly.withLock { $0 } }
   /// Additional attributes that the file system supports.
-  let moreAttributes = Mutex(Bitmap4())
+  package let moreAttributes = Mutex(Bitmap4())
   /// A closure that runs in the middle of a change, at the point where another change could race
   /// with it.
-  let interlude = Mutex<(@Sendable () -> Void)?>(nil)
-  let nextLocks = Mutex<UInt64>(1)
+  package let interlude = Mutex<(@Sendable () -> Void)?>(nil)
+  package let nextLocks = Mutex<UInt64>(1)
   /// The error with which the next unlock fails.
-  let lockFailure = Mutex<Nfsstat4?>(nil)
+  package let lockFailure = Mutex<Nfsstat4?>(nil)
   /// The export IDs of the objects that are not in the first export.
-  let exports = Mutex<[UInt64: UInt32]>([:])
+  package let exports = Mutex<[UInt64: UInt32]>([:])
   private let twins = Mutex<[NfsFh4: NfsFh4]>([:])
   /// The number of times that written data was lost.
-  let losses = Atomic<UInt32>(0)
+  package let losses = Atomic<UInt32>(0)
   /// Whether opens under the server's own identity are refused, as with root squashing by another
   /// NFS server.
-  let isSquashed = Atomic<Bool>(false)
+  package let isSquashed = Atomic<Bool>(false)
+
+  package let simulation: (any MemoryTreeSimulation)?
+
+  package init(simulation: (any MemoryTreeSimulation)? = nil) { self.simulation = simulation }
 
   /// Adds an object to the root, or to another directory.
   @discardableResult
-  func add(
+  package func add(
     _ name: String, _ type: NfsFtype4 = .NF4REG, content: [UInt8] = Array("content".utf8),
     mode: UInt32 = 0o644, uid: UInt32 = 0, in directory: UInt64 = MemoryTree.rootID
   ) -> Object {
@@ -112,7 +132,7 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     }
   }
 
-  static func insert(
+  package static func insert(
     _ node: Node, as name: [UInt8], in directory: UInt64, _ nodes: inout [UInt64: Node]
   ) -> Object {
     let id = (nodes.keys.max() ?? 0) + 1
@@ -123,10 +143,10 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
   }
 
   /// The object's current node, or nil if it was removed.
-  subscript(object: Object) -> Node? { nodes.withLock { $0[object.id] } }
+  package subscript(object: Object) -> Node? { nodes.withLock { $0[object.id] } }
 
   /// Returns the object with the given name in the root or in another directory.
-  func named(_ name: String, in directory: UInt64 = MemoryTree.rootID) -> Object? {
+  package func named(_ name: String, in directory: UInt64 = MemoryTree.rootID) -> Object? {
     nodes.withLock { nodes in
       guard let node = nodes[directory], let index = node.names.firstIndex(of: Array(name.utf8)),
         let child = nodes[node.children[index]]
@@ -135,45 +155,49 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     }
   }
 
-  func change(_ object: Object, _ body: (inout Node) -> Void) {
+  package func change(_ object: Object, _ body: (inout Node) -> Void) {
     nodes.withLock { nodes in
       guard var node = nodes[object.id] else { return }
+      let before = node.content
       body(&node)
+      simulation?.contentChanged(of: object.id, from: before, to: node.content)
       nodes[object.id] = node
     }
   }
 
   /// Replaces the content and updates the change attribute.
-  func rewrite(_ object: Object, _ content: String = "another") {
+  package func rewrite(_ object: Object, _ content: String = "another") {
     change(object) {
       $0.content = Array(content.utf8)
-      $0.change += 1
+      $0.advanceChange(simulation)
     }
   }
 
   /// Makes two objects aliases of the same file.
-  func makeOne(_ first: Object, _ second: Object) {
+  package func makeOne(_ first: Object, _ second: Object) {
     twins.withLock {
       $0[first.handle] = second.handle
       $0[second.handle] = first.handle
     }
   }
 
-  func hasExports(for address: HostAddress) -> Bool { refusedAddress.withLock { $0 } != address }
+  package func hasExports(for address: HostAddress) -> Bool {
+    refusedAddress.withLock { $0 } != address
+  }
 
-  func otherHandles(of object: Object) -> [NfsFh4] {
+  package func otherHandles(of object: Object) -> [NfsFh4] {
     twins.withLock { [$0[object.handle]].compactMap { $0 } }
   }
 
-  func remove(_ object: Object) { nodes.withLock { $0[object.id] = nil } }
+  package func remove(_ object: Object) { nodes.withLock { $0[object.id] = nil } }
 
-  func node(_ id: UInt64) throws(Nfsstat4) -> Node {
+  package func node(_ id: UInt64) throws(Nfsstat4) -> Node {
     if let fault = fault.withLock({ $0 }) { throw fault }
     guard let node = nodes.withLock({ $0[id] }) else { throw .NFS4ERR_STALE }
     return node
   }
 
-  func may(_ access: FileAccess, _ node: Node, _ caller: Caller) -> Bool {
+  package func may(_ access: FileAccess, _ node: Node, _ caller: Caller) -> Bool {
     let bits = (access.contains(.read) ? 4 : 0) | (access.contains(.write) ? 2 : 0) as UInt32
     switch caller.principal {
     case .sys(let uid, _, _) where uid == 0: return true
@@ -182,57 +206,66 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     }
   }
 
-  func owns(_ node: Node, _ caller: Caller) -> Bool {
+  package func owns(_ node: Node, _ caller: Caller) -> Bool {
     if case .sys(let uid, _, _) = caller.principal { return uid == 0 || uid == node.uid }
     return false
   }
 
-  func object(_ id: UInt64) throws(Nfsstat4) -> Object {
-    let handle = NfsFh4(ByteBuffer(integer: id))
+  package func object(_ id: UInt64) throws(Nfsstat4) -> Object {
+    let handle = Self.handle(of: id)
     return Object(id: id, type: try node(id).type, exportID: exportID(of: handle))
   }
 
   // MARK: VirtualFileSystem
 
-  func root() throws(Nfsstat4) -> Object { try object(Self.rootID) }
+  package func root() throws(Nfsstat4) -> Object { try object(Self.rootID) }
 
-  func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object {
+  package func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object {
     let object = try objectUnchecked(handle)
     guard refusedAddress.withLock({ $0 }) != caller.address else { throw .NFS4ERR_ACCESS }
     return object
   }
 
-  func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> Object {
-    guard handle.bytes.readableBytes == 8,
-      let id: UInt64 = handle.bytes.getInteger(at: handle.bytes.readerIndex)
-    else { throw .NFS4ERR_BADHANDLE }
+  package func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> Object {
+    guard handle.bytes.readableBytes == 8, let id = Self.id(of: handle) else {
+      throw .NFS4ERR_BADHANDLE
+    }
     guard let node = nodes.withLock({ $0[id] }) else { throw .NFS4ERR_STALE }
     return Object(id: id, type: node.type, exportID: exportID(of: handle))
   }
 
-  func exportID(of handle: NfsFh4) -> UInt32 {
-    guard let id: UInt64 = handle.bytes.getInteger(at: handle.bytes.readerIndex) else { return 0 }
+  /// Makes a filehandle name export 1, in the place where a peer expects that.
+  private static let exportBit: UInt64 = 1 << 16
+
+  static func handle(of id: UInt64) -> NfsFh4 { NfsFh4(ByteBuffer(integer: id ^ exportBit)) }
+
+  package static func id(of handle: NfsFh4) -> UInt64? {
+    handle.bytes.peekInteger(as: UInt64.self).map { $0 ^ exportBit }
+  }
+
+  package func exportID(of handle: NfsFh4) -> UInt32 {
+    guard let id = Self.id(of: handle) else { return 0 }
     return exports.withLock { $0[id] } ?? (id == Self.rootID ? 0 : 1)
   }
 
-  func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object? {
+  package func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object? {
     isAtHand.load(ordering: .relaxed) ? try object(handle, for: caller) : nil
   }
 
-  func cachedLookup(
+  package func cachedLookup(
     _ name: [UInt8], in directory: Object, for caller: Caller
   ) throws(Nfsstat4) -> Object? {
     isAtHand.load(ordering: .relaxed) ? try lookup(name, in: directory, for: caller) : nil
   }
 
-  func readCached(
+  package func readCached(
     _ file: OpenFile, at offset: UInt64, into room: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
     isAtHand.load(ordering: .relaxed) && isContentAtHand.load(ordering: .relaxed)
       ? try read(file, at: offset, into: room) : nil
   }
 
-  func lookup(
+  package func lookup(
     _ name: [UInt8], in directory: Object, for caller: Caller
   ) throws(Nfsstat4) -> Object {
     let node = try node(directory.id)
@@ -244,7 +277,7 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return try object(node.children[index])
   }
 
-  func parent(of directory: Object, for caller: Caller) throws(Nfsstat4) -> Object {
+  package func parent(of directory: Object, for caller: Caller) throws(Nfsstat4) -> Object {
     let node = try node(directory.id)
     guard node.type == .NF4DIR else {
       throw node.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
@@ -253,7 +286,9 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return try object(node.parent)
   }
 
-  func attributes(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
+  package func attributes(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
+    simulation?.interleave()
+    defer { simulation?.interleave() }
     let node = try node(object.id)
     var attributes = FileAttributes()
     attributes.type = node.type
@@ -269,7 +304,7 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return attributes
   }
 
-  func access(
+  package func access(
     to object: Object, wanted: UInt32, for caller: Caller
   ) throws(Nfsstat4) -> UInt32 {
     let node = try node(object.id)
@@ -281,11 +316,11 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return wanted & granted.rawValue
   }
 
-  func readLink(_ object: Object, for caller: Caller) throws(Nfsstat4) -> [UInt8] {
+  package func readLink(_ object: Object, for caller: Caller) throws(Nfsstat4) -> [UInt8] {
     try node(object.id).content
   }
 
-  func readDirectory(
+  package func readDirectory(
     _ directory: Object, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
     _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
@@ -303,7 +338,14 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return true
   }
 
-  func open(
+  package func open(
+    _ object: Object, access: FileAccess, ownerOverride: Bool, for caller: Caller
+  ) throws(Nfsstat4) -> OpenFile {
+    simulation?.interleave()
+    return try openAtomically(object, access: access, ownerOverride: ownerOverride, for: caller)
+  }
+
+  private func openAtomically(
     _ object: Object, access: FileAccess, ownerOverride: Bool, for caller: Caller
   ) throws(Nfsstat4) -> OpenFile {
     let node = try node(object.id)
@@ -318,79 +360,92 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     return OpenFile(id: object.id, access: access.contains(.later) ? .read : access)
   }
 
-  func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile {
-    OpenFile(id: file.id, access: file.access.union(.write))
+  package func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile {
+    simulation?.interleave()
+    return OpenFile(id: file.id, access: file.access.union(.write))
   }
 
-  func upgrade(
+  package func upgrade(
     _ file: OpenFile, adding access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> OpenFile {
-    let added = try open(
+    let added = try openAtomically(
       try object(file.id), access: access, ownerOverride: false, for: caller)
     return OpenFile(id: file.id, access: file.access.union(added.access))
   }
 
-  func keepAlive(_ object: Object) -> OpenFile { OpenFile(id: object.id) }
+  package func keepAlive(_ object: Object) -> OpenFile { OpenFile(id: object.id) }
 
-  func isBeingWritten(_ file: OpenFile) -> Bool {
+  package func isBeingWritten(_ file: OpenFile) -> Bool {
     nodes.withLock { $0[file.id]?.isBeingWritten == true }
   }
 
-  func openUnchecked(_ object: Object) throws(Nfsstat4) -> OpenFile {
+  package func openUnchecked(_ object: Object) throws(Nfsstat4) -> OpenFile {
     if isSquashed.load(ordering: .relaxed) { throw .NFS4ERR_ACCESS }
     return OpenFile(id: try node(object.id).type == .NF4REG ? object.id : 0)
   }
 
-  func read(
+  package func read(
     _ file: OpenFile, at offset: UInt64, into room: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int {
+    simulation?.interleave()
     let content = try node(file.id).content.dropFirst(Int(offset)).prefix(room.count)
     room.copyBytes(from: content)
     return content.count
   }
 
-  func version(of file: OpenFile) throws(Nfsstat4) -> ContentVersion {
+  package func version(of file: OpenFile) throws(Nfsstat4) -> ContentVersion {
+    simulation?.interleave()
+    defer { simulation?.interleave() }
     let node = try node(file.id)
     if let failure = node.versionFailure { throw failure }
+    if let simulation {
+      return simulation.version(change: node.change, size: UInt64(node.content.count))
+    }
     return ContentVersion(
       change: node.change, size: UInt64(node.content.count), isSettled: node.isSettled,
       hasName: node.linkCount > 0)
   }
 
-  func version(of object: Object) throws(Nfsstat4) -> ContentVersion {
+  package func version(of object: Object) throws(Nfsstat4) -> ContentVersion {
     try version(of: OpenFile(id: object.id))
   }
 
-  func peersAllowed(for object: Object) -> (@Sendable (HostAddress) -> Bool)? {
+  package func peersAllowed(for object: Object) -> (@Sendable (HostAddress) -> Bool)? {
     guard let refused = refusedPeer.withLock({ $0 }) else { return nil }
     return { address in address != refused }
   }
 
-  func delegatesWriting(_ object: Object) -> Bool { delegatesUnasked.withLock { $0 } }
+  package var descriptorQuotaPerHost: Int? { simulation?.descriptorQuotaPerHost }
 
-  func listingVersion(of directory: Object, for caller: Caller) -> Int64? {
+  package func isWorldReadable(_ object: Object, change: UInt64) -> Bool {
+    self[object]?.isWorldReadable ?? false
+  }
+
+  package func delegatesWriting(_ object: Object) -> Bool { delegatesUnasked.withLock { $0 } }
+
+  package func listingVersion(of directory: Object, for caller: Caller) -> Int64? {
     listing.withLock { $0.version }
   }
 
-  func wasChanged(anyOf fileids: [UInt64]) -> Bool {
+  package func wasChanged(anyOf fileids: [UInt64]) -> Bool {
     listing.withLock { !$0.changed.isDisjoint(with: fileids) }
   }
 
-  func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
+  package func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
     servesMetadata.withLock { $0 } && refusedPeer.withLock { $0 } != address ? [1] : []
   }
 
-  func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? {
+  package func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? {
     guard servesMetadata.withLock({ $0 }), object.type == .NF4DIR else { return nil }
     return ReferralPaths(path: ["env"], directPath: [".direct", "env"])
   }
 
-  func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+  package func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
     [.sys]
   }
-  func isServedPrivately(_ object: Object) -> Bool { false }
+  package func isServedPrivately(_ object: Object) -> Bool { false }
 
-  func mayBeServedByPeers(_ object: Object) -> Bool {
+  package func mayBeServedByPeers(_ object: Object) -> Bool {
     (try? node(object.id).isServed) ?? false
   }
 }
