@@ -94,7 +94,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
     guard
       files.count > 16
         || !files.allSatisfy({
-          fileSystem.closesWithoutBlocking($0) && !capabilities.isUncommitted($0)
+          fileSystem.closesWithoutBlocking($0) && !capabilities.writing.isUncommitted($0)
         })
     else {
       files = []
@@ -111,8 +111,8 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
         held.withLock { swap(&$0, &last) }
         // Commit as CLOSE does, because the kernel would not report an earlier writeback error to a
         // later COMMIT.
-        for file in last where capabilities.isUncommitted(file) {
-          try? capabilities.writer?.commit(file)
+        for file in last where capabilities.writing.isUncommitted(file) {
+          try? capabilities.writing.commit(file)
         }
         let removed = Set(last.compactMap(fileSystem.handleIfRemoved))
         last = []
@@ -181,7 +181,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   /// The write verifier (RFC 8881 §18.32). It changes when the server starts and when uncommitted
   /// data may have been lost.
   var writeVerifier: Verifier4 {
-    Verifier4(instance) << 32 | Verifier4(capabilities.writer?.dataLossCount ?? 0)
+    Verifier4(instance) << 32 | Verifier4(capabilities.writing.dataLossCount)
   }
 
   /// Releases the kernel locks of lock states that have ended, on a worker thread if many files are

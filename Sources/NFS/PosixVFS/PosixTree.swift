@@ -299,8 +299,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
 
   public var capabilities: FileSystemCapabilities<PosixObject, PosixFile> {
     FileSystemCapabilities(
-      writer: writer, namespaceMutation: mutator, spaceManagement: writer, serverSideCopy: writer,
-      extendedAttributeWriting: xattrs, extendedAttributeReading: xattrs, byteRangeLocking: locker)
+      writing: writer, namespace: mutator, space: writer, copying: writer, xattrs: xattrs,
+      locking: locker)
   }
 
   /// The change attribute of a file modified one second ago. Any change from now on gets a later

@@ -2,8 +2,7 @@ import NFSv4
 
 /// The exported files, presented as one namespace below a pseudo root.
 ///
-/// This protocol is the read-only core that every file system implements. A file system that can do
-/// more also provides the optional protocols that ``FileSystemCapabilities`` lists.
+/// This protocol covers reading. ``FileSystemCapabilities`` lists the protocols for the rest.
 ///
 /// Methods may block on storage and are called outside of all locks, unless they say otherwise.
 /// They report failures as RFC 8881 status codes. Permissions are those of the caller after the
@@ -15,15 +14,8 @@ import NFSv4
 public protocol VirtualFileSystem<Object, OpenFile>: NamespaceReading, AttributeReading,
   FileReading, LocalWriterDetection, DescriptorManagement, ExportPolicy
 {
-  /// The implementations of the optional protocols. The server reads this once. By default they are
-  /// the conformances of the file system itself.
+  /// The implementations of writing, locking and extended attributes.
   var capabilities: FileSystemCapabilities<Object, OpenFile> { get }
-}
-
-extension VirtualFileSystem {
-  public var capabilities: FileSystemCapabilities<Object, OpenFile> {
-    FileSystemCapabilities(of: self)
-  }
 }
 
 /// The two types that all protocols of a file system share.

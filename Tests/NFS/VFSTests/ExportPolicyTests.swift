@@ -44,13 +44,4 @@ import VFS
     #expect(!Rules().isWorldReadable(File(), change: 1))
     #expect(Rules().metadataExports(forPeerAt: [10, 0, 0, 1]).isEmpty)
   }
-
-  @Test("without capabilities, a change gets NFS4ERR_ROFS and a query gets NFS4ERR_NOTSUPP")
-  func noCapabilities() {
-    let capabilities = FileSystemCapabilities<File, Int>()
-    #expect(throws: Nfsstat4.NFS4ERR_ROFS) { _ = try capabilities.namespace() }
-    #expect(throws: Nfsstat4.NFS4ERR_ROFS) { _ = try capabilities.xattrWriting() }
-    #expect(throws: Nfsstat4.NFS4ERR_NOTSUPP) { _ = try capabilities.xattrReading() }
-    #expect(throws: Nfsstat4.NFS4ERR_NOTSUPP) { _ = try capabilities.locking() }
-  }
 }

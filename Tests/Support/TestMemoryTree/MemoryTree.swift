@@ -218,6 +218,11 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
 
   // MARK: VirtualFileSystem
 
+  package var capabilities: FileSystemCapabilities<Object, OpenFile> {
+    FileSystemCapabilities(
+      writing: self, namespace: self, space: self, copying: self, xattrs: self, locking: self)
+  }
+
   package func root() throws(Nfsstat4) -> Object { try object(Self.rootID) }
 
   package func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object {

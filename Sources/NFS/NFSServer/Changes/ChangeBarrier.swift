@@ -108,7 +108,7 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     defer { endChange(of: change) }
     // Any remaining delegation is the caller's. Its kernel lease would fail the open below.
     _ = serverState.stopWatching(object)
-    let writable = try serverState.capabilities.writing().prepareWriting(open.openFile)
+    let writable = try serverState.capabilities.writing.prepareWriting(open.openFile)
     withState { $0.opens.beginWriting(open.stateid.other, through: writable, in: &$0.index) }
   }
 

@@ -38,7 +38,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     let file = object.handle
     let use = try checkStateid(of: object, stateid, access.rawValue, context)
     // The file may have been opened before a reload, or from another address of the same client.
-    if access == .write, capabilities.isReadOnly(object, for: context.caller) {
+    if access == .write, capabilities.writing.isReadOnly(object, for: context.caller) {
       throw .NFS4ERR_ROFS
     }
     var isSpecial = false
@@ -82,7 +82,8 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   func lockedFile(
     for open: FileSystem.OpenFile, of file: NfsFh4, _ stateid: Stateid4, _ context: Context
   ) throws(Nfsstat4) -> FileSystem.OpenFile {
-    guard let locking = try? capabilities.locking(), locking.separatesOwners(of: open),
+    let locking = capabilities.locking
+    guard locking.separatesOwners(of: open),
       let lock = withState({ try? $0.locks.find(stateid, clientid: context.clientid, file: file) })
     else { return open }
     guard context.mayBlock else { throw .wouldBlock }
@@ -108,7 +109,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     let found = try use(object.handle)
     // A write by the first client to return would cost the others their locks.
     if access != OPEN4.SHARE_ACCESS_READ,
-      (try? capabilities.locking().awaitsReclaims(object.handle)) == true, admission.mayReclaimLocks
+      capabilities.locking.awaitsReclaims(object.handle), admission.mayReclaimLocks
     {
       throw .NFS4ERR_GRACE
     }
@@ -124,7 +125,9 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   func checkDirectoryChange(
     in directory: FileSystem.Object, losing victim: FileSystem.Object? = nil, _ context: Context
   ) throws(Nfsstat4) {
-    guard !capabilities.isReadOnly(directory, for: context.caller) else { throw .NFS4ERR_ROFS }
+    guard !capabilities.writing.isReadOnly(directory, for: context.caller) else {
+      throw .NFS4ERR_ROFS
+    }
     guard try mayModify(directory, context) else { throw .NFS4ERR_ACCESS }
     guard let victim else { return }
     let mode = try fileSystem.attributes(of: directory, mask: Bitmap4(attributes: [FATTR4.MODE]))
@@ -132,7 +135,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     let isSticky = mode.map { $0 & 0o1000 != 0 } ?? false
     guard isSticky else { return }
     for object in [victim, directory] {
-      if try capabilities.writing().isOwner(context.caller, of: object) { return }
+      if try capabilities.writing.isOwner(context.caller, of: object) { return }
     }
     throw .NFS4ERR_ACCESS
   }
@@ -155,11 +158,11 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   func checkSetAttributes(
     _ mask: Bitmap4, of object: FileSystem.Object, isOpen: Bool, _ context: Context
   ) throws(Nfsstat4) {
-    guard !capabilities.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
+    guard !capabilities.writing.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
     let others = Bitmap4(attributes: [
       FATTR4.SIZE, FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET,
     ])
-    let isOwner = try capabilities.writing().isOwner(context.caller, of: object)
+    let isOwner = try capabilities.writing.isOwner(context.caller, of: object)
     guard isOwner || mask.isSubset(of: others) else { throw .NFS4ERR_PERM }
     let isResized = mask.contains(bit: FATTR4.SIZE) && !isOpen
     guard isResized || !isOwner && mask != Bitmap4(attributes: [FATTR4.SIZE]) else { return }
@@ -170,7 +173,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   /// - Throws: NFS4ERR_ROFS, NFS4ERR_ACCESS.
   func checkSetExtendedAttributes(of object: FileSystem.Object, _ context: Context) throws(Nfsstat4)
   {
-    guard !capabilities.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
+    guard !capabilities.writing.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
     guard try mayModify(object, context) else { throw .NFS4ERR_ACCESS }
   }
 

@@ -71,7 +71,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
       }
       if reported != change { attributes.change = reported }
     }
-    attributes.add(view, at: capabilities.writer?.currentTime)
+    attributes.add(view, at: capabilities.writing.currentTime)
     return attributes
   }
 
@@ -101,7 +101,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     }
     var newest = attributes
     newest.change = reported
-    newest.add(view, at: capabilities.writer?.currentTime)
+    newest.add(view, at: capabilities.writing.currentTime)
     return newest
   }
 
@@ -210,7 +210,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
 extension FileAttributes {
   /// Applies what a write delegation's holder reported. It does not report when it wrote, so the
   /// times are set to now and the file does not look old.
-  fileprivate mutating func add(_ view: WriterView, at time: @autoclosure () -> Nfstime4?) {
+  fileprivate mutating func add(_ view: WriterView, at time: @autoclosure () -> Nfstime4) {
     guard case .modified(let size, let changeOffset) = view else { return }
     self.size = size
     change = change.map { $0 &+ changeOffset }

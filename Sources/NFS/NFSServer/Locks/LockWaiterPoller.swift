@@ -62,7 +62,7 @@ public final class LockWaiterPoller<FileSystem: VirtualFileSystem>: StateAccess 
     var open = withState { $0.opens.anyOpenFile(of: file, for: waiter.clientid, in: $0.index) }
     if open == nil { open = try fileSystem.openUnchecked(try fileSystem.object(file, for: caller)) }
     return try open.flatMap { open throws(Nfsstat4) in
-      try capabilities.locking().conflict(
+      try capabilities.locking.conflict(
         with: waiter.span.range, isExclusive: waiter.isExclusive, on: open)
     }
   }

@@ -8,7 +8,7 @@ extension MetadataOperations {
     try changeSpace(
       arguments.stateid, offset: arguments.offset, length: arguments.length, &context
     ) { file throws(Nfsstat4) in
-      try capabilities.space().allocate(file, at: arguments.offset, count: arguments.length)
+      try capabilities.space.allocate(file, at: arguments.offset, count: arguments.length)
     }
   }
 

@@ -12,7 +12,7 @@ extension MetadataOperations {
     else { throw .NFS4ERR_INVAL }
     let changed = try beginCopy(pair, &context)
     defer { barrier.endChange(of: changed) }
-    try capabilities.copying().clone(
+    try capabilities.copying.clone(
       from: pair.source.file, at: arguments.srcOffset, to: pair.target.file,
       at: arguments.dstOffset, count: arguments.count)
     if !pair.target.isSpecial { try barrier.confirmExclusive(with: pair.target.object, &context) }

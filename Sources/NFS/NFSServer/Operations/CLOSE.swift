@@ -12,7 +12,7 @@ extension MetadataOperations {
       let open = try state.opens.find(stateid, clientid: clientid, file: file)
       wasWriting = open.access & OPEN4.SHARE_ACCESS_WRITE != 0
       guard state.locks.count(under: open.stateid.other) == 0,
-        !capabilities.isUncommitted(open.openFile)
+        !capabilities.writing.isUncommitted(open.openFile)
       else { return .begun(open.openFile) }
       return .done(try state.close(stateid, clientid: clientid, file: file).1)
     }
@@ -23,7 +23,7 @@ extension MetadataOperations {
       guard context.mayBlock else { throw .wouldBlock }
       // Commit now, because the kernel would not report an earlier writeback error to a later open.
       // A failure changes the write verifier, so the client resends its data.
-      if capabilities.isUncommitted(opened) { try? capabilities.writer?.commit(opened) }
+      if capabilities.writing.isUncommitted(opened) { try? capabilities.writing.commit(opened) }
       while withState({ $0.locks.removeSome(under: stateid.other, in: &$0.index) }) {}
       let (_, directives) = try withState { state throws(Nfsstat4) in
         try state.close(stateid, clientid: clientid, file: file)

@@ -29,7 +29,7 @@ extension MetadataOperations {
     var done: UInt64 = 0
     do throws(Nfsstat4) {
       while done < count {
-        let copied = try capabilities.copying().copy(
+        let copied = try capabilities.copying.copy(
           from: pair.source.file, at: arguments.srcOffset + done, to: pair.target.file,
           at: arguments.dstOffset + done, count: count - done)
         guard copied > 0 else { break }

@@ -33,7 +33,7 @@ extension MetadataOperations {
       .creates(arguments.objtype.type), arguments.objname, in: directory, &context,
       created: \.object
     ) { () throws(Nfsstat4) in
-      try capabilities.namespace().makeNode(
+      try capabilities.namespace.makeNode(
         arguments.objtype, named: arguments.objname, in: directory, attributes: attributes,
         for: caller)
     }

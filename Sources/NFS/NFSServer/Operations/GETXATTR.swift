@@ -7,7 +7,7 @@ extension MetadataOperations {
     _ arguments: GETXATTR4args, _ context: Context
   ) throws(Nfsstat4) -> GETXATTR4resok {
     let object = try context.object()
-    let value = try capabilities.xattrReading().extendedAttribute(
+    let value = try capabilities.xattrs.extendedAttribute(
       arguments.name, of: object, for: context.caller)
     return GETXATTR4resok(value: ByteBuffer(bytes: value))
   }

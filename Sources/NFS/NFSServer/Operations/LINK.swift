@@ -16,7 +16,7 @@ extension MetadataOperations {
     let (name, caller) = (arguments.newname, context.caller)
     let change = try once(.links(object.handle.detached()), name, in: directory, &context) {
       () throws(Nfsstat4) in
-      try capabilities.namespace().link(object, as: name, in: directory, for: caller)
+      try capabilities.namespace.link(object, as: name, in: directory, for: caller)
     }
     return LINK4resok(cinfo: change)
   }

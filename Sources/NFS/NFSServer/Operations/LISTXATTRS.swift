@@ -24,7 +24,7 @@ extension MetadataOperations {
     var left = min(Int(arguments.maxcount), replyLimitBytes) - 16
     guard left >= 0 else { throw .NFS4ERR_TOOSMALL }
     var results = LISTXATTRS4resok(cookie: arguments.cookie, names: [], eof: false)
-    results.eof = try capabilities.xattrReading().listExtendedAttributes(
+    results.eof = try capabilities.xattrs.listExtendedAttributes(
       of: object, after: arguments.cookie, for: context.caller
     ) { name, cookie in
       let nameBytes = 4 + (name.count + 3) / 4 * 4

@@ -160,7 +160,7 @@ extension MetadataOperations {
       guard state.access & needed != 0 else { throw .NFS4ERR_OPENMODE }
       var conflictingLock = conflict
       if conflictingLock == nil {
-        let locking = try capabilities.locking()
+        let locking = capabilities.locking
         let isSeparate = locking.separatesOwners(of: state.openFile)
         let opensFile = isSeparate && locks.owners.holders[owner] == nil
         guard
@@ -185,7 +185,7 @@ extension MetadataOperations {
         conflictingLock = foreign.map { self.denied(by: $0) }
       }
       if isReclaim,
-        try !capabilities.locking().confirmReclaim(
+        !capabilities.locking.confirmReclaim(
           on: state.openFile, isLocked: conflictingLock == nil)
       {
         guard conflictingLock == nil else { throw .NFS4ERR_RECLAIM_CONFLICT }

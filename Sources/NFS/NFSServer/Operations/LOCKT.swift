@@ -44,7 +44,7 @@ extension MetadataOperations {
       conflictingLock = try locks.conflict(
         with: request.range, isExclusive: request.isExclusive)
     } else {
-      let locking = try capabilities.locking()
+      let locking = capabilities.locking
       func test(_ open: FileSystem.OpenFile) throws(Nfsstat4) -> RangeConflict? {
         try locking.conflict(with: request.range, isExclusive: request.isExclusive, on: open)
       }

@@ -246,7 +246,7 @@ extension MetadataOperations {
     defer { barrier.endChange(of: changed) }
     let caller = context.caller
     func make() throws(Nfsstat4) -> CreateResult<FileSystem.Object, FileSystem.OpenFile> {
-      try capabilities.namespace().create(
+      try capabilities.namespace.create(
         name, in: directory, creation.mode, attributes: attributes,
         access: FileAccess(rawValue: request.access), for: caller)
     }
@@ -360,7 +360,7 @@ extension MetadataOperations {
   {
     let object = found.object
     guard request.mayOnlyRead, !found.isTruncated, !fileSystem.delegatesWriting(object),
-      hasPeers(for: object), try capabilities.writing().canWriteLater(object),
+      hasPeers(for: object), capabilities.writing.canWriteLater(object),
       withState({ !$0.index.files.isDelegatedForWriting(object.handle) }),
       servePolicy.mayBeServedByPeers(object), fileSystem.otherHandles(of: object).isEmpty
     else { return false }
@@ -381,7 +381,6 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> Opened {
     let (object, caller) = (found.object, context.caller)
     if let file = found.file { return Opened(file: file, covers: request.access) }
-    if request.access & OPEN4.SHARE_ACCESS_WRITE != 0 { _ = try capabilities.writing() }
     let held = withState { $0.opens.existing(object.handle, owner: owner, in: &$0.index) }
     var sparesPeers = false
     var isIdle = held?.isIdle == true
@@ -403,7 +402,7 @@ extension MetadataOperations {
         return opened(held.openFile, covers: held.access)
       }
       if added != 0, held.opener == caller.principal {
-        let file = try capabilities.writing().upgrade(
+        let file = try capabilities.writing.upgrade(
           held.openFile, adding: access(added), for: caller)
         return opened(file, covers: held.access | added)
       }
@@ -544,7 +543,7 @@ extension MetadataOperations {
     var size = FileAttributes()
     size.size = 0
     let isWriter = opened.covers & OPEN4.SHARE_ACCESS_WRITE != 0 && !opened.isIdle
-    let change = try capabilities.writing().setAttributes(
+    let change = capabilities.writing.setAttributes(
       size, of: object, through: isWriter ? opened.file : nil, for: context.caller)
     guard change.status != .NFS4_OK else { return }
     withState { $0.undoOpen(grant.stateid, previous: grant.previous) }

@@ -20,7 +20,7 @@ extension MetadataOperations {
     // An exported NFS mount would otherwise move the file aside as if it were open.
     _ = consume victim
     let change = try once(.removes(handle), name, in: directory, &context) { () throws(Nfsstat4) in
-      try capabilities.namespace().remove(
+      try capabilities.namespace.remove(
         name, in: directory, expecting: .object(handle), for: caller)
     }
     return REMOVE4resok(cinfo: change)

@@ -12,7 +12,7 @@ extension MetadataOperations {
     defer { barrier.endChange(of: changed) }
     let (name, caller) = (arguments.name, context.caller)
     let change = try once(.removesAttribute, name, in: object, &context) { () throws(Nfsstat4) in
-      try capabilities.xattrWriting().removeExtendedAttribute(name, of: object, for: caller)
+      try capabilities.xattrs.removeExtendedAttribute(name, of: object, for: caller)
     }
     return REMOVEXATTR4resok(info: change)
   }

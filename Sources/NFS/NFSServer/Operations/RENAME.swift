@@ -32,7 +32,7 @@ extension MetadataOperations {
       .links(moved.handle.detached()), arguments.newname, in: target,
       source: (source, arguments.oldname), &context
     ) { () throws(Nfsstat4) in
-      try capabilities.namespace().rename(
+      try capabilities.namespace.rename(
         arguments.oldname, in: source, to: arguments.newname, in: target,
         expecting: .object(moved.handle),
         replacing: expected, for: caller)

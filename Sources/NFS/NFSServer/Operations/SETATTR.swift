@@ -63,7 +63,7 @@ extension MetadataOperations {
     if attributes.size != nil {
       _ = try resizable(object, try context.resolve(arguments.stateid), context)
     }
-    let change = try capabilities.writing().setAttributes(
+    let change = capabilities.writing.setAttributes(
       attributes, of: object, through: file, for: context.caller)
     attrsset = change.set
     guard change.status == .NFS4_OK else { throw change.status }

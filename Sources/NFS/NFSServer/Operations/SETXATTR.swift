@@ -14,7 +14,7 @@ extension MetadataOperations {
     let change = try once(.addsAttribute, arguments.key, in: object, &context) {
       () throws(Nfsstat4) in
       try arguments.value.withUnsafeReadableBytes { value throws(Nfsstat4) in
-        try capabilities.xattrWriting().setExtendedAttribute(
+        try capabilities.xattrs.setExtendedAttribute(
           arguments.key, to: value, arguments.option, of: object, for: caller)
       }
     }

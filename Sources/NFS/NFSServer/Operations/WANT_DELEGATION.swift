@@ -51,7 +51,6 @@ extension MetadataOperations {
     }
     let openFile: FileSystem.OpenFile
     do throws(Nfsstat4) {
-      if isWriting { _ = try capabilities.writing() }
       openFile = try fileSystem.open(
         object, access: isWriting ? .write : .read, ownerOverride: false, for: context.caller)
     } catch {

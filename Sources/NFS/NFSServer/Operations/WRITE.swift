@@ -34,7 +34,7 @@ extension MetadataOperations {
     }
     let stability = isBrief ? .FILE_SYNC4 : arguments.stable
     let written = try arguments.data.withUnsafeReadableBytes { bytes throws(Nfsstat4) in
-      try capabilities.writing().write(file, at: arguments.offset, bytes, stability: stability)
+      try capabilities.writing.write(file, at: arguments.offset, bytes, stability: stability)
     }
     if !isSpecial { try barrier.confirmExclusive(with: object, &context) }
     context.writtenBytes += written.count

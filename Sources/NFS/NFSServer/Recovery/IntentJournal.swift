@@ -202,7 +202,7 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
       let object = try fileSystem.object(intent.object, for: intent.caller)
       if intent.effect == .addsAttribute || intent.effect == .removesAttribute {
         // Unlike a value, the names can be read without permission.
-        hasAttribute = try !fileSystem.capabilities.xattrReading().listExtendedAttributes(
+        hasAttribute = try !fileSystem.capabilities.xattrs.listExtendedAttributes(
           of: object, after: 0, for: intent.caller
         ) { name, _ in name != intent.name }
       } else {
