@@ -53,9 +53,6 @@ extension AttributeReading {
   public func nameOwners(in attributes: inout FileAttributes) {}
 
   public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) {}
-
-  // The default suits a file system that cannot create files.
-  public func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 { Bitmap4() }
 }
 
 /// Identifies the content of a file at one moment.

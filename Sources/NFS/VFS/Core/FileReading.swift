@@ -75,7 +75,7 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
   func updateAccessTime(of file: OpenFile)
 }
 
-/// The defaults suit a file system that has one export and no cache, holes or access times.
+/// The defaults suit a file system that has one export and no cache or access times.
 extension FileReading {
   public func keepAlive(removed handle: NfsFh4) -> OpenFile? { nil }
 
@@ -88,14 +88,6 @@ extension FileReading {
   ) throws(Nfsstat4) -> Int? { nil }
 
   public func willRead(_ file: OpenFile, at offset: UInt64, byteCount: Int) {}
-
-  public func seek(
-    _ file: OpenFile, from offset: UInt64, to what: DataContent4
-  ) throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64) {
-    let size = try version(of: file).size
-    guard offset < size else { throw .NFS4ERR_NXIO }
-    return what == .NFS4_CONTENT_HOLE ? (true, size) : (false, offset)
-  }
 
   public func needsAccessTimeUpdate(_ file: OpenFile) throws(Nfsstat4) -> Bool { false }
 

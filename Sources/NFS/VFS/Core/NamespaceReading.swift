@@ -14,7 +14,7 @@ public protocol NamespaceReading<Object, OpenFile>: FileSystemTypes {
 
   /// Resolves a filehandle without checking access to its export, so that a client that has lost
   /// access can still release its state.
-  /// - Throws: NFS4ERR_BADHANDLE or NFS4ERR_STALE. The default always throws NFS4ERR_ACCESS.
+  /// - Throws: NFS4ERR_BADHANDLE or NFS4ERR_STALE.
   func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> Object
 
   /// Like `object(_:for:)`, but never blocks. The server goes on to read the attributes of the
@@ -77,8 +77,6 @@ public protocol NamespaceReading<Object, OpenFile>: FileSystemTypes {
 
 /// The defaults suit a file system that has one export and caches nothing.
 extension NamespaceReading {
-  public func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> Object { throw .NFS4ERR_ACCESS }
-
   public func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object? { nil }
 
   public func exportID(of handle: NfsFh4) -> UInt32 { 0 }
