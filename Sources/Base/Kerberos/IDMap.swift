@@ -113,7 +113,8 @@ public enum IDMap {
 
   /// Returns the ID of `name@domain`; nil if the name is unknown or of another domain.
   public static func id(of owner: [UInt8], isGroup: Bool) -> UInt32? {
-    var (name, id) = (terminated(owner), UInt32.max)
+    var name = terminated(owner)
+    var id = UInt32.max
     guard domain != nil, !owner.contains(0) else { return nil }
     return (isGroup ? nfs4_name_to_gid(&name, &id) : nfs4_name_to_uid(&name, &id)) == 0 ? id : nil
   }

@@ -55,7 +55,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     var entries: [Entry] = []
     do throws(Failure) {
       try open { context, keytab in
-        var (cursor, entry) = (krb5_kt_cursor?.none, krb5_keytab_entry())
+        var cursor = krb5_kt_cursor?.none
+        var entry = krb5_keytab_entry()
         var code = krb5_kt_start_seq_get(context, keytab, &cursor)
         guard code == 0 else { return code }
         defer { krb5_kt_end_seq_get(context, keytab, &cursor) }
@@ -108,7 +109,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
           return krb5_error_code(KRB5_KDC_UNREACH)
         }
         krb5_set_kdc_recv_hook(context, hook, flag)
-        var (client, ticket) = (krb5_principal?.none, krb5_creds())
+        var client = krb5_principal?.none
+        var ticket = krb5_creds()
         let code = krb5_parse_name(context, principal, &client)
         guard code == 0 else { return code }
         defer { krb5_free_principal(context, client) }
@@ -127,7 +129,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     var skewSeconds = 0
     do throws(Failure) {
       try open { context, keytab in
-        var (client, ticket) = (krb5_principal?.none, krb5_creds())
+        var client = krb5_principal?.none
+        var ticket = krb5_creds()
         var code = krb5_parse_name(context, account(of: key), &client)
         guard code == 0 else { return code }
         defer { krb5_free_principal(context, client) }
@@ -176,7 +179,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
   /// Returns the name under which rpc.gssd looks for the server at a numeric address, which is the
   /// result of a reverse lookup; nil if there is none.
   public static func hostName(of address: String) -> String? {
-    var (hints, found) = (addrinfo(), UnsafeMutablePointer<addrinfo>?.none)
+    var hints = addrinfo()
+    var found = UnsafeMutablePointer<addrinfo>?.none
     hints.ai_flags = AI_NUMERICHOST
     guard getaddrinfo(address, nil, &hints, &found) == 0, let info = found?.pointee else {
       return nil
@@ -193,7 +197,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
   }
 
   private func open(_ body: (krb5_context?, krb5_keytab?) -> krb5_error_code) throws(Failure) {
-    var (context, keytab) = (krb5_context?.none, krb5_keytab?.none)
+    var context = krb5_context?.none
+    var keytab = krb5_keytab?.none
     func check(_ code: krb5_error_code) throws(Failure) {
       guard code != 0 else { return }
       let text = krb5_get_error_message(context, code)

@@ -45,7 +45,8 @@ public final class SecurityContext: Sendable {
   /// - Throws: if the keytab is unusable or the ticket is refused.
   public static func accept(_ token: ByteBuffer, keytab: Keytab) throws(GSSError) -> Accepted {
     var (ignored, seconds): (UInt32, UInt32) = (0, 0)
-    var (service, client) = (try name("nfs", ckerberos_service_name_type()), gss_name_t?.none)
+    var service = try name("nfs", ckerberos_service_name_type())
+    var client = gss_name_t?.none
     defer {
       gss_release_name(&ignored, &service)
       gss_release_name(&ignored, &client)
@@ -176,7 +177,8 @@ public final class SecurityContext: Sendable {
   /// Returns the message in a token.
   /// - Throws: unless the other side of this context has encrypted it.
   public func decrypt(_ token: ByteBuffer) throws(GSSError) -> ByteBuffer {
-    var (output, wasEncrypted) = (gss_buffer_desc(), Int32(0))
+    var output = gss_buffer_desc()
+    var wasEncrypted = Int32(0)
     try call(byteCount: token.readableBytes) { minor, handle in
       token.withGSSBuffer { gss_unwrap(&minor, handle, $0, &output, &wasEncrypted, nil) }
     }

@@ -167,7 +167,8 @@ public final class ControlLoop: TaskExecutor {
       guard due != state.timer?.at else { return }
       state.timer?.task.cancel()
       // A tick that is due as the idle state ends is not late.
-      let (now, fire) = (loop.now, fire)
+      let now = loop.now
+      let fire = fire
       state.timer = due.map { due in
         (due, loop.scheduleTask(deadline: due) { fire(max(due, now)) })
       }

@@ -12,7 +12,8 @@ public protocol FastHashable: Hashable {
 extension FastHashable {
   /// Returns a well-distributed hash that differs for each seed.
   @inlinable public func quickHash(seed: Int) -> Int {
-    let (words, secret) = (hashedWords, hashSecret)
+    let words = hashedWords
+    let secret = hashSecret
     let mixed = foldedProduct(words.0 ^ secret, words.1 ^ secret.byteSwapped)
     let seeded = mixed ^ UInt64(truncatingIfNeeded: seed) &* 0xbf58_476d_1ce4_e5b9
     return Int(truncatingIfNeeded: foldedProduct(seeded, 0x9e37_79b9_7f4a_7c15))

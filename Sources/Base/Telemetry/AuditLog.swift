@@ -139,7 +139,8 @@ public final class AuditLog: Sendable {
     _ message: Logger.Message, _ event: AuditEvent, caller: String, _ facts: Logger.Metadata,
     to logger: Logger
   ) {
-    var (logger, facts) = (logger, facts)
+    var logger = logger
+    var facts = facts
     logger.logLevel = .notice
     facts["audit"] = .string(event.rawValue)
     facts["caller"] = .string(caller)

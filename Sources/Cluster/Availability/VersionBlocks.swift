@@ -26,7 +26,9 @@ public struct VersionBlocks: Hashable, Sendable {
   /// Returns as many of the first runs as fit in `remainingBytes` on the wire, and subtracts their
   /// size. Returns nil if there is no run or none fits.
   func prefix(fitting remainingBytes: inout Int) -> VersionBlocks? {
-    var (count, bytes, lowest) = (0, ByteWriter.versionBytes, UInt64(0))
+    var count = 0
+    var bytes = ByteWriter.versionBytes
+    var lowest = UInt64(0)
     for run in blocks.runs {
       let runBytes =
         ByteWriter.varintBytes(UInt64(run.first) - lowest)

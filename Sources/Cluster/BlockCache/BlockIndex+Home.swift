@@ -83,7 +83,8 @@ extension BlockIndex {
   /// Records a read by any node. A segment counts as used once an eighth of it has been read, so a
   /// few popular blocks do not protect all others.
   mutating func recordUse(of slot: UInt32) {
-    let (entry, row) = (table.entries[Int(slot)], Int(table.entries[Int(slot)].segment))
+    let entry = table.entries[Int(slot)]
+    let row = Int(table.entries[Int(slot)].segment)
     guard !entry[.read], table.segments[row]?.queue == .home else { return }
     table.entries[Int(slot)][.read] = true
     table.segments[row]?.readBytes += entry.recordBytes

@@ -93,7 +93,8 @@ extension BlockIndex {
       if key.isPart, !contains(key) { table.remove(key.whole) }
       return false
     }
-    let (old, isHome) = (table.directory.versionToEvict(of: key.version), isHome(key))
+    let old = table.directory.versionToEvict(of: key.version)
+    let isHome = isHome(key)
     // The parts of a block still need its ghost, to follow it into the same log.
     if !content.isLink || content.fingerprint != 0 { _ = ghosts.take(key) }
     home.expected[key] = nil

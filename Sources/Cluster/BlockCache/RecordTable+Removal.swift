@@ -103,7 +103,8 @@ extension RecordTable {
   /// Takes a record out of the index, with whatever cannot exist without it.
   mutating func forget(_ slot: UInt32) {
     guard let key = directory.key(of: slot) else { return }
-    let (entry, holder) = (entries[Int(slot)], holder(for: slot))
+    let entry = entries[Int(slot)]
+    let holder = holder(for: slot)
     let links = entry[.link] ? [] : Array(contents.others(than: slot))
     let hasParts = entry[.link] && contents.fingerprint(of: slot) == 0
     savedBytes -= saving(by: slot) + links.count * entry.recordBytes

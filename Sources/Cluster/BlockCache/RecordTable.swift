@@ -165,7 +165,8 @@ public struct RecordTable: Sendable {
   /// Adds a live entry to the totals of its segment and the cache, or with -1 subtracts it.
   mutating func tally(_ slot: UInt32, _ sign: Int) {
     let entry = entries[Int(slot)]
-    let (row, bytes) = (Int(entry.segment), sign * entry.recordBytes)
+    let row = Int(entry.segment)
+    let bytes = sign * entry.recordBytes
     liveBytes += bytes
     if entry[.home] { homeBytes += bytes } else if entry.visits > 0 { visitedBytes += bytes }
     segments[row]?.liveBytes += bytes

@@ -158,7 +158,8 @@ final class SystemBlockFileIO: BlockFileIO {
   func readDirect(_ byteCount: Int, from file: OpenFile, at offset: Int) throws(BlockFileError)
     -> ByteBuffer
   {
-    let (page, head) = (DirectTail.pageBytes, offset % DirectTail.pageBytes)
+    let page = DirectTail.pageBytes
+    let head = offset % DirectTail.pageBytes
     let wanted = (head + byteCount + page - 1) / page * page
     // A buffer of this size is normally aligned. If not, this falls back to a buffered read.
     // Long reads of several records get buffers of one size, which the pool can reuse.

@@ -241,7 +241,8 @@ final class SegmentWriter: Sendable {
   /// flight.
   private func takeRun(after first: Record, freeBytes: Int) -> [Record] {
     let run = state.withLock { state in
-      var (blocks, byteCount) = ([(key: BlockKey, block: StoredBlock)](), 0)
+      var blocks = [(key: BlockKey, block: StoredBlock)]()
+      var byteCount = 0
       var digests: Set = [first.block.digest]
       for (key, queued) in state.queue.waiting.prefix(Self.runLimit.count) {
         let isRepeated = !queued.digest.isEmpty && !digests.insert(queued.digest).inserted
@@ -396,7 +397,8 @@ final class SegmentWriter: Sendable {
       state.withLock { _ = $0.unlinkedCheckpoints.insert(number) }
     }
     for mark in marks {
-      let (record, byte) = (mark.location, ByteBuffer(integer: mark.state.rawValue))
+      let record = mark.location
+      let byte = ByteBuffer(integer: mark.state.rawValue)
       let file = state.withLock { state in
         if state.writingSince != nil { state.writingSince = .now }
         return state.files[record.segment]?.file

@@ -116,9 +116,8 @@ public final class BlockCalls: Sendable {
 
   /// Handles a call of the block program.
   public func received(_ call: RPCCall, on connection: RPCConnection) {
-    let (procedure, versions) = (
-      BlockProtocol.Procedure(rawValue: call.proc), BlockProtocol.versions
-    )
+    let procedure = BlockProtocol.Procedure(rawValue: call.proc)
+    let versions = BlockProtocol.versions
     let isBase = procedure?.isBase == true && call.vers == BlockProtocol.baseVersion
     guard isBase || versions.contains(call.vers) else {
       return connection.reply(

@@ -250,7 +250,8 @@ public final class BlockLinks: Sendable {
   /// a thirtieth of the bandwidth of one that has seen it empty. Its downloader would be classified
   /// as slow and would delay every peer downstream.
   public func keepOpen(to members: some Sequence<MemberID>) {
-    let (now, names) = (NIODeadline.now(), members.flatMap { id in Lane.kept.map { (id, $0) } })
+    let now = NIODeadline.now()
+    let names = members.flatMap { id in Lane.kept.map { (id, $0) } }
     let due = state.withLock { state -> [Name] in
       state.kept = Set(names.map(Name.init))
       let missing = state.kept.filter { state.links[$0] == nil }

@@ -63,7 +63,8 @@ public enum GossipEcho {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
       let envelope = unwrapInboundIn(data)
       guard let source = GossipEndpoint(envelope.remoteAddress) else { return }
-      let (bytes, now) = (Array(envelope.data.readableBytesView), clock.now)
+      let bytes = Array(envelope.data.readableBytesView)
+      let now = clock.now
       let verdict = cipher.withLock { cipher in
         var random = SystemRandomNumberGenerator()
         return cipher.open(bytes, from: source, now: now, random: &random)

@@ -47,10 +47,12 @@ enum Rumor {
       let id = try Self.id(&reader)
       self = .left(id, incarnation: try Self.incarnation(&reader))
     case .load:
-      let (id, bootTag) = (try Self.id(&reader), try reader.uint32())
+      let id = try Self.id(&reader)
+      let bootTag = try reader.uint32()
       self = .load(id, bootTag: bootTag, try MemberLoad(decoding: &reader))
     case .payload:
-      let (id, bootTag) = (try Self.id(&reader), try reader.uint32())
+      let id = try Self.id(&reader)
+      let bootTag = try reader.uint32()
       let sequence = try reader.varint()
       let count = Int(try reader.uint16())
       guard count <= Swim.broadcastLimitBytes else { throw .tooLong }

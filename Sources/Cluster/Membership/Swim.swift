@@ -219,7 +219,8 @@ public struct Swim: Sendable {
   /// Sets a short payload that is delivered with each ping and ack, or removes it. In a cluster of
   /// n members, it reaches each of them within about n probe intervals, without a further datagram.
   public mutating func setSummary(_ payload: [UInt8]?) {
-    let (id, bootTag) = (context.local.id, context.local.bootTag)
+    let id = context.local.id
+    let bootTag = context.local.bootTag
     context.local.summary =
       payload.map { [EncodedRumor.payload(origin: id, bootTag: bootTag, sequence: 0, $0)] } ?? []
   }

@@ -160,7 +160,8 @@ extension Policy.Knob {
 
   /// Parses the output of `text`. Returns nil if the input is malformed or out of range.
   public func value(_ text: String) -> Double? {
-    var (digits, factor) = (text[...], 1.0)
+    var digits = text[...]
+    var factor = 1.0
     if isDuration {
       guard text.hasSuffix("s") else { return nil }
       factor = text.hasSuffix("ms") ? 0.001 : 1

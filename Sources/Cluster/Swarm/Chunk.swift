@@ -47,7 +47,8 @@ public struct Chunk: Hashable, Comparable, Sendable {
 
   /// Returns the runs of consecutive blocks whose bits are set, as indices in the file.
   func runs(in bits: UInt32) -> [Range<UInt32>] {
-    var (rest, runs) = (bits, [Range<UInt32>]())
+    var rest = bits
+    var runs = [Range<UInt32>]()
     while rest != 0 {
       let start = rest.trailingZeroBitCount
       let end = start + (~(rest >> start)).trailingZeroBitCount

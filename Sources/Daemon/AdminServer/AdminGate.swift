@@ -40,7 +40,8 @@ struct AdminGate: RouterMiddleware {
     _ request: Request, context: AdminContext,
     next: (Request, AdminContext) async throws -> Response
   ) async throws -> Response {
-    var (request, context) = (request, context)
+    var request = request
+    var context = context
     let secrets = access.current
     let header = request.headers[.authorization]
     if Self.matches(header, secrets.readToken) { context.rights = .reader }

@@ -153,7 +153,8 @@ public struct AdminServer<Source: AdminSource>: Service {
 
   /// Returns the value of the Date header (RFC 9110 §5.6.7).
   private static func date() -> String {
-    var (seconds, parts) = (time(nil), tm())
+    var seconds = time(nil)
+    var parts = tm()
     gmtime_r(&seconds, &parts)
     return String(unsafeUninitializedCapacity: 32) { text in
       text.withMemoryRebound(to: CChar.self) {

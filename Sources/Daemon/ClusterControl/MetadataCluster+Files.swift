@@ -57,7 +57,8 @@ extension MetadataCluster {
   /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
   /// been written, because peers cannot fetch a file until that long after its last change.
   func files(of request: JobRequest) async throws(AdminRefusal) -> FileSelection {
-    let (paths, action) = (request.paths ?? [], request.action)
+    let paths = request.paths ?? []
+    let action = request.action
     let serveRules = service.serveRules
     func list() async throws(AdminRefusal) -> FileSelection {
       try await threads.run(for: paths) { () throws(AdminRefusal) in
@@ -143,7 +144,8 @@ extension MetadataCluster {
   /// Returns the total blocks and bytes that each peer caches for the files below a directory.
   private func treeMap(of top: PosixObject, at path: String) -> FileMapDocument {
     var map = FileMapDocument(path: path, sizeBytes: 0, change: 0, isServable: true, reason: nil)
-    var (tree, held) = (FileMapDocument.Tree(), [MemberID: (blocks: Int, bytes: Int)]())
+    var tree = FileMapDocument.Tree()
+    var held = [MemberID: (blocks: Int, bytes: Int)]()
     var (directories, files) = (Set<NfsFh4>(), Set<NfsFh4>())
     tree.isComplete = service.operations.fileSystem.paths.walk(top, path: path, seen: &directories)
     {
@@ -265,7 +267,8 @@ extension MetadataCluster {
     let parent = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
     let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
     // With Kerberos, root on a client has the machine's principal, which maps to no user.
-    let (uid, claimed) = (ids[0], Array(ids[1...]))
+    let uid = ids[0]
+    let claimed = Array(ids[1...])
     guard let gids = usesKerberos ? (uid == 0 ? [] : NameService.systemGroups(of: uid)) : claimed
     else { return "uid \(uid) cannot be checked now: the MDS's name service fails" }
     let principal = gids.first.map { RPCPrincipal.sys(uid: uid, gid: $0, gids: Array(gids[1...])) }

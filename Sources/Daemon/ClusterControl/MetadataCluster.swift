@@ -123,7 +123,8 @@ package final class MetadataCluster: ClusterSource {
       events.add(event)
     }
     report.events = []
-    let (now, time) = (now, EventLog.wallClock())
+    let now = now
+    let time = EventLog.wallClock()
     let reads = report.reads.take()
     let decisions = report.decisions.take()
     let (work, exports) = state.withLock { state in
@@ -204,7 +205,8 @@ package final class MetadataCluster: ClusterSource {
   /// Returns the path of a file from its filehandle in base64. May block on disk I/O.
   func path(_ handle: String) -> String? {
     guard let bytes = Data(base64Encoded: handle) else { return nil }
-    let (tree, file) = (service.operations.fileSystem, NfsFh4(ByteBuffer(bytes: bytes)))
+    let tree = service.operations.fileSystem
+    let file = NfsFh4(ByteBuffer(bytes: bytes))
     guard tree.registry.export(id: tree.exportID(of: file))?.isResponsive != false else {
       return nil
     }

@@ -243,8 +243,10 @@ final class MetadataMaintenance: Sendable {
   private var stalled: Set<UInt32> { operations.fileSystem.registry.unresponsiveIDs }
 
   private func checkExports() {
-    let (silent, slow) = (threads.silent(for: .seconds(10)), threads.slowExports)
-    let (now, stalled) = (clock.now, stalled)
+    let silent = threads.silent(for: .seconds(10))
+    let slow = threads.slowExports
+    let now = clock.now
+    let stalled = stalled
     let starts = stallStarts.withLock { starts in
       // The check that found the stall had waited for two seconds.
       starts = Dictionary(

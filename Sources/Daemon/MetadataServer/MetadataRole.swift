@@ -95,7 +95,8 @@ public struct MetadataRole: Service {
     let certificate = try ServerCertificate(
       settings: settings, live: live, memberID: tree.memberID, store: store, problems: problems,
       logger: logger)
-    let (credentials, memberID) = (certificate.credentials, certificate.memberID)
+    let credentials = certificate.credentials
+    let memberID = certificate.memberID
     let documents = try ClusterDocuments(store: store, logger: logger)
     let authority = try NodeAuthority(
       store: store, ca: certificate.authority, credentials: credentials,

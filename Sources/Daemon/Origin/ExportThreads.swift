@@ -203,7 +203,8 @@ package final class ExportThreads: Sendable {
   /// calling thread, with an argument that indicates the rejection.
   /// - Parameter export: the ID of an export, or a result of `MetadataOperations.queue(for:)`.
   package func submit(_ export: UInt64, for owner: Owner = nil, _ work: @escaping Work) {
-    let (now, threadCount) = (now(), threadCount)
+    let now = now()
+    let threadCount = threadCount
     while true {
       let destination = table.withLock { table in
         table.enter(work, export, owner, threadCount: threadCount, now: now)

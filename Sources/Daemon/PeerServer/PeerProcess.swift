@@ -245,7 +245,8 @@ struct PeerProcess {
     let endpoint = Endpoint(host: host ?? settings.listen.host, port: port)
     let host = await LastAddresses.usable(endpoint).host
     do {
-      var (socket, isWildcard) = (Int32?.none, false)
+      var socket = Int32?.none
+      var isWildcard = false
       if port == MountPort.number {
         let address = try SocketAddress.makeAddressResolvingHost(host, port: port)
         isWildcard = address.hostAddress?.isUnspecified == true
@@ -269,7 +270,8 @@ struct PeerProcess {
     _ client: MetadataClient, _ exchange: BlockExchange, _ gossip: ClusterGossip,
     _ admin: AdminServer<PeerStatus>, _ reporter: PeerReporter, _ main: MountPort.Listening
   ) async throws {
-    let (server, sessions) = (reporter.status.server, reporter.status.sessions)
+    let server = reporter.status.server
+    let sessions = reporter.status.sessions
     // Behind a port mapping, port 2049 of an advertised address may belong to another server.
     let isMapped = settings.advertise.contains { address in
       address.port.map { $0 != settings.listen.port && $0 != MountPort.number } ?? false

@@ -69,7 +69,8 @@ struct PeerReporter: Sendable {
         startPause = min(.seconds(1), startPause * 2 + .milliseconds(20))
       } else {
         // In a large cluster reports are rare, but a change of the problems is sent at once.
-        let (due, sent) = (MonotonicClock.now() + .seconds(interval - 0.25), last?.report.problems)
+        let due = MonotonicClock.now() + .seconds(interval - 0.25)
+        let sent = last?.report.problems
         try? await status.exchange.control.tick(every: .seconds(min(interval, 2))) { [status] in
           MonotonicClock.now() >= due
             || sent?.map(\.summary) != status.reportedProblems.map(\.summary)

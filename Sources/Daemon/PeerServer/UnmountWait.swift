@@ -22,7 +22,8 @@ final class UnmountWait: Sendable {
 
   /// Returns when there are no mounts, `limit` has passed or the task is cancelled.
   func wait(limit: Duration = defaultLimit, logger: Logger) async {
-    let (hasMounts, end) = (source.withLock { $0 }.hasMounts, MonotonicClock.now() + limit)
+    let hasMounts = source.withLock { $0 }.hasMounts
+    let end = MonotonicClock.now() + limit
     guard hasMounts() else { return }
     logger.notice(
       "serving until this node's mounts are gone; unmount them, or send SIGINT to stop at once",

@@ -15,7 +15,8 @@ public enum DescriptorMessage {
   /// - Returns: whether the datagram was sent.
   @discardableResult
   public static func send(_ bytes: [UInt8], descriptor: Int32?, on socket: Int32) -> Bool {
-    var (bytes, control) = (bytes, Control())
+    var bytes = bytes
+    var control = Control()
     control.header.cmsg_len = Control.length
     control.header.cmsg_level = SOL_SOCKET
     control.header.cmsg_type = Int32(SCM_RIGHTS)
@@ -32,7 +33,8 @@ public enum DescriptorMessage {
   /// Receives a datagram without waiting, and discards its bytes.
   /// - Returns: nil if there is none; otherwise its descriptor, or -1 if it has none.
   static func receive(on socket: Int32) -> Int32? {
-    var (bytes, control) = ([UInt8(0)], Control())
+    var bytes = [UInt8(0)]
+    var control = Control()
     let flags = Int32(MSG_DONTWAIT) | Int32(MSG_CMSG_CLOEXEC)
     return transfer(&bytes, &control) { recvmsg(socket, &$0, flags) } > 0 ? control.descriptor : nil
   }

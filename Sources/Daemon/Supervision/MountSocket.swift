@@ -96,7 +96,8 @@ package enum MountSocket {
 
   /// Returns the address to which a socket is bound.
   static func address(of socket: Int32) -> SocketAddress? {
-    var (storage, length) = (sockaddr_in6(), socklen_t(MemoryLayout<sockaddr_in6>.size))
+    var storage = sockaddr_in6()
+    var length = socklen_t(MemoryLayout<sockaddr_in6>.size)
     let result = withUnsafeMutablePointer(to: &storage) {
       $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getsockname(socket, $0, &length) }
     }

@@ -250,7 +250,8 @@ public final class ClientSession: Sendable {
 
   private func transmit(_ call: Machine.Call, on connection: RPCConnection) {
     let arguments = call.encode { call.request?.build(&$0) }
-    let (sequence, sentAt) = (call.sequence, now())
+    let sequence = call.sequence
+    let sentAt = now()
     connection.call(
       program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
       credential: call.request?.credential ?? configuration.credential, arguments: arguments,

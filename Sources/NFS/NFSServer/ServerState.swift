@@ -150,7 +150,8 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   /// Stops blocking writers of a delegated file, and therefore recalls its delegations.
   /// - Returns: whether writers were blocked.
   func stopWatching(_ object: FileSystem.Object) -> Bool {
-    let (file, kept) = (object.handle.detached(), fileSystem.keepAlive(object))
+    let file = object.handle.detached()
+    let kept = fileSystem.keepAlive(object)
     let wasWatched = withState { $0.delegations.stopWatching(file, keeping: kept, in: &$0.index) }
     if wasWatched { observe(.max, of: file) }
     return wasWatched
@@ -166,7 +167,8 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   func anyOpenFile(
     of object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> FileSystem.OpenFile {
-    let (file, clientid) = (object.handle, context.clientid)
+    let file = object.handle
+    let clientid = context.clientid
     if let open = withState({ $0.opens.anyOpenFile(of: file, for: clientid, in: $0.index) }) {
       return open
     }

@@ -180,9 +180,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   /// Runs a round of recalls if descriptors or memory are short. Layouts, grants and the
   /// delegations of data servers end with the client state that they depend on.
   public mutating func recallUnderPressure(now: Instant) -> [MetadataDirective] {
-    let (needsDescriptors, needsMemory) = (
-      index.clients.isShortOfDescriptors, index.clients.pressure.isMemoryShort
-    )
+    let needsDescriptors = index.clients.isShortOfDescriptors
+    let needsMemory = index.clients.pressure.isMemoryShort
     guard needsDescriptors || needsMemory, index.clients.pressure.beginRound(now: now) else {
       return []
     }

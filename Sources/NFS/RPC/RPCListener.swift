@@ -60,9 +60,8 @@ public final class RPCListener: Sendable {
         systemd unit or the container's nofile limit
         """, metadata: ["connections": "\(possible)"])
     }
-    let (limit, problems) = (
-      min(connectionLimit, possible), problems ?? ProblemTracker(logger: logger)
-    )
+    let limit = min(connectionLimit, possible)
+    let problems = problems ?? ProblemTracker(logger: logger)
     let slots = TableLock(ConnectionSlots(limit: limit))
     let refusal = Problem(
       .limitReached, subject: possible < connectionLimit ? "LimitNOFILE=" : "limits.connections",

@@ -20,7 +20,8 @@ final class SocketSender: @unchecked Sendable {
   /// Sends without blocking.
   /// - Returns: the number of bytes written, or a negative errno if none were.
   func send(_ pieces: UnsafeBufferPointer<iovec>, to socket: CInt) -> Int {
-    var (rest, sentBytes) = (pieces[...], 0)
+    var rest = pieces[...]
+    var sentBytes = 0
     while !rest.isEmpty {
       let (run, isZeroCopy) = Self.takeRun(&rest)
       let byteCount = run.reduce(0) { $0 + $1.iov_len }

@@ -9,7 +9,8 @@ import Testing
     arguments: [0, UInt32.max - 79])
   func model(lowest: UInt32) {
     var generator = SplitMix64(seed: 1)
-    var (bitmap, model) = (BlockBitmap(), Set<UInt32>())
+    var bitmap = BlockBitmap()
+    var model = Set<UInt32>()
     func index() -> UInt32 { lowest + .random(in: 0..<80, using: &generator) }
     for step in 0..<1000 {
       let indices = Set((0...step % 7).map { _ in index() })

@@ -149,7 +149,8 @@ private struct Cluster {
       let truth = cluster.truth[node].filter { !$0.value.isEmpty }
       #expect(Set(cluster.holdings[node].versions) == Set(truth.keys))
       for other in 0..<Cluster.size where other != node {
-        let (view, id) = (cluster.views[other], cluster.id(node))
+        let view = cluster.views[other]
+        let id = cluster.id(node)
         #expect(view.isExact)
         for (version, indices) in truth {
           #expect(view.held(version, by: id).indices == indices.sorted())

@@ -47,17 +47,20 @@ import Testing
   @Test("after every delta of a random workload, a member that missed none is exact")
   func randomOperations() throws {
     var generator = SplitMix64(seed: 1)
-    var (holdings, view) = (Holdings(generation: 1), AvailabilityView(local: us))
+    var holdings = Holdings(generation: 1)
+    var view = AvailabilityView(local: us)
     var model: Set<BlockKey> = []
     for _ in 0..<5000 {
       let block = key(
         .random(in: 0..<40, using: &generator), .random(in: 0..<300, using: &generator))
       switch Int.random(in: 0..<100, using: &generator) {
       case 0..<60:
-        let (isNew, expected) = (holdings.insert(block), model.insert(block).inserted)
+        let isNew = holdings.insert(block)
+        let expected = model.insert(block).inserted
         #expect(isNew == expected)
       case 60..<90:
-        let (wasHeld, expected) = (holdings.remove(block), model.remove(block) != nil)
+        let wasHeld = holdings.remove(block)
+        let expected = model.remove(block) != nil
         #expect(wasHeld == expected)
       case 90:
         holdings.removeVersion(block.version)

@@ -122,7 +122,8 @@ import Testing
 
   @Test("a member that sends empty pages slowly occupies one pull, for a limited time")
   mutating func slow() throws {
-    var (pull, now) = (try view.begin(alice), Instant.zero)
+    var pull = try view.begin(alice)
+    var now = Instant.zero
     while var next = pull.request?.start {
       try #require(view.needsSync(now: now).isEmpty)
       next.version.change += 1

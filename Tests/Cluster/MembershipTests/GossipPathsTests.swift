@@ -25,7 +25,8 @@ private struct PathBench {
   @discardableResult
   mutating func probe(_ index: Int) -> GossipPaths.Transport {
     sequence += 1
-    let (target, id) = (endpoint(index), record(index).id)
+    let target = endpoint(index)
+    let id = record(index).id
     let transport = paths.transport(to: target, targetPrefersTCP: false, now: now)
     let ping = payload(.ping(sequence: sequence, target: id, MemberLoad()), from: MemberID(1))
     paths.sent(ping, to: target, by: transport, now: now)

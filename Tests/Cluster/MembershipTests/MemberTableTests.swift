@@ -8,7 +8,8 @@ import Testing
 
   @Test("replacing members does not make the table grow")
   func replacements() throws {
-    var (random, table) = (SplitMix64(seed: 1), table(limit: 20_000))
+    var random = SplitMix64(seed: 1)
+    var table = table(limit: 20_000)
     for index in 0..<10_000 {
       let slot = table.insert(record(index), incarnation: 1, random: &random)
       table.markDead(slot: try #require(slot), as: .dead, incarnation: 1, now: .seconds(index))

@@ -113,7 +113,8 @@ import Testing
 
   @Test("the CA is loaded from a private file, and a corrupt file is an error")
   func storedAuthority() throws {
-    let (first, path) = (try CertificateAuthority(), directory + "/ca.pem")
+    let first = try CertificateAuthority()
+    let path = directory + "/ca.pem"
     #expect(try CertificateAuthority(directory: directory) == nil)
     try PrivateFile.write(first.pem, to: path)
     #expect(try CertificateAuthority(directory: directory)?.certificate == first.certificate)

@@ -11,7 +11,8 @@ import Testing
     policy.fanoutCost = 3
     policy.uploadSlots = 8
     policy.originSlots = 9
-    var (peer, origin) = (Exchange.Settings(), OriginExchange.Settings())
+    var peer = Exchange.Settings()
+    var origin = OriginExchange.Settings()
     policy.apply(to: &peer)
     policy.apply(to: &origin)
     var expectedPeer = Exchange.Settings()

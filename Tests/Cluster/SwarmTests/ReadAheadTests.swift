@@ -95,7 +95,8 @@ private struct ReadingClient {
   @Test("touching the end of each tensor first does not interrupt read-ahead")
   func backwardJumps() {
     var client = ReadingClient()
-    let (tensor, body) = (32 * mib, 32 * mib - (128 << 10))
+    let tensor = 32 * mib
+    let body = 32 * mib - (128 << 10)
     for start in stride(from: 0, to: 4 * tensor, by: tensor) {
       client.read(start + body)
       client.scan(from: start, body)

@@ -38,7 +38,8 @@ import Testing
 
   @Test("a tracker fetches from the seeder, or seeds if it is the first reader")
   func ownReader() {
-    let (peer, file) = (Peer(), exchanged(at: 1, among: [1, 2, 3, 4], blocks: 8))
+    let peer = Peer()
+    let file = exchanged(at: 1, among: [1, 2, 3, 4], blocks: 8)
     #expect(peer.want([4], of: file).sources == [mds])
     _ = peer.locateRequested(1, by: 2, file)
     #expect(peer.want([0], of: file).sources == [member(2)])

@@ -22,7 +22,8 @@ import Testing
 
   @Test("a peer's invented reasons and huge counts are bounded, and forgotten after five minutes")
   func bounds() {
-    var (table, counts) = (SharingTable(), PeerReport.ExportCounts(id: 1))
+    var table = SharingTable()
+    var counts = PeerReport.ExportCounts(id: 1)
     for index in 0..<10_000 { counts.relayed["\(index)"] = 1 << 50 }
     table.add(counts)
     table.add(.relayed, export: 1, calls: 10)

@@ -118,7 +118,8 @@ import VFS
 
   @Test("concurrent requests prepare each block once")
   func preparedOnce() {
-    let (prepared, seen) = (PreparedBlocks(), TableLock<[UInt32]>([]))
+    let prepared = PreparedBlocks()
+    let seen = TableLock<[UInt32]>([])
     let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
     DispatchQueue.concurrentPerform(iterations: 1024) { number in
       let key = BlockKey(version: version, index: UInt32(number / 4))

@@ -176,7 +176,8 @@ private struct ServedBlocks {
   @Test("the MDS is not a tracker and reports no cache contents")
   func notAPeer() async throws {
     try await ServedBlocks.with { blocks in
-      let (member, file) = (blocks.member, try blocks.named("file"))
+      let member = blocks.member
+      let file = try blocks.named("file")
       let locate = LOCATE1args(file: file, index: 0)
       #expect(try await LOCATE1res(xdr: member.call(.LOCATE, locate.xdr)) == .nobody)
       let nothing = SyncRequest(digest: Holdings(generation: 5).summary.digest)

@@ -70,7 +70,8 @@ import VFS
 
   /// Reads the log as a peer does, and returns a directory's current name.
   private func name(_ path: String = "", part: UInt32 = 0) throws -> ObjectName {
-    let (handle, now) = (try tree.walk("env/" + path).handle, operations.currentTime)
+    let handle = try tree.walk("env/" + path).handle
+    let now = operations.currentTime
     let reply = operations.directories.withLog {
       $0.sync(
         PROXY_SYNC4args(epoch: 0, position: 0, state: .serving), from: 1,
@@ -86,7 +87,8 @@ import VFS
     let file = ExchangedFile(
       handle: ObjectID.named(name).wire, change: name.low, size: 1, blockBytes: 65536)
     let verifier = try #require(BlockVerifier(publicKey: blocks.signingKey))
-    var (object, index) = (ByteBuffer(), UInt32(0))
+    var object = ByteBuffer()
+    var index = UInt32(0)
     // Only the last block is short.
     while object.readableBytes == Int(index) * file.blockBytes {
       let block = try blocks.read(file, index, for: peer)

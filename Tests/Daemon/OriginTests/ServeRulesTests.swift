@@ -241,7 +241,8 @@ import VFS
     }
     let second = try ServeRules(fixture.leader(store: store))
     let list = second.distributed
-    let (new, position) = (try distribute("new", second), list.position)
+    let new = try distribute("new", second)
+    let position = list.position
     #expect(list.mayKeep(old, 1))
     #expect(list.mayIncludePrivateFiles(of: 1))
     gate.signal()

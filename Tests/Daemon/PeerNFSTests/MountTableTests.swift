@@ -293,7 +293,8 @@ import VFS
   @Test("the next process has the same table, from a journal that does not grow")
   func journal() throws {
     try withTemporaryDirectory { directory in
-      let (path, problems) = (directory + "/mounts", ProblemTracker(logger: quiet))
+      let path = directory + "/mounts"
+      let problems = ProblemTracker(logger: quiet)
       store.restore("mounts", in: directory, problems: problems)
       for _ in 0..<200 {
         try close(open(byteCount: 100_000))

@@ -155,7 +155,9 @@ private struct ElectionModel {
     model.run(seconds: 1500)
     model.hasFaults = false
     model.run(seconds: 30)
-    let (most, last, epochs) = (model.mostLeaders, model.leaderCount, model.epochs)
+    let most = model.mostLeaders
+    let last = model.leaderCount
+    let epochs = model.epochs
     #expect(most == 1)
     #expect(last == 1)
     #expect(epochs.count > 50)

@@ -168,7 +168,9 @@ import XDR
   func demand(step: Int, alone: Int, bundles: Int) {
     // Four bundles of 64 files of 4 KiB each.
     let pack = DirectoryObject.Pack(high: 1, low: 1)
-    var (demand, fetched, singles) = (BundleDemand(), Set<UInt16>(), 0)
+    var demand = BundleDemand()
+    var fetched = Set<UInt16>()
+    var singles = 0
     for position in stride(from: UInt16(0), to: 256, by: step) {
       let first = position / 64 * 64
       let member = DirectoryObject.Member(

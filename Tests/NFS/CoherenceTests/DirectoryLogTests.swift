@@ -169,7 +169,8 @@ extension DirectoryLog {
   @Test("a peer without a lease on the export neither delays a change nor is notified")
   mutating func otherExport() {
     _ = log.distribute(2, [20], in: 2)
-    let (isReady, notified) = (log.change(20), log.takeLagging())
+    let isReady = log.change(20)
+    let notified = log.takeLagging()
     #expect(isReady && notified.isEmpty)
   }
 
@@ -193,7 +194,8 @@ extension DirectoryLog {
       peer.sync(&log)
     }
     _ = log.distribute(1, [10], label: label)
-    let (isReady, notified) = (log.change(10), log.takeLagging())
+    let isReady = log.change(10)
+    let notified = log.takeLagging()
     #expect(!isReady && notified == [Clientid4(label & 1), Clientid4(label)])
   }
 
@@ -207,7 +209,8 @@ extension DirectoryLog {
     #expect(distributed() == [1, 3])
     _ = log.change(10)
     #expect(distributed().isEmpty)
-    let (isReady, reply) = (log.change(30), peer.sync(&log))
+    let isReady = log.change(30)
+    let reply = peer.sync(&log)
     #expect(!isReady && reply.entries.map(\.key) == [2, 1])
   }
 
@@ -320,7 +323,8 @@ extension DirectoryLog {
   private func messagesPerChange(nodeCount: Int, hasRegions: Bool) -> Double {
     var log = DirectoryLog(epoch: 1, leaseSeconds: 90)
     var nodes = [Node](repeating: Node(), count: nodeCount)
-    var (now, versions) = (Instant.seconds(1), [UInt64: UInt64]())
+    var now = Instant.seconds(1)
+    var versions = [UInt64: UInt64]()
     var (messageCount, changeCount) = (0, 0)
     func sync(_ index: Int) -> Int {
       let (epoch, position) = nodes[index].follower.acknowledged

@@ -52,7 +52,8 @@ private struct CPULimit {
     let limit = CPULimit()
     defer { limit.check() }
     var state = State(instance: 1)
-    let (clients, each) = (1000, 100 / divisor)
+    let clients = 1000
+    let each = 100 / divisor
     let count = clients * each
     for number in 0..<count {
       _ = try open(&state, file(number), by: Clientid4(number % clients + 1))

@@ -162,7 +162,8 @@ import Testing
     let fixture = try TreeFixture()
     let tree = try fixture.writable()
     let file = try #require(try tree.make("f").file)
-    let (descriptor, mount) = (file.backing.descriptor, file.backing.mount)
+    let descriptor = file.backing.descriptor
+    let mount = file.backing.mount
     let before = try Linux.status(of: descriptor)
     // While a change is in progress, the values that were reported are retained.
     tree.changes.inFlight.begin(InodeKey(before))

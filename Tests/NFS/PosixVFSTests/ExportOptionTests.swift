@@ -40,7 +40,8 @@ import Testing
     let tree = try fixture.tree([export])
     var reader = rootCaller
     reader.address = [10, 0, 0, 1]
-    let (root, file) = (try tree.root(), try tree.walk("file"))
+    let root = try tree.root()
+    let file = try tree.walk("file")
     let modify = Access4.MODIFY.rawValue
     #expect(try tree.access(to: file, wanted: modify, for: reader) == 0)
     #expect(try tree.access(to: file, wanted: modify, for: rootCaller) == modify)

@@ -41,7 +41,8 @@ import Testing
       PathIndex(path: folder + "/index.sqlite", logger: Logger(label: "test"))
     }
     let entries = [10, 11, 12].map { entry(1, in: $0) }
-    let (file, places) = (entries[0].identity, entries.map(\.location))
+    let file = entries[0].identity
+    let places = entries.map(\.location)
     let index = open()
     for entry in entries { index.record([entry], exportID: 7) }
     #expect(index.locations(of: file, exportID: 7) == places.reversed())

@@ -9,8 +9,10 @@ import Testing
     "the window admits each number once, unless it is too old",
     arguments: [3, 300, 9000] as [UInt32])
   func window(stride: UInt32) {
-    var (window, random) = (SequenceWindow(), SplitMix64(seed: 1))
-    var (seen, highest) = (Set<UInt32>(), UInt32(0))
+    var window = SequenceWindow()
+    var random = SplitMix64(seed: 1)
+    var seen = Set<UInt32>()
+    var highest = UInt32(0)
     let mistakes = (0..<3000).count { _ in
       let number = UInt32.random(in: max(highest, 4200) - 4200...highest + stride, using: &random)
       highest = max(highest, number)

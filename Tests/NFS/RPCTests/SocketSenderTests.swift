@@ -26,7 +26,8 @@ import Testing
 
     /// Returns all bytes that have arrived.
     func receive() -> ByteBuffer {
-      var (all, room) = (ByteBuffer(), [UInt8](repeating: 0, count: 1 << 16))
+      var all = ByteBuffer()
+      var room = [UInt8](repeating: 0, count: 1 << 16)
       while case let count = read(receiving, &room, room.count), count > 0 {
         all.writeBytes(room[..<count])
       }
@@ -82,7 +83,8 @@ import Testing
   @Test("copied and zero-copy pieces arrive once and in order despite partial writes")
   func order() async throws {
     let results = try (0..<24).map { (seed: UInt32) in
-      let (whole, start) = (try zeroCopy(512 << 10, seed: seed), Int(seed) * 1000)
+      let whole = try zeroCopy(512 << 10, seed: seed)
+      let start = Int(seed) * 1000
       return seed % 5 == 0
         ? pages(5000 + start, seed: seed)
         : try #require(whole.getSlice(at: start, length: (512 << 10) - start))

@@ -124,7 +124,8 @@ public final class HistoryRun {
   ) async throws -> String? {
     let history = MountHistory(
       seed: seed, episodeCount: episodeCount, isPrivate: isPrivate, hasACLs: hasACLs)
-    var (steps, text) = (history.steps, "")
+    var steps = history.steps
+    var text = ""
     func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {
       var found: (index: Int, text: String)?
       try await withTestBed { found = await HistoryRun($0).run(candidate, in: history.tree) }

@@ -201,9 +201,9 @@ public struct MountHistory {
       case .touched: .touch("a")
       case nil: nil
       }
-    let (node, user, name) = (
-      pick([0, 1]), pick([0, 1, 2]), fixed == nil ? pick(["a", "b"]) : "a"
-    )
+    let node = pick([0, 1])
+    let user = pick([0, 1, 2])
+    let name = fixed == nil ? pick(["a", "b"]) : "a"
     func reader(_ requests: Request...) -> [Step] {
       requests.map { .request($0, directory: directory, client: node, user: user) }
     }
@@ -214,10 +214,12 @@ public struct MountHistory {
       requests.map { .request($0, directory: directory, client: 1 - node, user: 0) }
     }
     let change = fixed ?? change(of: name)
-    let (open, throughNFS) = (reader(.open(name)), writer(.change(change)))
+    let open = reader(.open(name))
+    let throughNFS = writer(.change(change))
     let onServer = [Step.onServer(change, directory: directory, pausesMDS: false)]
     let unnoticed = [Step.onServer(change, directory: directory, pausesMDS: true)]
-    let (lock, write) = (reader(.toggleLock), writer(.open(name), .toggleLock))
+    let lock = reader(.toggleLock)
+    let write = writer(.open(name), .toggleLock)
     let (read, either) = (pick([[], reader(.read)]), pick([throughNFS, onServer]))
     var choices: [[[Step]]] = [
       [open, throughNFS], [open, onServer, read], [unnoticed, open, read],
@@ -286,7 +288,8 @@ extension MountHistory.Change {
   /// Makes the change in a local directory.
   public func apply(in directory: String) {
     func put(_ path: String) {
-      let (file, bytes) = (open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o755), contents)
+      let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o755)
+      let bytes = contents
       Glibc.write(file, bytes, bytes.count)
       close(file)
     }
@@ -303,7 +306,8 @@ extension MountHistory.Change {
     case .chgrp(let name): chown("\(directory)/\(name)", .max, MountHistory.users[2].gid)
     case .setfacl(let name):
       // user::rwx, user:4322:r-x, group::---, mask::r-x, other::---
-      let (user, none) = (MountHistory.users[2].uid, UInt32.max)
+      let user = MountHistory.users[2].uid
+      let none = UInt32.max
       let acl = [2, 0x7_0001, none, 0x5_0002, user, 0x0_0004, none, 0x5_0010, none, 0x0_0020, none]
       _ = clinux_setxattr("\(directory)/\(name)", "system.posix_acl_access", acl, 4 * acl.count, 0)
     }

@@ -64,7 +64,8 @@ public struct TestPKI: Sendable {
   private func make(
     alsoTrusting others: [NodeCertificate] = [], _ issue: (SigningRequest) throws -> NodeCertificate
   ) -> NodeCredentials {
-    let (key, credentials) = (NodeKey(), NodeCredentials())
+    let key = NodeKey()
+    let credentials = NodeCredentials()
     succeeding {
       try credentials.install(
         key: key, chain: [issue(SigningRequest(key))], roots: [authority.certificate] + others)

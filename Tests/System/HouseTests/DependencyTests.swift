@@ -96,7 +96,8 @@ import Testing
 
   /// The project's libraries that the code in a folder imports, directly or through others.
   private func closure(of folder: String) throws -> Set<String> {
-    var (found, pending) = (Set<String>(), [folder])
+    var found = Set<String>()
+    var pending = [folder]
     while let next = pending.popLast() {
       for name in try imports(in: next) {
         if let folder = libraries[name], found.insert(name).inserted { pending.append(folder) }

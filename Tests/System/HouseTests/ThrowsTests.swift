@@ -21,7 +21,9 @@ import Testing
   /// protocol requirement inherits its comment. It is recognized by a typed `throws` without any
   /// comment, or by a name from `Codable`.
   private func undocumented(_ lines: [Substring]) -> [Int] {
-    var (comment, isInProtocol, found) = ("", false, [Int]())
+    var comment = ""
+    var isInProtocol = false
+    var found = [Int]()
     for (index, line) in lines.enumerated() {
       let code = line.drop { $0 == " " }
       if code.hasPrefix("///") { comment += code }

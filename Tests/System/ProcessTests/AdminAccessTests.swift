@@ -35,7 +35,8 @@ extension ServiceTests {
     func localUsers() async throws {
       let (cluster, mds) = try await Cluster.startMDS()
       let peer = try await cluster.peer.start { $0.admin.listen = "0.0.0.0:9702" }
-      let (node, user) = (cluster.mdsNode, Self.asUser)
+      let node = cluster.mdsNode
+      let user = Self.asUser
       try await check(p2pnfs("map /large"), on: node, 0, "/large")
       let present = try await check(user + p2pnfs("map /large"), on: node, 1, "as root")
       let absent = try await check(user + p2pnfs("map /absent"), on: node, 1)
@@ -85,7 +86,8 @@ extension ServiceTests {
         $0.merge("admin.metrics_listen: 0.0.0.0:9700")
         $0.export.pseudo = "/hidden"
       }
-      let (node, address) = (cluster.stranger, cluster.mdsNode.address)
+      let node = cluster.stranger
+      let address = cluster.mdsNode.address
       try await node.inside {
         _ = try? RawClient(to: address, fromReservedPort: false).lookup("hidden")
       }
@@ -105,7 +107,9 @@ extension ServiceTests {
     @Test("over TLS, each token has only its rights, and SIGHUP replaces tokens and certificate")
     func tokensAndTLS() async throws {
       let cluster = try await Cluster.create()
-      let (node, address, folder) = (cluster.stranger, cluster.mdsNode.address, cluster.directory)
+      let node = cluster.stranger
+      let address = cluster.mdsNode.address
+      let folder = cluster.directory
       func shell(_ script: String) async throws {
         try await check(["sh", "-ec", "cd \(folder); \(script)"], on: node, 0)
       }

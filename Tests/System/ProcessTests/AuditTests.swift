@@ -32,7 +32,8 @@ extension ServiceTests {
     )
     func records() async throws {
       let cluster = try await Cluster.create()
-      let (local, stranger) = (cluster.peerNode, cluster.stranger)
+      let local = cluster.peerNode
+      let stranger = cluster.stranger
       try cluster.writeKeys([1], to: cluster.exportPath + "/secret", mode: 0)
       let mds = try await cluster.mds.start {
         $0.merge("log_level: error")

@@ -102,7 +102,8 @@ extension ProcessTests {
     @Test(
       "bad certificates and handshakes are closed, counted and logged once, and block no client")
     func badHandshakes() async throws {
-      let (cluster, pki) = (try await Cluster.create(), TestPKI())
+      let cluster = try await Cluster.create()
+      let pki = TestPKI()
       try provision(.mds, cluster, pki)
       let mds = try await cluster.mds.start()
       try provision(.peer, cluster, pki)
@@ -127,7 +128,8 @@ extension ProcessTests {
         try PeerReader(cluster, owner: "reader").readWhole()
         return connections.map { connection in
           // A TLS alert may precede the end of the stream.
-          var (byte, count) = (UInt8(0), 1)
+          var byte = UInt8(0)
+          var count = 1
           while count > 0 { count = recv(connection.descriptor, &byte, 1, 0) }
           return count == 0 || errno == ECONNRESET
         }
@@ -149,7 +151,9 @@ extension ProcessTests {
 
     @Test("SIGHUP replaces certificates and CAs, and keeps them if the new files are unusable")
     func reload() async throws {
-      let (cluster, old, new) = (try await Cluster.create(), TestPKI(), TestPKI())
+      let cluster = try await Cluster.create()
+      let old = TestPKI()
+      let new = TestPKI()
       try provision(.mds, cluster, old, lifetime: .seconds(-60))
       let mds = try await cluster.mds.start()
       try await eventually("the expiry is reported") {

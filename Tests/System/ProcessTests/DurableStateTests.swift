@@ -65,7 +65,8 @@ extension ServiceTests {
       let rogue = try await RogueMember.join(cluster)
       try await run("peers", "revoke", "rogue", at: first)
       let identities = try await first.get("/v1/identities")
-      let (policy, target) = (cluster.directory + "/policy.yml", peer.node.address)
+      let policy = cluster.directory + "/policy.yml"
+      let target = peer.node.address
       try cluster.write("placement: {fanout_cost: 7}\n", to: policy)
       try await run("pin", "/large", "--peers", target, "--background", at: first)
       try await run("apply", policy, "--for", "1s", program: "p2pnfs-tune", at: first)

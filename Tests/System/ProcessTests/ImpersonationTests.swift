@@ -76,7 +76,8 @@ extension ProcessTests {
     @Test("a member gets no clients by claiming their node's address or locality")
     func addressAndLocality() async throws {
       let cluster = try await Cluster.create()
-      let (address, victim) = (cluster.mdsNode.address, cluster.peerNode.address)
+      let address = cluster.mdsNode.address
+      let victim = cluster.peerNode.address
       let mds = try await cluster.mds.start {
         $0.localities = [victim + "/32": Locality(zone: "z", rack: "r", node: "victim")]
         $0.merge("{placement.max_distance: rack, peer_addresses: [\(victim)/32]}")

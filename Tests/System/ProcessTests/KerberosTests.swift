@@ -64,7 +64,8 @@ extension ServiceTests {
       let bed = try await RealmTestBed()
       try await bed.cluster.stranger.inside {
         let client = try RawClient(bed.connect(bed.alice))
-        let (file, directory) = (try client.open("krb5p/large"), try client.lookup("krb5p"))
+        let file = try client.open("krb5p/large")
+        let directory = try client.lookup("krb5p")
         #expect(try Data(client.read(file.handle, count: 1 << 20)) == Cluster.large.prefix(1 << 20))
         let cached = client.session.request(slot: 1, cachethis: true) {
           $0.append(PUTFH.self, PUTFH4args(object: file.handle))
@@ -135,9 +136,8 @@ extension ServiceTests {
     func flood() async throws {
       let bed = try await RealmTestBed()
       try await bed.cluster.stranger.inside {
-        let (client, attacker) = (
-          try RawClient(bed.connect(bed.alice)), try RawConnection(to: bed.mds)
-        )
+        let client = try RawClient(bed.connect(bed.alice))
+        let attacker = try RawConnection(to: bed.mds)
         _ = try GSSClient(
           server: KerberosRealm.service("mds"), cache: bed.bob, service: .RPC_GSS_SVC_NONE
         ) {
@@ -242,7 +242,8 @@ extension ServiceTests {
       try await bed.cluster.mds.start()
       let brief = try await bed.realm.tickets(of: "alice", for: ["mds"], options: "-l 8s")
       try await bed.cluster.stranger.inside {
-        let (expiring, connection) = (try bed.connect(brief), try RawConnection(to: bed.mds))
+        let expiring = try bed.connect(brief)
+        let connection = try RawConnection(to: bed.mds)
         connection.kerberos = try GSSClient(
           server: KerberosRealm.service("mds"), cache: large, service: .RPC_GSS_SVC_PRIVACY
         ) { credential, token in
@@ -337,7 +338,8 @@ extension ServiceTests {
     @Test("a peer cannot claim a user, or get a file that none of its clients has opened")
     func compromisedPeer() async throws {
       let bed = try await RealmTestBed()
-      let (cluster, rogue) = (bed.cluster, try await RogueMember.join(bed.cluster))
+      let cluster = bed.cluster
+      let rogue = try await RogueMember.join(bed.cluster)
       let (stolen, handle, change) = try await cluster.peerNode.inside {
         let reader = try RawClient(bed.connect(bed.alice), owner: "reader")
         let opened = try reader.open("krb5p/large")

@@ -65,7 +65,8 @@ extension ProcessTests {
 
     @Test("an NFS client's certificate from the cluster's own CA confers no membership")
     func clientCertificate() async throws {
-      let (cluster, pki) = (try await Cluster.create(), TestPKI())
+      let cluster = try await Cluster.create()
+      let pki = TestPKI()
       let tls = try pki.writeSiteFiles(in: cluster.directory, role: .mds, name: "mds")
       let mds = try await cluster.mds.start { $0.merge(tls) }
       let context = try #require(pki.client().context(for: .callServer))

@@ -187,7 +187,8 @@ extension ProcessTests {
 
     @Test("a node with a site certificate can be revoked, even if the MDS has never seen it")
     func siteCertificates() async throws {
-      let (cluster, pki) = (try await Cluster.create(), TestPKI())
+      let cluster = try await Cluster.create()
+      let pki = TestPKI()
       try cluster.mds.configuration.merge(
         pki.writeSiteFiles(in: cluster.directory, role: .mds, name: "mds"))
       try cluster.peer.configuration.merge(

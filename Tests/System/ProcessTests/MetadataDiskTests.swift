@@ -30,7 +30,8 @@ extension ProcessTests {
     @Test("with full disks, reads and new clients still work, and a restart loses nothing")
     func full() async throws {
       let cluster = try await Cluster.create()
-      let (export, state) = (cluster.exportPath, cluster.statePath)
+      let export = cluster.exportPath
+      let state = cluster.statePath
       let disks = try await MountNamespace(cluster)
       for (path, size) in [(export, "8m"), (state, "1m")] {
         try await disks.shell(

@@ -127,7 +127,8 @@ extension ServiceTests {
     @Test("p2pnfs bench measures reads directly from the MDS and through a peer")
     func bench() async throws {
       let cluster = try await Cluster.startWithToken()
-      let (node, host) = (cluster.mdsNode, cluster.mdsNode.address)
+      let node = cluster.mdsNode
+      let host = cluster.mdsNode.address
       let read = "p2pnfs bench read \(host) large --seconds 0.1 --json"
       let direct = try await node.tool(read)
       #expect(direct.status == 0, "\(direct.text)")

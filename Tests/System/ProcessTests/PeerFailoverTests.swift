@@ -56,7 +56,8 @@ extension ServiceTests {
       try await eventually("the grace period ends") {
         try await bed.openForWriting(at: server) == .NFS4_OK
       }
-      let (detail, before) = (try await bed.peer.peerDetail(), try await bed.fetchedBytes())
+      let detail = try await bed.peer.peerDetail()
+      let before = try await bed.fetchedBytes()
       #expect(detail.mds == server.node.address + ":2049" && detail.mds_epoch == epoch)
       let conflict = try await bed.outcome(at: server) {
         try $0.lock($0.open("writable/small", access: OPEN4.SHARE_ACCESS_BOTH), .WRITE_LT)

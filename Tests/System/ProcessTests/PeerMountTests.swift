@@ -133,7 +133,9 @@ extension ProcessTests {
     }
 
     private static func compare(_ cluster: Cluster, starting handles: [NfsFh4]) throws {
-      var (random, handles, statuses) = (SplitMix64(seed: 1), handles, Set<Nfsstat4>())
+      var random = SplitMix64(seed: 1)
+      var handles = handles
+      var statuses = Set<Nfsstat4>()
       let clients = try [true, false].map { isReserved in
         try [cluster.mdsNode, cluster.peerNode].map {
           try RawClient(to: $0.address, owner: "\(isReserved)", fromReservedPort: isReserved)
@@ -148,7 +150,8 @@ extension ProcessTests {
         ])
         let user = AuthsysParms(uid: random.pick(ids), gid: random.pick(ids), gids: [1001])
         let credential = random.pick([.none] + Array(repeating: user.credential, count: 9))
-        let (handle, pair) = (random.pick(handles), clients[random.pick([0, 0, 0, 0, 1])])
+        let handle = random.pick(handles)
+        let pair = clients[random.pick([0, 0, 0, 0, 1])]
         let expected = try send(request, on: handle, as: credential, by: pair[0])
         let actual = try send(request, on: handle, as: credential, by: pair[1])
         let context: Comment = "\(request) as \(user.uid):\(user.gid) on \(handle)"
@@ -221,7 +224,9 @@ extension ProcessTests {
         ]
       }
       let peer = try await cluster.peer.start()
-      let (node, user, name) = (cluster.peerNode, RawClient.root, Array("small".utf8))
+      let node = cluster.peerNode
+      let user = RawClient.root
+      let name = Array("small".utf8)
       let handle = try await cluster.stranger.inside {
         try RawClient(to: cluster.mdsNode.address).lookup(
           "small", in: Self.root(of: "env", cluster))
@@ -274,7 +279,8 @@ extension ProcessTests {
     @Test("a cold peer serves a mount that keeps all slots busy with random READs")
     func coldLoad() async throws {
       let cluster = try await Cluster.create()
-      let (node, file) = (cluster.peerNode, cluster.exportPath + "/random")
+      let node = cluster.peerNode
+      let file = cluster.exportPath + "/random"
       _ = try await node.run(["dd", "if=/dev/urandom", "of=\(file)", "bs=1M", "count=256"])
       try await Task.sleep(for: Cluster.settlingTime)
       _ = try await cluster.mds.start { $0.serveMetadata() }

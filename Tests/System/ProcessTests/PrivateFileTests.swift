@@ -34,7 +34,8 @@ private struct PrivateTestBed: Sendable {
       chmod(url.path, name.contains("secret") ? 0o600 : 0o644)
     }
     for name in ["export/home", "env/home"] { chmod(base + "/" + name, 0o700) }
-    let (mdsHost, peerHost) = (cluster.mdsNode.address, cluster.peerNode.address)
+    let mdsHost = cluster.mdsNode.address
+    let peerHost = cluster.peerNode.address
     var exports = [
       Export(path: base + "/export", pseudo: "/", isWritable: true, squash: .none),
       Export(path: base + "/env", pseudo: "/env", squash: .none, servesMetadata: true),
@@ -234,7 +235,8 @@ extension ProcessTests {
     @Test("a member gets a private listing only once one of its users may list it and reach it")
     func byClass() async throws {
       let bed = try await PrivateTestBed.start(servesPrivate: true)
-      let (cluster, mds) = (bed.cluster, bed.cluster.mdsNode.address)
+      let cluster = bed.cluster
+      let mds = bed.cluster.mdsNode.address
       try await eventually("the peer has the file, and therefore its directory") {
         try await Task.sleep(for: .milliseconds(200))
         _ = try? await cluster.peerNode.inside {
@@ -268,7 +270,8 @@ extension ProcessTests {
     @Test("with serve.private, only a grant or a warm job gets a member a private file")
     func withProof() async throws {
       let bed = try await PrivateTestBed.start(servesPrivate: true)
-      let (cluster, rogue) = (bed.cluster, bed.rogue)
+      let cluster = bed.cluster
+      let rogue = bed.rogue
       try await bed.run("warm", "/secret2", "/home", "/public")
       #expect(try bed.isOnDisk(bed.content("export/secret2")))
       #expect(try await bed.sources(of: bed.file("public")) == ["mds", "peer"])

@@ -37,7 +37,8 @@ extension ProcessTests {
     @Test("a peer is used only at addresses where it replies, and again when its port reopens")
     func firewall() async throws {
       let cluster = try await Cluster.create()
-      let (local, wrong) = (cluster.peerNode.address, cluster.stranger.address)
+      let local = cluster.peerNode.address
+      let wrong = cluster.stranger.address
       let mds = try await cluster.mds.start()
       let peer = try await cluster.peer.start { $0.advertise = [wrong, local] }
       #expect(try await selected(cluster) == ["\(local).8.1"])
@@ -151,7 +152,8 @@ extension ProcessTests {
     @Test("reloaded localities and max_distance apply to a running peer, and why explains them")
     func localities() async throws {
       let cluster = try await Cluster.create()
-      let (local, client) = (cluster.peerNode.address, cluster.stranger.address)
+      let local = cluster.peerNode.address
+      let client = cluster.stranger.address
       let mds = try await cluster.mds.start {
         $0.merge("placement.max_distance: rack")
         $0.localities = [local: Locality(rack: "one")]

@@ -29,7 +29,8 @@ extension ServiceTests {
     }
 
     private static func expectRefusalsAtPeer(_ cluster: Cluster, _ reader: PeerReader) throws {
-      let (handle, stateid) = (reader.handle, reader.stateid)
+      let handle = reader.handle
+      let stateid = reader.stateid
       // The later READs find the grant and the block in RAM.
       for _ in 0..<3 { #expect(try reader.read().count == 64) }
       let thief = RawClient(try unprivileged(to: cluster.peerNode), sharing: reader.atPeer)

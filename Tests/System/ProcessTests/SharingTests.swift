@@ -13,7 +13,8 @@ extension ProcessTests {
     @Test("status and why name the settings that a group-only tree lacks, until it has them")
     func groupOnly() async throws {
       let cluster = try await Cluster.create()
-      let (root, client) = (cluster.exportPath, cluster.peerNode.address)
+      let root = cluster.exportPath
+      let client = cluster.peerNode.address
       let script = "head -c 1M /dev/zero >file; chgrp 500 . file; chmod 2770 .; chmod 640 file"
       _ = try await cluster.mdsNode.run(["sh", "-c", "cd \(root); " + script])
       let mds = try await cluster.mds.start { $0.exports = [Export(path: root, isWritable: true)] }

@@ -14,7 +14,8 @@ struct StockClientSmokeTests {
   }
 
   private func run(_ cluster: Cluster) async throws {
-    let (node, root) = (cluster.nodes[0], cluster.exportPath)
+    let node = cluster.nodes[0]
+    let root = cluster.exportPath
     for (seed, name) in ["layout", "mounted", "killed"].enumerated() {
       try Noise.write(Self.fileBytes, seed: UInt64(seed), to: root + "/" + name)
     }
@@ -27,7 +28,8 @@ struct StockClientSmokeTests {
       ]
     }
     try await cluster.startPeers()
-    let (guest, peer) = (try await booted, try cluster.peers[0].daemon)
+    let guest = try await booted
+    let peer = try cluster.peers[0].daemon
     try await Task.sleep(until: settled)
     func digest(_ name: String) async throws -> String {
       try await node.run(["sh", "-c", "md5sum < \"$0\"", root + "/" + name])

@@ -52,7 +52,8 @@ extension WorkingClients {
     func writeHint() async throws {
       let cluster = try SharedCluster.get()
       try await configure(cluster, "anonuid: 0", "anongid: 0")
-      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
       let before = try await guest.operationCounts()
       try await guest.check("for n in $(seq 10); do echo $n > \(mountPoint)/hint$n; done")
       let after = try await guest.operationCounts()
@@ -93,7 +94,8 @@ extension WorkingClients {
       }
       let changed = ContinuousClock.now
       try await cluster.setGroupsOfMember(groups)
-      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
       let member = Guest.User(uid: 1234, gid: 1234, groups: groups)
       let folder = mountPoint + "/groups"
       try await configure(cluster)

@@ -132,7 +132,8 @@ extension WaitingClients {
     }
 
     private func failOverFiler(_ network: Network) async throws {
-      let (node, service) = (try await network.node("bed"), try network.reserveAddress())
+      let node = try await network.node("bed")
+      let service = try network.reserveAddress()
       let etcd = try await EtcdCluster.start(on: [node])
       defer { etcd.stop() }
       async let filerBoot = Filer(on: node, delegates: false)
@@ -193,7 +194,8 @@ extension WaitingClients {
     }
 
     private func moveVolume(_ network: Network) async throws {
-      let (node, service) = (try await network.node("bed"), try network.reserveAddress())
+      let node = try await network.node("bed")
+      let service = try network.reserveAddress()
       async let clientBoot = Guest.boot("client", on: node, userland: .whole)
       async let aBoot = Server("a", on: node, service: service, modules: ["loop"])
       let b = try await Server("b", on: node, service: service, modules: ["loop"])

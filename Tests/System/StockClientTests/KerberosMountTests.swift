@@ -191,7 +191,8 @@ extension WaitingClients {
 
     @Test("a failover keeps a lock and loses no change")
     func failover() async throws {
-      var (standby, etcd) = (Cluster.Server<MDSConfiguration>?.none, EtcdCluster?.none)
+      var standby = Cluster.Server<MDSConfiguration>?.none
+      var etcd = EtcdCluster?.none
       var address = ""
       defer { etcd?.stop() }
       try await KerberosTestBed.run { cluster, realm in

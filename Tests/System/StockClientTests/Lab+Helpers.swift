@@ -86,7 +86,8 @@ extension Guest.Job {
 extension Cluster {
   /// Sets up tlshd on the first client, with only the output of `p2pnfs tls`.
   func startTLSDaemon(on guest: Guest) async throws {
-    let (program, directory) = (try Daemon.program("p2pnfs"), network.directory + "/tls")
+    let program = try Daemon.program("p2pnfs")
+    let directory = network.directory + "/tls"
     let script = """
       mkdir "$1" && cd "$1" && "$0" tls ca --config ../mds.yml > ca.crt &&
       "$0" tls issue client1 --config ../mds.yml

@@ -39,7 +39,8 @@ extension WaitingClients {
     /// Reads a file through the first peer and keeps it open and locked until /tmp/NAME.go exists,
     /// then reports its content.
     private func hold(_ name: String, _ cluster: StockCluster) async throws -> Guest.Job {
-      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
       try await cluster.base.waitUntilRegistered(cluster.peers[0])
       let before = try await peer.readBytes()
       let job = try guest.start(
@@ -114,7 +115,8 @@ extension WaitingClients {
     @Test("a client reclaims its open and its read delegation")
     func reclaimed() async throws {
       let cluster = try SharedCluster.get()
-      let (job, guest) = (try await hold("held", cluster), cluster.guests[0])
+      let job = try await hold("held", cluster)
+      let guest = cluster.guests[0]
       let opens = try await guest.operationCounts()["OPEN"] ?? 0
       try await cluster.crashMDS()
       // This blocks until the client has finished reclaiming.
@@ -136,7 +138,8 @@ extension WaitingClients {
     @Test("if a file changes while the MDS is down, a client drops its data and keeps its lock")
     func changed() async throws {
       let cluster = try SharedCluster.get()
-      let (job, guest) = (try await hold("changed", cluster), cluster.guests[0])
+      let job = try await hold("changed", cluster)
+      let guest = cluster.guests[0]
       @Sendable func isLocked() async throws -> Bool {
         let command = #"grep "OFDLCK.*:$(stat -c %i changed) " /proc/locks || true"#
         return try await !cluster.onHost(command, in: "restart").isEmpty

@@ -228,7 +228,9 @@ private struct TestBed: HistoryTestBed {
   }
 
   private mutating func addClients(reading: String, writing: String) async throws {
-    let (mds, mirror, options) = (cluster.mds.node, paths.mirror, "vers=4.2,actimeo=0")
+    let mds = cluster.mds.node
+    let mirror = paths.mirror
+    let options = "vers=4.2,actimeo=0"
     mkdir(mirror, 0o755)
     for guest in guests {
       try await guest.mountFromPeer(mdsAddress, path: reading, at: "/mnt/env", options: options)
@@ -296,7 +298,8 @@ private struct TestBed: HistoryTestBed {
       if site == nil { pause(try cluster.mds.daemon, for: time) }
     case .pausePeer(let node, let time): pause(try cluster.peers[node].daemon, for: time)
     case .partition(let index, let time):
-      let (node, mds) = (cluster.nodes[index], mdsAddress)
+      let node = cluster.nodes[index]
+      let mds = mdsAddress
       try await node.setFirewall(input: ["ip saddr \(mds) drop"], output: ["ip daddr \(mds) drop"])
       after(time) { try await node.setFirewall() }
     }

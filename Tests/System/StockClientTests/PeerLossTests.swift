@@ -84,7 +84,8 @@ extension StockClients {
     @Test("a client continues after its connection to the MDS is briefly interrupted")
     func cut() async throws {
       let cluster = try SharedCluster.get()
-      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
       try await guest.dropCaches()
       let served = try await peer.readBytes()
       let expected = try await cluster.expected(Look.checksums)

@@ -364,7 +364,8 @@ extension StockClients {
       let cluster = try await prepare()
       try await cluster.onHost(
         "mkdir locked && cp tree/blocks locked/a.h5 && cp tree/blocks locked/b.h5")
-      let (guest, peer) = (try await referred(1, cluster), try await cluster.peer(1))
+      let guest = try await referred(1, cluster)
+      let peer = try await cluster.peer(1)
       try await guest.mount(cluster.mds.node.address, path: "/.direct/env", at: "/mnt/control")
       try await eventually("the peer has the directory") {
         try await guest.dropCaches()

@@ -51,7 +51,8 @@ extension StockClients {
       export.servesPrivate = true
       try await cluster.mds.apply { [export] in $0.exports.insert(export, at: 0) }
       try await cluster.peer(0)
-      let (mds, options) = (cluster.mds.node.address, "vers=4.2,actimeo=0")
+      let mds = cluster.mds.node.address
+      let options = "vers=4.2,actimeo=0"
       try await guest.mountFromPeer(mds, path: "/projects", at: "/mnt/peer", options: options)
       try await guest.mount(mds, path: "/.direct/projects", at: "/mnt/plain", options: options)
       return (cluster, guest)
@@ -59,7 +60,8 @@ extension StockClients {
 
     /// Waits until the peer answers a command of the member by itself.
     private func distribute(_ command: String, _ cluster: StockCluster) async throws {
-      let (peer, metric) = (try await cluster.peer(0), "p2pnfs_mount_forwarded_calls_total")
+      let peer = try await cluster.peer(0)
+      let metric = "p2pnfs_mount_forwarded_calls_total"
       try await eventually("the peer relays nothing", within: .seconds(60)) {
         try await cluster.guests[0].dropCaches()
         let before = try await peer.metric(metric)

@@ -41,7 +41,8 @@ extension WaitingClients {
     @Test("a program reads on while the peer is killed, hangs, restarts and drains")
     func continues() async throws {
       let cluster = try SharedCluster.get()
-      let (guest, node) = (cluster.guests[0], cluster.nodes[0])
+      let guest = cluster.guests[0]
+      let node = cluster.nodes[0]
       let peer = try await cluster.peer(0)
       try await guest.mount(cluster.mds.node.address, path: "/export", at: "/mnt/other")
       try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/env")
@@ -105,7 +106,8 @@ extension WaitingClients {
       try await cluster.peers[0].stop()
       try await cluster.mds.stop()
       try await cluster.mds.start { $0.leaseSeconds = 90 }
-      let (guest, peer) = (cluster.guests[0], try await cluster.peer(0))
+      let guest = cluster.guests[0]
+      let peer = try await cluster.peer(0)
       try await guest.mountFromPeer(cluster.mds.node.address, path: "/env", at: "/mnt/app")
       let start = "echo 3 > /proc/sys/vm/drop_caches; cd /mnt/app/app && ./cat data missing"
       try await eventually("the peer has cached the program") {
@@ -126,11 +128,13 @@ extension WaitingClients {
     @Test("a peer whose port 2049 is taken says so, and its clients use layouts")
     func portTaken() async throws {
       let cluster = try SharedCluster.get()
-      let (guest, node) = (cluster.guests[0], cluster.nodes[0])
+      let guest = cluster.guests[0]
+      let node = cluster.nodes[0]
       try await cluster.peers[0].stop()
       let other = try await node.inside {
         let other = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        var (address, on) = (sockaddr_in(), Int32(1))
+        var address = sockaddr_in()
+        var on = Int32(1)
         address.sin_family = sa_family_t(AF_INET)
         address.sin_port = UInt16(2049).bigEndian
         setsockopt(other, SOL_SOCKET, SO_REUSEADDR, &on, 4)

@@ -31,7 +31,8 @@ extension StockClients {
     @Test("a user without permission cannot read a file, whether or not it is cached")
     func mount() async throws {
       let cluster = try SharedCluster.get()
-      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
       let before = try await peer.readBytes()
       let expected = try await cluster.expected("md5sum first", in: "private")
       for _ in 0..<2 {
@@ -56,7 +57,9 @@ extension StockClients {
         contentsOf: URL(fileURLWithPath: cluster.exportPath + "/private/first"))
       let before = try await peer.status()
 
-      let (owner, minorversion, sequence) = (stolen.owner, stolen.minorversion, stolen.sequence)
+      let owner = stolen.owner
+      let minorversion = stolen.minorversion
+      let sequence = stolen.sequence
       let connection = try await cluster.nodes[1].connect(
         to: cluster.nodes[0].address, port: 2049)
       let outcomes = try await cluster.nodes[1].inside {

@@ -121,7 +121,8 @@ actor StockCluster {
     let options = wanted ?? mountedOptions[index] ?? "vers=4.2"
     if mountedOptions[index] == options { return guests[index] }
     if mountedOptions[index] != nil { try await unmount(index) }
-    let (guest, mds) = (guests[index], base.mds.node.address)
+    let guest = guests[index]
+    let mds = base.mds.node.address
     if mountsPeers {
       try await peer(index)
       try await guest.mountFromPeer(mds, path: "/export", at: mountPoint, options: options)
@@ -153,7 +154,8 @@ actor StockCluster {
   /// Creates a directory like ``makeFolder(_:)`` that belongs to the group of ``UserShell``.
   /// Others may read it only if peers would not serve its files otherwise.
   nonisolated func makeProject(_ name: String) throws -> (guest: String, host: String) {
-    let (paths, mode) = (try makeFolder(name), mountsPeers ? 0o2770 : 0o2775)
+    let paths = try makeFolder(name)
+    let mode = mountsPeers ? 0o2770 : 0o2775
     try FileManager.default.setAttributes(
       [.groupOwnerAccountID: UserShell.id, .posixPermissions: mode], ofItemAtPath: paths.host)
     return paths

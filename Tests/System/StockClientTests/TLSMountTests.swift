@@ -27,7 +27,8 @@ extension StockClients {
     /// Starts the peer and tlshd, once.
     private func prepare() async throws -> (StockCluster, Guest) {
       let cluster = try SharedCluster.get()
-      let (guest, directory) = (cluster.guests[0], cluster.network.directory + "/tls")
+      let guest = cluster.guests[0]
+      let directory = cluster.network.directory + "/tls"
       if FileManager.default.fileExists(atPath: directory) { return (cluster, guest) }
       try await cluster.peer(0)
       try await cluster.base.startTLSDaemon(on: guest)

@@ -46,7 +46,8 @@ import XDR
 
   /// Finds a message by adding one random word at a time, and taking back those that are invalid.
   private func invent(_ type: any XDRCodable.Type, seed: UInt64) -> String? {
-    var (random, bytes) = (SplitMix64(seed: seed), ByteBuffer())
+    var random = SplitMix64(seed: seed)
+    var bytes = ByteBuffer()
     for _ in 0..<2000 where bytes.readableBytes < 600 {
       let small = UInt32.random(in: 0...6, using: &random)
       bytes.writeInteger(

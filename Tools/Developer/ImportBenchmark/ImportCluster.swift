@@ -131,7 +131,8 @@ public struct ImportCluster: Sendable {
     let node = nodes[indices.upperBound - 1]
     let nodeCounters = try await node.counters()
     try originLog.take()
-    let (counters, cpuSeconds) = (try await origin.counters(), try mds.cpuSeconds())
+    let counters = try await origin.counters()
+    let cpuSeconds = try mds.cpuSeconds()
     let peerCPUSeconds = try peer?.cpuSeconds() ?? 0
     run.seconds = try await withThrowingTaskGroup(of: Duration.self) { group in
       for index in indices { group.addTask { try await client(index) } }

@@ -122,7 +122,8 @@ public struct ImportPlan: Sendable {
     guard let command = workload.companion else { return }
     var companion = workload
     companion.command = command
-    let (guest, directory) = (client.guest, "/mnt/companion")
+    let guest = client.guest
+    let directory = "/mnt/companion"
     try await guest.mount(origin.address, path: ImportCluster.exportPath, at: directory)
     _ = try guest.start(companion.script(in: directory, local: client.local), as: Self.user)
     try await guest.check("until [ -e /tmp/ready ]; do sleep 0.1; done")

@@ -169,7 +169,10 @@ final class RPCLog: Sendable {
       frame.dropFirst(offset).prefix(count)
     }
     func number(_ offset: Int, _ count: Int) -> Int { Int(Self.integer(field(offset, count))) }
-    let (ipv4, tcp, udp, syn) = (0x0800, 6, 17, 2)
+    let ipv4 = 0x0800
+    let tcp = 6
+    let udp = 17
+    let syn = 2
     guard number(12, 2) == ipv4 else { return }
     if number(23, 1) == udp { state.withLock { $0.traffic.datagramCount += 1 } }
     guard number(23, 1) == tcp else { return }

@@ -224,7 +224,8 @@ public final class Daemon: Sendable {
   /// Returns the CPU time of all threads since the daemon started, without rounding to clock ticks.
   /// - Throws: ``LabError`` if the daemon has exited.
   public func cpuSeconds() throws -> Double {
-    var (clock, time) = (clockid_t(), timespec())
+    var clock = clockid_t()
+    var time = timespec()
     guard clock_getcpuclockid(pid, &clock) == 0, clock_gettime(clock, &time) == 0 else {
       throw LabError("\(name) has exited", logTail: logTail)
     }

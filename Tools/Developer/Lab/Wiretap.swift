@@ -39,7 +39,8 @@ public final class Wiretap: Sendable {
   /// - Throws: ``LabError`` if the tap devices cannot be created or linked.
   public init(on node: Node, observer: @escaping @Sendable (ArraySlice<UInt8>) -> Void) async throws
   {
-    let (namespace, port) = (node.network.switchNamespace, node.port)
+    let namespace = node.network.switchNamespace
+    let port = node.port
     let inner = try await Network.inside(namespace) { try Tap(port + "in") }
     let outer = try await Network.inside(namespace) { try Tap(port + "out") }
     try await node.network.ip(

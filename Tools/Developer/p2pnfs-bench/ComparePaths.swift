@@ -173,12 +173,14 @@ private struct PathTestBed {
 
   /// Reads the file once, with a new client on a peer's node.
   private func read(at peer: Daemon, _ route: ReadLoad.Route) async throws -> ComparePaths.Pass {
-    let (file, isMount) = (paths.file, paths.isMount && route == .layout)
+    let file = paths.file
+    let isMount = paths.isMount && route == .layout
     let server = ServerAddress(host: (isMount ? peer : mds).node.address)
     let export = paths.isMount && !isMount ? "/.direct/export" : "/export"
     let process = ServerProcess(pid: peer.pid)
     let cpuSeconds = { try (peers + [mds]).map { try $0.cpuSeconds() }.reduce(0, +) }
-    let (before, threadsBefore) = (try cpuSeconds(), process.threads())
+    let before = try cpuSeconds()
+    let threadsBefore = process.threads()
     let seconds: Double = try await peer.node.inside {
       let load = try ReadLoad(
         path: export + "/d0/f0", route: isMount ? .direct : route, readBytes: 1 << 20,

@@ -34,7 +34,8 @@ struct FleetCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let (options, progress) = (self, ProgressLine())
+    let options = self
+    let progress = ProgressLine()
     try await report(json: json) {
       var metrics: [Metric] = []
       for part in options.only.map({ [$0] }) ?? Part.allCases {

@@ -24,7 +24,8 @@ struct FullCache {
     on network: Network, blockCount: Int, _ progress: ProgressLine
   ) async throws -> Metric {
     let cluster = try await Cluster(on: network, nodeCount: 1)
-    let (node, peer) = (cluster.nodes[0], cluster.peers[0])
+    let node = cluster.nodes[0]
+    let peer = cluster.peers[0]
     try Data(repeating: 7, count: 1 << 20).write(to: URL(filePath: cluster.exportPath + "/file"))
     let quotaBytes = max(64 << 20, 3 * blockCount * blockBytes)
     peer.configuration.cache.bytes = quotaBytes

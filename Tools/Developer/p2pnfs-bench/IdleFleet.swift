@@ -131,7 +131,8 @@ struct IdleFleet: Sendable {
     }
     let peer = try await session(of: "peer \(member.id)", on: connect())
     let closed = Netaddr4(netid: Netaddr4.tcp, addr: Array("\(host).0.9".utf8))
-    let (boot, label) = (UInt64.random(in: 1...(.max)), Array(name.utf8))
+    let boot = UInt64.random(in: 1...(.max))
+    let label = Array(name.utf8)
     _ = try await peer.call(
       REGISTER_DS.self,
       REGISTER_DS4args(

@@ -94,7 +94,8 @@ final class SoakTestBed: Sendable {
   }
 
   private func totals(_ sample: SoakSample) -> [SoakCheck] {
-    let (counts, revocations) = (tally.counts, sample.revocations)
+    let counts = tally.counts
+    let revocations = sample.revocations
     return [
       SoakCheck("files", "distinct files read", Double(plan.totalFiles), .number),
       SoakCheck("revocations", "revocations", Double(revocations), .number),
@@ -129,7 +130,8 @@ final class SoakTestBed: Sendable {
   }
 
   private func measure(_ tenth: Int, _ longLived: SoakClient) async throws -> [SoakTenth] {
-    let (start, visitsBefore) = (ContinuousClock.now, tally.counts.total)
+    let start = ContinuousClock.now
+    let visitsBefore = tally.counts.total
     let before = try await sample()
     var peaks = before.map(\.tables)
     func recordPeaks(_ samples: [SoakSample]) {

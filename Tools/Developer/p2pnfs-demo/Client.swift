@@ -108,7 +108,8 @@ actor OwnClient: Client {
       .map { Array($0) }
     let name = names.removeLast()
     let file = try await client.open(name, in: client.directory(names))
-    var (offset, isEqual) = (0, file.size == original.count)
+    var offset = 0
+    var isEqual = file.size == original.count
     while isEqual, offset < original.count {
       let data = try await withCheckedContinuation { done in
         client.read(file, at: UInt64(offset), count: Self.readBytes) { done.resume(returning: $0) }

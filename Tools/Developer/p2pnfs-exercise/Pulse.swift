@@ -22,7 +22,10 @@ struct Pulse: ParsableCommand {
     var buffer: UnsafeMutableRawPointer?
     guard posix_memalign(&buffer, 4096, Self.bytes) == 0 else { throw ExitCode(1) }
     let size = max(Self.bytes, Int(lseek(descriptor, 0, SEEK_END)))
-    var (reads, errors, longest, offset) = (0, 0, 0.0, 0)
+    var reads = 0
+    var errors = 0
+    var longest = 0.0
+    var offset = 0
     while access(until, F_OK) != 0 {
       let start = Self.now
       if pread(descriptor, buffer, Self.bytes, offset) < 0 { errors += 1 }

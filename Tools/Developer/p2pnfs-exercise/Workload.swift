@@ -307,7 +307,8 @@ private struct Worker: Sendable {
   private func run(_ command: [String]) throws -> Int {
     let arguments: [UnsafeMutablePointer<CChar>?] = command.map { strdup($0) } + [nil]
     defer { for argument in arguments { free(argument) } }
-    var (pid, status) = (pid_t(0), Int32(0))
+    var pid = pid_t(0)
+    var status = Int32(0)
     let code = posix_spawn(&pid, command[0], nil, nil, arguments, [nil])
     guard code == 0 else { throw Failure(code: code) }
     try require(waitpid(pid, &status, 0) == pid)

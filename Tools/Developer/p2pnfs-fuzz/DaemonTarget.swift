@@ -101,7 +101,8 @@ final class DaemonTarget {
   }
 
   private static func expand(_ payload: ByteBuffer, with values: [ByteBuffer]) -> ByteBuffer {
-    var (rest, result) = (payload, ByteBuffer())
+    var rest = payload
+    var result = ByteBuffer()
     while let word = rest.readInteger(as: UInt32.self) {
       if word >> 8 == 0xFF_FFF0 {
         result.writeImmutableBuffer(values[Int(word & 0xFF) % values.count])

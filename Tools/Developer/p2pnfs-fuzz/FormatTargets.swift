@@ -27,7 +27,9 @@ enum FormatTargets {
       settings: SwimPreset.lan.settings, now: .zero, random: &random)
     var view = AvailabilityView(local: 1)
     var pull: SyncPull?
-    var (rest, now, isValid) = (ByteBuffer(bytes: input), Instant.zero, false)
+    var rest = ByteBuffer(bytes: input)
+    var now = Instant.zero
+    var isValid = false
     while let (recipient, length) = rest.readMultipleIntegers(as: (UInt8, UInt8).self),
       let message = rest.readBytes(length: min(Int(length), rest.readableBytes))
     {

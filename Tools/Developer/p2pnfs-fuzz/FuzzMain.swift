@@ -56,7 +56,8 @@ struct FuzzError: Error, CustomStringConvertible {
     }
   #else
     static func main() throws {
-      let (target, files) = (try makeTarget(), CommandLine.arguments.dropFirst())
+      let target = try makeTarget()
+      let files = CommandLine.arguments.dropFirst()
       let valid = try files.count { try target(Array(Data(contentsOf: URL(filePath: $0)))) }
       print("\(files.count) inputs, \(valid) valid")
       guard valid > 0 else { throw FuzzError("no input is valid any more; update the corpus") }

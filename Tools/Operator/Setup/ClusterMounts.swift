@@ -103,7 +103,8 @@ public struct ClusterMounts: Sendable {
   }
 
   private func users() -> [String: [String]] {
-    let (table, local) = (Mount.all(of: "self"), local)
+    let table = Mount.all(of: "self")
+    let local = local
     var users: [String: [String]] = [:]
     for mount in local {
       let below = table.filter { $0.parent == mount.id && !contains($0.entry) }

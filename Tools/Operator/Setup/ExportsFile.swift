@@ -51,7 +51,8 @@ enum ExportsFile {
     for (index, line) in physical.enumerated() {
       if words.isEmpty { start = index + 1 }
       var continues = line.hasSuffix("\\")
-      var (word, isQuoted) = ("", false)
+      var word = ""
+      var isQuoted = false
       for character in String(line.dropLast(continues ? 1 : 0)) + " " {
         if character == "\"" {
           isQuoted.toggle()

@@ -70,7 +70,8 @@ public struct ExportsImport {
 
   /// Pads numbers, because exportfs reads `9.exports` before `10.exports`.
   private static func versionKey(_ name: String) -> String {
-    var (key, rest) = ("", name[...])
+    var key = ""
+    var rest = name[...]
     while let isNumber = rest.first?.isNumber {
       let run = rest.prefix { $0.isNumber == isNumber }
       key += String(repeating: "0", count: isNumber ? max(0, 20 - run.count) : 0) + String(run)
@@ -181,7 +182,8 @@ public struct ExportsImport {
     var earlier: [CIDR] = []
     for rule in rules {
       defer { earlier += rule.ranges }
-      let (entry, local) = (rule.entry, rule.entry.options.rights)
+      let entry = rule.entry
+      let local = rule.entry.options.rights
       var granted = shared
       granted.flags.isWritable = local.flags.isWritable
       let imposed = shared.sharedLines.filter { !local.sharedLines.contains($0) }

@@ -20,7 +20,8 @@ struct TreeSample {
   ) {
     self.export = export
     self.isFiler = isFiler
-    let (deadline, mode) = (ContinuousClock.now + timeLimit, LocalHost.status(of: export.path))
+    let deadline = ContinuousClock.now + timeLimit
+    let mode = LocalHost.status(of: export.path)
     var pending = [(path: "", isOpen: (mode?.st_mode ?? 0) & 0o111 == 0o111)]
     var remaining = entryLimit
     if let mode { testRoot(on: "", mode) }

@@ -61,7 +61,8 @@ struct CacheCommand: ParsableCommand {
       try Scenario.load(file: scenario)
     }
     let workload = Workload(loaded, seed: seed)
-    let (files, nodeCount) = (workload.files, loaded.peers.count)
+    let files = workload.files
+    let nodeCount = loaded.peers.count
     let blocks =
       epochs == nil
       ? Set(workload.plans.flatMap(\.blocks)).map(Int.init) : Array(0..<files.blockCount)

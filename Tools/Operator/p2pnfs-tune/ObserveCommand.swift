@@ -34,7 +34,8 @@ struct ObserveCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let (progress, interrupt) = (ProgressLine(), Interrupt())
+    let progress = ProgressLine()
+    let interrupt = Interrupt()
     let reads: LiveReads
     do {
       reads = try await LiveReads.follow(live, for: duration, progress, interrupt)

@@ -49,7 +49,8 @@ struct RecordCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile(path: file).check()
-    let (progress, interrupt) = (ProgressLine(), Interrupt())
+    let progress = ProgressLine()
+    let interrupt = Interrupt()
     let reads: LiveReads
     do {
       reads = try await LiveReads.follow(live, for: duration, progress, interrupt)

@@ -15,7 +15,8 @@ extension Manifest1 {
     let inner = boundaries.filter { (1..<plain.readableBytes).contains($0) }
     let edges = [0] + inner.prefix(partLimit - 1) + [plain.readableBytes]
     let sizes = zip(edges.dropFirst(), edges).map(-)
-    var (rest, lengths) = (plain, [Int]())
+    var rest = plain
+    var lengths = [Int]()
     for (position, size) in sizes.enumerated() {
       // Consecutive tiny files form one part.
       if position > 0, max(size, sizes[position - 1]) < leastPartBytes {
@@ -81,7 +82,8 @@ extension MemberCall {
     guard !block.manifest.parts.isEmpty, isPlain || !arguments.omitted.isEmpty,
       let plain = block.plain
     else { return block }
-    var (wanted, omitted) = (ByteBuffer(), Set(arguments.omitted))
+    var wanted = ByteBuffer()
+    var omitted = Set(arguments.omitted)
     for (position, bytes) in zip(UInt32(0)..., block.manifest.slices(of: plain))
     where omitted.remove(position) == nil { wanted.writeImmutableBuffer(bytes) }
     return Block1(index: block.index, compressing: wanted, manifest: block.manifest)

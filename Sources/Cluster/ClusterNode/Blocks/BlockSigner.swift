@@ -50,7 +50,8 @@ public struct BlockSigner: Sendable {
   ///
   ///     "p2pnfs manifest, 2" || file ID (16) || change (8) || the manifest up to its signature
   static func message(_ manifest: Manifest1, of version: FileVersion) -> [UInt8] {
-    var (buffer, unsigned) = (ByteBuffer(string: "p2pnfs manifest, 2"), manifest)
+    var buffer = ByteBuffer(string: "p2pnfs manifest, 2")
+    var unsigned = manifest
     buffer.writeMultipleIntegers(version.file.high, version.file.low, version.change)
     unsigned.signature = []
     buffer.writeImmutableBuffer(unsigned.xdr)

@@ -22,7 +22,8 @@ extension ClusterGossip {
     ]
     guard let node else { return families }
     let statistics = node.statistics
-    let (cipher, swim) = (statistics.cipher, statistics.swim)
+    let cipher = statistics.cipher
+    let swim = statistics.swim
     families += [
       .family(
         "gossip_datagrams_total", "UDP gossip datagrams.", .counter, "direction",

@@ -380,8 +380,11 @@ final class GossipCore {
     statistics.cipher = cipher.statistics
     statistics.swim = swim.statistics
     statistics.tableSizes = swim.tableSizes + cipher.tableSizes
-    let (statistics, record, health) = (statistics, swim.record, swim.localHealth)
-    let (pathCount, routeCount) = (paths.count, routes.count)
+    let statistics = statistics
+    let record = swim.record
+    let health = swim.localHealth
+    let pathCount = paths.count
+    let routeCount = routes.count
     shared.state.withLock {
       $0.pathCount = pathCount
       $0.routeCount = routeCount

@@ -142,7 +142,8 @@ public struct Exchange: Sendable {
     _ call: ExchangeCall, _ index: UInt32, from source: FetchSource, _ outcome: FetchOutcome,
     now: Instant
   ) -> [ExchangeDirective] {
-    let (chunk, key) = (call.chunk, BlockKey(version: call.chunk.version, index: index))
+    let chunk = call.chunk
+    let key = BlockKey(version: call.chunk.version, index: index)
     switch (outcome, source) {
     case (.arrived(let bytes), _): arrived(key, bytes: bytes, from: source, by: call, now: now)
     case (.corrupt, .peer(let member)):
@@ -489,7 +490,8 @@ public struct Exchange: Sendable {
     var held: [Upload] = []
     for upload in request.uploads(from: token, to: requester, isFar: neighborhood.isFar(requester))
     {
-      let (key, chunk) = (upload.key, tracker.chunk(of: upload.key))
+      let key = upload.key
+      let chunk = tracker.chunk(of: upload.key)
       if isHeld(key) {
         held.append(upload)
       } else if key.index >= request.file.blockCount || request.rank == .lowest

@@ -141,7 +141,8 @@ public struct Neighborhood: Sendable {
     guard members[id] != nil || id == origin else { return }
     if downloaders.set(slowDownloader, saidBy: id) { forgetTrackers() }
     guard var member = members[id] else { return }
-    let (previous, previousMost) = (weight(of: member), mostReceived)
+    let previous = weight(of: member)
+    let previousMost = mostReceived
     member.capacityBytesPerSecond = max(0, capacity)
     member.receivedBytesPerSecond = max(0, received)
     mostReceived = max(mostReceived, member.receivedBytesPerSecond)

@@ -54,7 +54,8 @@ struct MountExplainer {
     refusal: String?
   ) -> String {
     guard object.isExported(to: client.host) else { return "may not read it: \(Self.notExported)" }
-    let (tree, mayList) = (service.operations.fileSystem, Access4([.READ, .LOOKUP]))
+    let tree = service.operations.fileSystem
+    let mayList = Access4([.READ, .LOOKUP])
     let isListable: Bool
     do throws(Nfsstat4) {
       let rights = try tree.rights(to: object, in: directory, for: caller)

@@ -190,7 +190,8 @@ package final class NodeAuthority: IdentitySource {
   /// Records the peer of a new connection, so that it can be listed and revoked.
   package func opened(_ connection: RPCConnection) {
     guard let peer = connection.identity.member, peer.role == .peer else { return }
-    let (address, hasSiteCA) = (Self.address(of: connection), ca == nil)
+    let address = Self.address(of: connection)
+    let hasSiteCA = ca == nil
     let (isChanged, record) = state.withLock { state in
       state.presence.opened(connection, by: peer.id)
       if hasSiteCA, state.saved.table.records[peer.id] == nil {
@@ -308,7 +309,9 @@ package final class NodeAuthority: IdentitySource {
     guard id.rawValue != 0, id.rawValue != .max, id != credentials.local?.id,
       member != nil || digest == arguments.keyDigest
     else { throw JoinRefusal1.invalid }
-    let (settings, keys, address) = (live.settings.tls, self.keys, Self.address(of: connection))
+    let settings = live.settings.tls
+    let keys = self.keys
+    let address = Self.address(of: connection)
     let lifetime = arguments.isTemporary ? Self.temporaryLifetime : settings.lifetime
     let expiresAt = now + lifetime.components.seconds + 1
     let (name, replaced) = try state.withLock { state throws -> (String, [MemberID]) in
@@ -442,7 +445,8 @@ package final class NodeAuthority: IdentitySource {
   }
 
   private func end(_ node: String, by action: IdentityAction) -> [IdentityDocument] {
-    let (keys, now) = (self.keys, self.now)
+    let keys = self.keys
+    let now = self.now
     // A certificate may have no record: a site CA issued it, or state_dir was restored from a
     // backup. Only a site's IDs can be derived from names.
     var stranger: MemberIdentity?
@@ -503,7 +507,9 @@ package final class NodeAuthority: IdentitySource {
   }
 
   private func maintain() {
-    let (now, instant, identifiers) = (self.now, NIODeadline.now(), keys.codes(.identifier).values)
+    let now = self.now
+    let instant = NIODeadline.now()
+    let identifiers = keys.codes(.identifier).values
     let hasStepped = state.withLock { state in
       let previous = state.rotation
       state.rotation = previous.step(towards: state.saved.gossipKey)
@@ -540,7 +546,8 @@ package final class NodeAuthority: IdentitySource {
 
   private func enforce() {
     let hasChanged = state.withLock { state in
-      let (previous, excluded) = (state.excluded, state.saved.table.excluded)
+      let previous = state.excluded
+      let excluded = state.saved.table.excluded
       if !excluded.isSubset(of: previous) { state.saved.gossipKey = GossipKeyRotation.newKey() }
       state.excluded = excluded
       return excluded != previous

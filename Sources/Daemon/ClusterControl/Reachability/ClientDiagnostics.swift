@@ -96,7 +96,8 @@ package final class ClientDiagnostics: Sendable {
     replaced.withLock { replaced in
       while let oldest = replaced.oldest, oldest.value < horizon { replaced.removeOldest() }
     }
-    let (now, previous) = (clock.now, calls.withLock { $0 })
+    let now = clock.now
+    let previous = calls.withLock { $0 }
     guard now - previous.at >= .seconds(4) else { return }
     let clients = sessions.traffic.document(describe: Self.text).clients
     let counts = Dictionary(clients.map { ($0.address, $0.usage.requests) }, uniquingKeysWith: +)
@@ -129,7 +130,8 @@ package final class ClientDiagnostics: Sendable {
 
   package func observed(_ event: LayoutUsageEvent, of clientid: Clientid4) {
     guard let record = sessions.withTable({ $0.client(clientid) }) else { return }
-    let (subject, name) = (Self.text(record.address), Self.name(of: record))
+    let subject = Self.text(record.address)
+    let name = Self.name(of: record)
     switch event {
     case .readsWithoutLayouts:
       // Other clients may not implement pNFS at all. `p2pnfs clients` still shows them.

@@ -87,7 +87,8 @@ package final class DataServerProber: Sendable {
   package func tick() {
     let now = operations.currentTime
     let (counts, idle) = operations.withState { state -> ([UInt64: Int], Set<UInt64>) in
-      var (counts, idle) = ([UInt64: Int](), Set<UInt64>())
+      var counts = [UInt64: Int]()
+      var idle = Set<UInt64>()
       for (id, server) in state.devices.servers where server.isReachable {
         counts[id] = server.addresses.count
         if server.isIdle(since: now - ProbeSchedule.idleAfter) { idle.insert(id) }
@@ -121,7 +122,8 @@ package final class DataServerProber: Sendable {
     for target in state.withLock({ $0.isStopped ? [] : $0.schedule.start() }) {
       Task {
         let outcome = await probe(target)
-        let (isSettled, now) = (outcome != nil && outcome != .suspect, operations.currentTime)
+        let isSettled = outcome != nil && outcome != .suspect
+        let now = operations.currentTime
         state.withLock { $0.schedule.finished(target, isSettled: isSettled, now: now) }
         releaseIfDecided(target.server)
         startProbes()

@@ -173,7 +173,8 @@ package struct PeerReportTable: Sendable {
     forgetUnresponsive(now: now)
     // After a start, wait until all peers have had time to report.
     if now - start > silence {
-      let (versions, silence) = (BlockProtocol.versions, silence)
+      let versions = BlockProtocol.versions
+      let silence = silence
       protocolVersion =
         entries.values.lazy.filter { now - $0.heard <= silence }
         .compactMap { $0.report.protocolVersion }.filter(versions.contains)

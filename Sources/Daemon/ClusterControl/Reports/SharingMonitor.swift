@@ -23,7 +23,8 @@ package final class SharingMonitor: Sendable {
 
   /// Counts a COMPOUND that has ended. Call it on the thread that ran its last operation.
   package func record(_ work: MetadataOperations<PosixTree>.Work) {
-    let (caller, meter) = (work.run.caller, work.run.meter)
+    let caller = work.run.caller
+    let meter = work.run.meter
     guard meter.exportID != 0, caller.member == nil || caller.relay != nil,
       work.run.status != .NFS4ERR_DELAY, !work.isReferred, let object = work.object
     else { return }
@@ -152,7 +153,8 @@ package final class SharingMonitor: Sendable {
   package var summary: [(document: SharingDocument, problem: Problem?)] {
     let all = operations.fileSystem.registry.exports
     let exports = all.map { export in
-      let (definition, path) = (export.definition, export.definition.pseudo)
+      let definition = export.definition
+      let path = export.definition.pseudo
       var entry = SharingTable.Export(id: export.id, path: path)
       if definition.servesMetadata { entry.cured.insert(.noMetadata) }
       if definition.servesPrivateFiles { entry.cured.insert(.private) }
@@ -168,7 +170,8 @@ package final class SharingMonitor: Sendable {
   }
 
   package var metrics: [MetricFamily] {
-    var (ratios, problems) = ([MetricFamily.Sample](), [(String, Int)]())
+    var ratios = [MetricFamily.Sample]()
+    var problems = [(String, Int)]()
     for (export, problem) in summary {
       problems.append(("\(export.id)", problem == nil ? 0 : 1))
       var shares = [("change", "calls", export.changes)]

@@ -163,7 +163,8 @@ public struct FailoverRole: Service {
   }
 
   private func keepCheckingExports() async {
-    var (checked, due) = (settings.exports, KillTimer.now + Self.checkInterval)
+    var checked = settings.exports
+    var due = KillTimer.now + Self.checkInterval
     while (try? await Task.sleep(for: .milliseconds(250))) != nil {
       let exports = reloadedSettings.exports
       guard exports != checked || KillTimer.now >= due else { continue }

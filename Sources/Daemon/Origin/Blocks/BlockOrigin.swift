@@ -261,7 +261,8 @@ package final class BlockOrigin: MemberCallHandler {
 
   private func reportedCorrupt(_ call: MemberCall) {
     guard let arguments = try? REPORT_CORRUPT1args(xdr: call.body) else { return call.refuse() }
-    let (reportedCorrupt, reporter) = (arguments.member, call.member)
+    let reportedCorrupt = arguments.member
+    let reporter = call.member
     // Log once per reporter, which reports every block in flight. Ignore unknown members, so that
     // invented IDs cannot flood the log.
     let isMember = withExchange { $0.neighborhood.members[reportedCorrupt] != nil }
@@ -347,7 +348,8 @@ package final class BlockOrigin: MemberCallHandler {
       if block.bytes.readableBytes > 0 {
         export.uncompressedBytes.add(Int(block.uncompressedBytes))
       }
-      let (now, bytes) = (clock(), block.bytes.readableBytes)
+      let now = clock()
+      let bytes = block.bytes.readableBytes
       state.withLock { $0.exchange.sending(token, bytes: bytes, now: now) }
       promise.futureResult.whenComplete {
         self.sent(token, bytes: (try? $0.get()) == nil ? 0 : bytes)

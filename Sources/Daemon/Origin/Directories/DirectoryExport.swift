@@ -166,7 +166,8 @@ package final class DirectoryExport: Sendable {
   func object(_ name: ObjectName, isPatient: Bool = true) throws(OriginFailure) -> (
     ByteBuffer, PermissionClass
   ) {
-    let (key, head) = (name.key, current(name.directory))
+    let key = name.key
+    let head = current(name.directory)
     if let head, head.name.high == name.high, head.name.low == name.low,
       let object = head.snapshot.indexObject(part: name.part)
     {
@@ -337,7 +338,9 @@ package final class DirectoryExport: Sendable {
   private func build(_ name: ObjectName, head: DirectorySnapshot?) throws(OriginFailure)
     -> (ByteBuffer, PermissionClass)
   {
-    let (directories, now, key) = (operations.directories, operations.currentTime, name.key)
+    let directories = operations.directories
+    let now = operations.currentTime
+    let key = name.key
     if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .gone }
     // The object would describe a file as stable although its writer may still reclaim it.
     guard !operations.admission.mayReclaimLocks else { throw .gone }
@@ -602,7 +605,8 @@ package final class DirectoryExport: Sendable {
   /// Schedules a check of the objects that list a file, because a peer has an outdated version of
   /// it. May block.
   func suspect(file: NfsFh4) {
-    let (tree, mask) = (operations.fileSystem, Bitmap4(attributes: [FATTR4.FILEID]))
+    let tree = operations.fileSystem
+    let mask = Bitmap4(attributes: [FATTR4.FILEID])
     guard table.withLock({ !$0.distributed.isEmpty }),
       let fileid = try? tree.attributes(of: tree.objectUnchecked(file), mask: mask).fileid
     else { return }
@@ -681,7 +685,8 @@ package final class DirectoryExport: Sendable {
   /// - Parameter busy: the exports whose previous check is still running.
   func dueChecks(except busy: Set<UInt32> = []) -> [UInt32: Revalidator.Check] {
     readEvents()
-    let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
+    let now = operations.currentTime
+    let sweep = operations.directories.withLog { $0.sweepInterval }
     releaseLogged(now: now)
     suspect(takeRemounted())
     let due = table.withLock { table in

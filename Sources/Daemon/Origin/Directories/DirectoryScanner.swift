@@ -70,7 +70,8 @@ package struct DirectorySnapshot: Sendable {
   /// Returns the head of a large directory, or one of its shards; nil for any other part.
   func indexObject(part: UInt32) -> DirectoryObject? {
     guard var object = paged else { return nil }
-    let (index, pageCount) = (object.index, object.pages.count)
+    let index = object.index
+    let pageCount = object.pages.count
     let lastPart = pageCount + DirectoryObject.shardCount(pageCount: pageCount)
     guard part == 0 || part > pageCount && part <= lastPart else { return nil }
     func start(ofShard part: UInt32) -> Int {
@@ -219,7 +220,10 @@ package struct DirectoryScanner {
   private mutating func addPages(to object: inout DirectoryObject) throws(Failure) {
     let isCostly = revalidateTime.map { $0 < Self.rareCheckInterval } == true
     let limit = isCostly ? Self.remoteEntryLimit : Self.entryLimit
-    var (pages, index, count, previous) = ([UInt64](), [UInt64](), 0, UInt64(0))
+    var pages = [UInt64]()
+    var index = [UInt64]()
+    var count = 0
+    var previous = UInt64(0)
     try Self.attempt { () throws(Nfsstat4) in
       try inspector.list(after: 0) { name, cookie in
         if count == 0 { pages.append(previous) }
@@ -247,7 +251,8 @@ package struct DirectoryScanner {
     let isComplete = own.entry.flags.contains(.stable) && before.version == own.seen.version
     if !isComplete {
       // Without inotify, only the directory's own attributes reveal a change of its names in time.
-      let (id, now) = (before.fileid, operations.currentTime)
+      let id = before.fileid
+      let now = operations.currentTime
       guard directoryWatch != nil, operations.directories.withLog({ $0.isHot(id, now: now) }),
         !inspector.classes.isEmpty || (try? inspector.details(of: inspector.directory)) != nil
       else { throw .changing }
@@ -269,7 +274,8 @@ package struct DirectoryScanner {
       guard isComplete || !result.object.entries.isEmpty else { throw .changing }
     }
     if isComplete, try observe().version != before.version { throw .changing }
-    let (known, letters) = (Set(names.map(\.bytes)), UInt8(ascii: "a")...UInt8(ascii: "z"))
+    let known = Set(names.map(\.bytes))
+    let letters = UInt8(ascii: "a")...UInt8(ascii: "z")
     let swapped = names.lazy.map { $0.bytes.map { letters.contains($0 | 0x20) ? $0 ^ 0x20 : $0 } }
     // A peer compares bytes, but lookups ignore case on ext4 with `casefold` and on SMB shares.
     let other = swapped.first { [result] in
@@ -339,7 +345,8 @@ package struct DirectoryScanner {
   /// Returns the region of the directory. The first two levels below an export's root usually
   /// separate projects, and within a project its software from its results.
   private func region(of fileid: UInt64) -> PROXY_SYNC.Region {
-    let (now, fileids) = (operations.currentTime, [fileid, inspector.parentFileid ?? fileid])
+    let now = operations.currentTime
+    let fileids = [fileid, inspector.parentFileid ?? fileid]
     let isHot = operations.directories.withLog { log in fileids.contains { log.isHot($0, now: now) }
     }
     let levels = inspector.path.split(separator: UInt8(ascii: "/")).prefix(isHot ? .max : 2)
@@ -368,7 +375,9 @@ package struct DirectoryScanner {
 
   /// Reads one entry. It is stable unless its attributes may change unnoticed.
   private mutating func describe(_ name: Name) throws(Failure) -> Described {
-    let (inspector, tree, watch) = (inspector, tree, name.bytes.isEmpty ? nil : watch)
+    let inspector = inspector
+    let tree = tree
+    let watch = name.bytes.isEmpty ? nil : watch
     var added: InodeWatch.Watch?
     let (object, seen, attributes) = try Self.attempt { () throws(Nfsstat4) in
       let object = try inspector.object(named: name.bytes)

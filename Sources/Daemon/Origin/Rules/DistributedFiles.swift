@@ -71,7 +71,8 @@ public final class DistributedFiles: Sendable {
       loaded.apply(Distributed(id: 0, export: Self.anyExport, privateChange: 0))
     }
     if isValid {
-      var (count, unread) = (0, decoder.remainingBytes)
+      var count = 0
+      var unread = decoder.remainingBytes
       while let record = try? Distributed(from: &decoder) {
         loaded.apply(record)
         count = count + 1

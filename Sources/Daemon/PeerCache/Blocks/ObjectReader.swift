@@ -240,7 +240,8 @@ package final class ObjectReader: Sendable {
   ) {
     let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
     guard !missing.isEmpty else { return completion(.success(read)) }
-    let (first, pending) = (read.part(at: 0).index, TableLock<ObjectRead?>(read))
+    let first = read.part(at: 0).index
+    let pending = TableLock<ObjectRead?>(read)
     blocks.load(
       missing.map { first + UInt32($0) }, of: read.file
     ) { index, result in

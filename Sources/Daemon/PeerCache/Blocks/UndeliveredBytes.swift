@@ -35,7 +35,8 @@ struct UndeliveredBytes: Sendable {
     mutating func remove(_ bytes: Range<Int>) -> Int {
       var removed = 0
       for index in ranges.indices.reversed() where ranges[index].overlaps(bytes) {
-        let (range, common) = (ranges[index], ranges[index].clamped(to: bytes))
+        let range = ranges[index]
+        let common = ranges[index].clamped(to: bytes)
         removed += common.count
         let before = range.lowerBound..<common.lowerBound
         let after = common.upperBound..<range.upperBound

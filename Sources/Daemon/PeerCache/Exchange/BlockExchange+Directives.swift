@@ -116,7 +116,8 @@ extension BlockExchange {
       counters.fetchedBlockBytes.wrappingAdd(fetched.received.uncompressedBytes, ordering: .relaxed)
       counters.reusedBytes.wrappingAdd(
         max(0, block.uncompressedBytes - fetched.received.uncompressedBytes), ordering: .relaxed)
-      var (sender, byteCount) = (source, fetched.received.bytes)
+      var sender = source
+      var byteCount = fetched.received.bytes
       if let (lender, borrowedBytes) = fetched.borrowed {
         count(borrowedBytes, from: .peer(lender))
         if borrowedBytes > byteCount { sender = .peer(lender) }

@@ -83,7 +83,8 @@ package struct JobWorker: Sendable {
       done(held)
       return Outcome()
     case .pin, .unpin:
-      let (isPinned, size) = (action == .pin, Int(clamping: file.size))
+      let isPinned = action == .pin
+      let size = Int(clamping: file.size)
       let failure = try? await threads.runIfActive { () -> String? in
         if isPinned, store.pinnedBytes > quotaBytes / 2 - size {
           return "pinned files would exceed half of cache.bytes"

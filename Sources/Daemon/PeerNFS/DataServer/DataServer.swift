@@ -262,7 +262,8 @@ package final class DataServer: RPCService {
     let waiting = WaitingCall(call)
     mounts.gate.check(call.connection) { isOnNode in
       waiting.resume { [self] call in
-        let (caller, clientid) = (call.context.caller, call.context.requester.clientid)
+        let caller = call.context.caller
+        let clientid = call.context.requester.clientid
         guard let isOnNode else { return divert(&call, .fail(.NFS4ERR_DELAY)) }
         guard isOnNode, caller.member == nil else {
           mounts.counters.refused.add(1, ordering: .relaxed)
@@ -390,7 +391,8 @@ package final class DataServer: RPCService {
   private func grant(
     _ handle: NfsFh4, _ stateid: Stateid4, mountCookie: UInt64? = nil, _ context: inout Call.Context
   ) throws(Detour) -> Grant {
-    let (caller, now) = (context.caller, context.now)
+    let caller = context.caller
+    let now = context.now
     var key = GrantKey(
       client: context.requester.clientid, stateid: stateid.other, handle: handle,
       principal: caller.principal, isPrivileged: caller.isPrivileged)
@@ -518,9 +520,9 @@ package final class DataServer: RPCService {
     _ key: GrantKey, seqid: UInt32, for call: Call,
     _ resume: @escaping @Sendable (Result<ObjectRead?, Detour>) -> Void
   ) {
-    let (caller, hasLayout, connection) = (
-      call.context.caller, call.context.hasLayout, call.connection
-    )
+    let caller = call.context.caller
+    let hasLayout = call.context.hasLayout
+    let connection = call.connection
     let known = sessions.withTable { $0.client(key.client)?.owner }
     guard let owner = hasLayout ? known : try? known?.relayed(by: mounts.member) else {
       return resume(.failure(.fallBack(.noGrant)))

@@ -143,7 +143,9 @@ package final class Enrollment: Sendable {
       settings.advertise.isEmpty
       ? [listening?.hostAddress, connection.localAddress?.hostAddress].compactMap { $0 }
       : settings.advertise.map(\.address.host)
-    var (pause, attemptAt, wasDue) = (Duration.seconds(1), Instant.zero, false)
+    var pause = Duration.seconds(1)
+    var attemptAt = Instant.zero
+    var wasDue = false
     let isDue: @Sendable () -> Bool = { self.credentials.certificate?.needsRenewal == true }
     while !Task.isCancelled {
       try? await control.tick(every: .seconds(1)) { [wasDue, attemptAt] in

@@ -62,7 +62,8 @@ struct LeaderSearch: Sendable {
 
   private func poll(_ address: Endpoint, while isNeeded: () -> Bool) async -> LeaderContact? {
     let urgentUntil = MonotonicClock.now() + Self.urgentPeriod
-    var (backoff, random) = (Backoff(), SystemRandomNumberGenerator())
+    var backoff = Backoff()
+    var random = SystemRandomNumberGenerator()
     var (isAbsenceNews, isFailureNews) = (true, true)
     while !Task.isCancelled, isNeeded() {
       var pause = Self.interval * Double.random(in: 0.8...1.2)

@@ -38,7 +38,8 @@ extension MetadataClient {
       found = await search(configuration.addresses).run()
     }
     guard let leader = found else { throw CancellationError() }
-    let (previous, verdict) = (address, state.withLock { $0.epoch.admit(leader.trust.epoch) })
+    let previous = address
+    let verdict = state.withLock { $0.epoch.admit(leader.trust.epoch) }
     guard verdict != .outdated else { throw reject(leader) }
     state.withLock { $0.leader = leader }
     let isNew = verdict == .newer || leader.address != previous

@@ -87,7 +87,8 @@ final class MountOperations: Sendable {
         Fattr4().encode(to: &encoder)
       }
     case .OP_ACCESS:
-      let (wanted, file) = (try run.arguments(ACCESS.self).access, try file(&context))
+      let wanted = try run.arguments(ACCESS.self).access
+      let file = try file(&context)
       let supported = wanted.applicable(to: file.type)
       let granted = try access(to: file, includesWriting: true, &context)
       ACCESS4resok(supported: supported, access: supported.intersection(granted))
@@ -114,14 +115,16 @@ final class MountOperations: Sendable {
     case .OP_SEEK:
       let arguments = try run.arguments(SEEK.self)
       guard let data = try pinnedData(&context) else { throw .relay(.operation) }
-      let (size, isHole) = (UInt64(data.readableBytes), arguments.what == .NFS4_CONTENT_HOLE)
+      let size = UInt64(data.readableBytes)
+      let isHole = arguments.what == .NFS4_CONTENT_HOLE
       guard arguments.offset < size else { throw .fail(.NFS4ERR_NXIO) }
       encoder.bool(isHole)
       encoder.uint64(isHole ? size : arguments.offset)
     case .OP_LOCK, .OP_LOCKU, .OP_LOCKT:
       var decoder = run.decoder
       if opnum == .OP_LOCK, (try? LOCK4args(from: &decoder))?.reclaim == true {
-        let (handle, requester) = (try context.currentHandle(), context.requester)
+        let handle = try context.currentHandle()
+        let requester = context.requester
         let verdict = store.withTable { $0.pinned(handle, for: requester)?.open.verdict }
         // See `RelayedCompound.mayReclaim`. The MDS does not delay the statement that a file is
         // gone.
@@ -193,7 +196,8 @@ final class MountOperations: Sendable {
   /// admits the client but cannot provide the pinned version.
   private func pinned(_ context: inout Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
   {
-    let (handle, requester) = (try context.currentHandle(), context.requester)
+    let handle = try context.currentHandle()
+    let requester = context.requester
     guard let (open, pin) = store.withTable({ $0.pinned(handle, for: requester) }),
       !open.awaitsReclaim
     else { return nil }
@@ -251,7 +255,8 @@ final class MountOperations: Sendable {
     _ arguments: READDIR4args, _ run: CompoundRun, _ context: Call.Context,
     _ encoder: inout XDREncoder
   ) throws(Detour) {
-    let (mask, cookie) = (arguments.attrRequest, arguments.cookie)
+    let mask = arguments.attrRequest
+    let cookie = arguments.cookie
     guard mask.isSubset(of: ListedFile.attributeMask), arguments.cookieverf == 0 else {
       throw .relay(.operation)
     }
@@ -260,7 +265,8 @@ final class MountOperations: Sendable {
       guard head.isComplete else { throw .relay(.changed) }
       return (head, try view.directory(head.handle, part: head.part(after: cookie), context))
     }
-    let (entries, part) = (directory.entries, Int(directory.name.part))
+    let entries = directory.entries
+    let part = Int(directory.name.part)
     guard
       let start = cookie == (part == 0 ? 0 : head.pages[part - 1])
         ? 0 : entries.firstIndex(where: { $0.cookie == cookie }).map({ $0 + 1 })
@@ -425,9 +431,9 @@ final class MountOperations: Sendable {
 
   /// Decides what allows the caller to read the current file with a stateid.
   func authority(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour) -> Authority {
-    let (handle, clientid, now) = (
-      try context.currentHandle(), context.requester.clientid, context.now
-    )
+    let handle = try context.currentHandle()
+    let clientid = context.requester.clientid
+    let now = context.now
     let open = store.withTable { $0.open(stateid.other, of: clientid) }
     guard open?.key.handle ?? handle == handle else { throw .fail(.NFS4ERR_BAD_STATEID) }
     guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
@@ -461,7 +467,8 @@ final class MountOperations: Sendable {
   /// Returns the source for a READ under a grant.
   func source(_ grant: Grant, _ context: Call.Context) throws(Detour) -> ReadSource {
     // A directory object may already have shown the client a newer version than the MDS has seen.
-    let (file, now) = (grant.file, context.now)
+    let file = grant.file
+    let now = context.now
     let isAccepted = lease.withCache {
       $0.seen.accepts(file.version.change, of: file.id, remembers: true, now: now)
     }

@@ -71,7 +71,8 @@ package final class MountPort: Sendable {
   ///   - onSettled: called whenever the MDS has been told whether this peer accepts mounts.
   package func run(main: Int32?, onSettled: () -> Void) async {
     let lease = mounts.lease
-    var (node, hasTriedNode) = (Listening?.none, main != nil)
+    var node = Listening?.none
+    var hasTriedNode = main != nil
     var loopback: (listening: Listening, address: HostAddress)?
     var retryAt = Instant.zero
     func open(node wantsNode: Bool, loopback address: HostAddress?) async throws {

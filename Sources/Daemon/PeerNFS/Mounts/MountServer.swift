@@ -348,11 +348,13 @@ package final class MountServer: Sendable {
   /// - Parameter completion: called with false if the MDS is not reachable.
   func ask(_ question: ADMIT1args, for call: Call, completion: @escaping @Sendable (Bool) -> Void) {
     guard let relay = call.relay, relay.isConnected else { return completion(false) }
-    let (caller, epoch) = (call.context.caller, lease.withCache { $0.epoch })
+    let caller = call.context.caller
+    let epoch = lease.withCache { $0.epoch }
     _ = relay.send([question.xdr], to: .ADMIT, as: call.request.cred) { [lease] result in
       guard let response = try? result.get(), let verdict = try? ADMIT1res(xdr: response.results)
       else { return completion(false) }
-      let (sentAt, now) = (response.sentAt, MonotonicClock.now())
+      let sentAt = response.sentAt
+      let now = MonotonicClock.now()
       lease.withCache {
         $0.record(verdict, to: question, for: caller, epoch: epoch, sentAt: sentAt, now: now)
       }
@@ -405,7 +407,8 @@ package final class MountServer: Sendable {
   /// Loads all parts of a directory ahead of their first use. Not every directory has any.
   package func warm(_ directory: NfsFh4) async {
     await lease.catchUp()
-    var (part, lastPart) = (UInt32(0), 0)
+    var part = UInt32(0)
+    var lastPart = 0
     while part <= lastPart, !Task.isCancelled {
       if case .missing(let name) = lookup(directory, part: part) {
         await withCheckedContinuation { done in load(name) { done.resume() } }

@@ -125,7 +125,8 @@ package struct DirectoryCache: Sendable {
     sentAt: Instant, now: Instant
   ) {
     guard epoch == self.epoch else { return }
-    let (id, expected) = (verdict.permissionClass, question.permissionClass)
+    let id = verdict.permissionClass
+    let expected = question.permissionClass
     // Leave the calls to the MDS until the peer has an object with the new class.
     if id != expected, expected != 0 {
       verdicts[Question(caller: caller, permissionClass: expected)] =

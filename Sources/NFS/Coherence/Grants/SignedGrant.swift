@@ -73,7 +73,8 @@ package struct SignedGrant: Hashable, Sendable {
         as: (UInt64, UInt64, UInt32, UInt64, UInt64, UInt64, UInt32).self),
       marked == Self.marked(cookie), let code = bytes.readBytes(length: Self.codeBytes)
     else { return nil }
-    let (fields, file) = (handle.bytes.readableBytesView.prefix(Self.fieldBytes), NfsFh4(bytes))
+    let fields = handle.bytes.readableBytesView.prefix(Self.fieldBytes)
+    let file = NfsFh4(bytes)
     let message = Self.message(fields, file, registration, client, transport)
     guard isAuthentic(code, message) else { return nil }
     self.init(

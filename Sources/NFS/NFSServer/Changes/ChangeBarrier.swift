@@ -49,7 +49,8 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     if !isAdmitted { try admission.admitChange() }
     var begun = Change()
     var awaited: NfsFh4?
-    let (clientid, now) = (context.clientid, now())
+    let clientid = context.clientid
+    let now = now()
     let regular = objects.filter { $0.type == .NF4REG }
     let files = regular.flatMap { [$0.handle.detached()] + fileSystem.otherHandles(of: $0) }
     if withState({ state in
@@ -80,7 +81,9 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
   /// Recalls other clients' delegations on a file that is about to get an idle open.
   /// - Throws: NFS4ERR_DELAY until they have been returned.
   func recallClients(of object: FileSystem.Object, _ context: inout Context) throws(Nfsstat4) {
-    let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
+    let file = object.handle.detached()
+    let clientid = context.clientid
+    let now = now()
     let (isReady, directives) = withState {
       $0.delegations.recallClients(of: file, for: clientid, now: now, in: &$0.index)
     }
@@ -97,7 +100,8 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     _ object: FileSystem.Object, under stateid: Stateid4, isAdmitted: Bool = false,
     _ context: inout Context
   ) throws(Nfsstat4) {
-    let (file, clientid) = (object.handle, context.clientid)
+    let file = object.handle
+    let clientid = context.clientid
     let idle = withState {
       $0.opens.idle(under: stateid, clientid: clientid, file: file, locks: $0.locks, in: &$0.index)
     }
@@ -121,7 +125,8 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   private func recallWriter(of file: NfsFh4, _ context: inout Context) throws(Nfsstat4) {
-    let (clientid, now) = (context.clientid, now())
+    let clientid = context.clientid
+    let now = now()
     guard !withState({ $0.delegations.isClear(file, forReading: clientid, in: &$0.index) }) else {
       return
     }
@@ -139,7 +144,8 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
   /// client dropped before it completes.
   /// - Throws: NFS4ERR_DELAY if the change must be repeated before it is acknowledged.
   func confirmExclusive(with object: FileSystem.Object, _ context: inout Context) throws(Nfsstat4) {
-    let (file, clientid) = (object.handle, context.clientid)
+    let file = object.handle
+    let clientid = context.clientid
     guard withState({ $0.delegations.isAlone(clientid, with: file, in: $0.index) }) else {
       return endChange(of: try beginChange(of: [object], isAdmitted: true, &context))
     }

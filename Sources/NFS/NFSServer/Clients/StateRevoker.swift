@@ -56,7 +56,9 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
       if !isServed { refused.append((file, nil)) }
     }
     touched.formUnion(refused.map(\.file))
-    let (now, withdrawn, revoked) = (now(), refused, touched)
+    let now = now()
+    let withdrawn = refused
+    let revoked = touched
     issue(
       withState { state in
         var directives = state.grants.revokeAll(on: revoked, in: &state.index)

@@ -109,7 +109,9 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   private func viewOfWriter(
     of handles: [NfsFh4], _ context: inout Context
   ) throws(Nfsstat4) -> WriterView {
-    let (clientid, began, now) = (context.clientid, context.began, now())
+    let clientid = context.clientid
+    let began = context.began
+    let now = now()
     let written = handles.first { way in
       !withState { $0.delegations.isClear(way, forReading: clientid, in: &$0.index) }
     }

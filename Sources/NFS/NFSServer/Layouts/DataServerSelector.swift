@@ -53,7 +53,8 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// Whether any data server may serve an object's export to a caller.
   public func hasDataServer(for object: FileSystem.Object, caller: Caller) -> Bool {
     let generation = withState { $0.devices.choiceGeneration }
-    let (client, usesKerberos) = (location(of: caller.address), caller.usesKerberos)
+    let client = location(of: caller.address)
+    let usesKerberos = caller.usesKerberos
     return !ranked(for: object, client, usesKerberos: usesKerberos, at: generation).ranked.isEmpty
   }
 

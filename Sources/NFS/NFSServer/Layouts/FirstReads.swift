@@ -54,7 +54,8 @@ struct FirstReads: Sendable {
     }
     let id = FileID(hashing: file.bytes)
     let key = id.high ^ change &* 0x9e37_79b9_7f4a_7c15
-    var (isInRecent, isInPrevious) = (true, !previous.isEmpty)
+    var isInRecent = true
+    var isInPrevious = !previous.isEmpty
     for probe in 0..<UInt64(Self.probes) {
       let index = Int((key &+ probe &* (id.low | 1)) % UInt64(64 * recent.count))
       let bit: UInt64 = 1 << (index % 64)

@@ -44,7 +44,8 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Reports why no data server qualifies for a client, if an operator should act on the reason.
   func recordNoDataServer(_ context: Context) {
-    let (clientid, now) = (context.clientid, now())
+    let clientid = context.clientid
+    let now = now()
     let isOutside = selector.isOutsideLocalities(context.caller.address)
     let event = withState { state -> LayoutUsageEvent? in
       let restriction = state.layoutUsage[clientid]?.restriction
@@ -61,7 +62,9 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
     counters.read(byteCount, of: file)
     guard policy.grantsLayouts, size >= policy.minFileBytes else { return }
     if context.caller.usesKerberos { checkForStall(file, context) }
-    let (isSmall, clientid, now) = (size <= policy.firstReadBytes, context.clientid, now)
+    let isSmall = size <= policy.firstReadBytes
+    let clientid = context.clientid
+    let now = now
     let event = withState { state -> LayoutUsageEvent? in
       guard let hasRequested = state.layoutUsage[clientid]?.hasRequestedLayout else { return nil }
       guard hasRequested else {
@@ -85,7 +88,8 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
   /// Recalls the layout and withholds new ones if a Kerberos user's first READ arrives late at the
   /// MDS instead of at a healthy peer. That suggests that the user has no ticket for the peer.
   private func checkForStall(_ file: NfsFh4, _ context: Context) {
-    let (clientid, now) = (context.clientid, now())
+    let clientid = context.clientid
+    let now = now()
     guard let start = kerberosReaders.stallStart(context, now: now),
       let (address, recalls) = withState({
         $0.recallBypassedLayout(of: file, heldBy: clientid, since: start, now: now)

@@ -58,7 +58,8 @@ extension MetadataOperations {
       servers: servers.map { $0.multipathList(for: client.address) }, selected: index)
     neededBytes = UInt32(truncatingIfNeeded: device.xdr.readableBytes)
     guard neededBytes <= arguments.maxcount else { throw .NFS4ERR_TOOSMALL }
-    let (chosen, now) = (servers[index], now())
+    let chosen = servers[index]
+    let now = now()
     let isRemote =
       Ranking.distance(from: client, to: chosen.candidate).map { $0 > .sameNode } ?? true
     withState {

@@ -43,7 +43,8 @@ extension MetadataOperations {
 
   /// - Throws: NFS4ERR_BAD_STATEID unless the stateid is the client's layout of the current file.
   private func checkLayout(_ stateid: Stateid4, _ context: Context) throws(Nfsstat4) {
-    let (file, clientid) = (try context.object().handle, context.clientid)
+    let file = try context.object().handle
+    let clientid = context.clientid
     let stateid = try context.resolve(stateid)
     try withState { state throws(Nfsstat4) in
       try state.layouts.check(stateid, file: file, clientid: clientid)

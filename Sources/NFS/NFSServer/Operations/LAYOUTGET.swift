@@ -76,7 +76,8 @@ extension MetadataOperations {
     for file: NfsFh4, _ object: FileSystem.Object, _ version: ContentVersion, _ stateid: Stateid4,
     _ arguments: LAYOUTGET4args, _ context: Context, mayServe: Bool
   ) throws(Nfsstat4) -> (LayoutState, UInt32) {
-    let (clientid, now) = (context.clientid, now())
+    let clientid = context.clientid
+    let now = now()
     let (directives, noticed, wasRestricted) = withState {
       (
         $0.contentChanged(file, change: version.change, now: now), $0.devices.choiceGeneration,
@@ -85,7 +86,8 @@ extension MetadataOperations {
     }
     issue(directives)
     let usesKerberos = context.caller.usesKerberos
-    var (latest, isRestricted) = (noticed, wasRestricted)
+    var latest = noticed
+    var isRestricted = wasRestricted
     while true {
       let client = selector.location(of: context.caller.address, isRestricted: isRestricted)
       let (ranked, generation) =
@@ -142,7 +144,8 @@ extension MetadataOperations {
     for layout: LayoutState, _ object: FileSystem.Object, _ version: ContentVersion,
     _ stateid: Stateid4, _ context: Context
   ) throws(Nfsstat4) -> NfsFh4? {
-    let (file, reader) = (layout.file, context.clientid)
+    let file = layout.file
+    let reader = context.clientid
     // A signed grant names no principal, so it would be valid without Kerberos too.
     guard !context.caller.usesKerberos else { return nil }
     guard SignedGrant.prefixBytes + file.bytes.readableBytes <= NFS4.FHSIZE, version.hasName,

@@ -13,7 +13,8 @@ extension MetadataOperations {
       try permissions.checkDirectoryChange(in: directory, context)
     }
     defer { barrier.endChange(of: changed) }
-    let (name, caller) = (arguments.newname, context.caller)
+    let name = arguments.newname
+    let caller = context.caller
     let change = try once(.links(object.handle.detached()), name, in: directory, &context) {
       () throws(Nfsstat4) in
       try capabilities.namespace.link(object, as: name, in: directory, for: caller)

@@ -48,7 +48,9 @@ extension MetadataOperations {
         }
       try barrier.beginWriting(object, under: stateid, isAdmitted: arguments.reclaim, &context)
     }
-    let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
+    let file = object.handle.detached()
+    let clientid = context.clientid
+    let now = now()
     // Look now, because the descriptor that holds the locks can be open for writing itself. A
     // writer that comes later alters the change attribute.
     let hasWriter =

@@ -30,7 +30,8 @@ extension MetadataOperations {
       type: arguments.locktype, offset: arguments.offset, length: arguments.length)
     // During the grace period, a lock that is yet to be reclaimed may conflict.
     try admission.admitLockTest()
-    let (file, clientid) = (object.handle, context.clientid)
+    let file = object.handle
+    let clientid = context.clientid
     func owner(_ state: State) -> StateidOther? {
       state.locks.holder(clientid: clientid, owner: arguments.owner.owner, file: file)
     }

@@ -8,7 +8,8 @@ extension MetadataOperations {
     let request = try LockRequest(
       type: arguments.locktype, offset: arguments.offset, length: arguments.length)
     let stateid = try context.resolve(arguments.lockStateid)
-    let (file, clientid) = (object.handle, context.clientid)
+    let file = object.handle
+    let clientid = context.clientid
     let unlocked = try rangeLocks.withFile(file) { locks throws(Nfsstat4) in
       let (unlocked, owner, spans) = try withState { table throws(Nfsstat4) in
         let lock = try table.locks.find(stateid, clientid: clientid, file: file)

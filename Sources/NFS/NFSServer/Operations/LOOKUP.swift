@@ -21,7 +21,8 @@ extension MetadataOperations {
 
   /// Reports the first time that a client enters an export, because NFSv4 has no mount operation.
   func recordMount(of root: FileSystem.Object, _ name: Component4?, _ context: Context) {
-    let (id, clientid) = (root.exportID, context.clientid)
+    let id = root.exportID
+    let clientid = context.clientid
     guard id != 0, sessions.withTable({ $0.recordMount(of: id, by: clientid) }) else { return }
     serverState.events?.mounted(export: id, named: name, by: context.caller)
   }

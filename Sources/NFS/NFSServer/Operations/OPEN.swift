@@ -298,7 +298,8 @@ extension MetadataOperations {
   }
 
   private func reserveOpen(_ context: Context) throws(Nfsstat4) {
-    let (clientid, address) = (context.clientid, context.caller.address)
+    let clientid = context.clientid
+    let address = context.caller.address
     try withState { state throws(Nfsstat4) in
       state.index.clients.add(clientid, from: address)
       try state.opens.reserve(clientid, in: &state.index)
@@ -329,7 +330,8 @@ extension MetadataOperations {
   private func checkDelegation(
     _ stateid: Stateid4, on object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> Bool {
-    let (file, clientid) = (object.handle.detached(), context.clientid)
+    let file = object.handle.detached()
+    let clientid = context.clientid
     let resolved = try context.resolve(stateid)
     let use = try withState { state throws(Nfsstat4) in
       _ = try state.delegations.find(resolved, clientid: clientid, file: file, in: state.index)
@@ -379,7 +381,8 @@ extension MetadataOperations {
   private func openFile(
     _ found: Found, _ request: OpenRequest, owner: StateOwner4, _ context: Context
   ) throws(Nfsstat4) -> Opened {
-    let (object, caller) = (found.object, context.caller)
+    let object = found.object
+    let caller = context.caller
     if let file = found.file { return Opened(file: file, covers: request.access) }
     let held = withState { $0.opens.existing(object.handle, owner: owner, in: &$0.index) }
     var sparesPeers = false

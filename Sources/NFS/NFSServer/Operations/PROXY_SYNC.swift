@@ -11,7 +11,8 @@ extension MetadataOperations {
     guard cluster.member(on: context.ticket.connection) != nil else {
       throw .NFS4ERR_PERM
     }
-    let (clientid, address) = (context.clientid, context.caller.address)
+    let clientid = context.clientid
+    let address = context.caller.address
     let exports = fileSystem.metadataExports(forPeerAt: address)
     // A peer that may no longer serve any export must still acknowledge the log.
     guard !exports.isEmpty else {

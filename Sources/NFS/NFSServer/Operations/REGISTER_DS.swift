@@ -20,7 +20,8 @@ extension MetadataOperations {
   private func register(
     _ arguments: REGISTER_DS4args, _ context: inout Context
   ) throws(Nfsstat4) -> REGISTER_DS4resok {
-    let (caller, connection) = (context.caller, context.ticket.connection)
+    let caller = context.caller
+    let connection = context.ticket.connection
     guard let member = cluster.member(on: connection), member.role == .peer else {
       throw .NFS4ERR_PERM
     }

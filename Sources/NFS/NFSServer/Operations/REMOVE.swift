@@ -16,7 +16,9 @@ extension MetadataOperations {
     }
     defer { barrier.endChange(of: changed) }
     try permissions.checkRemovable(victim)
-    let (name, handle, caller) = (arguments.target, victim.handle.detached(), context.caller)
+    let name = arguments.target
+    let handle = victim.handle.detached()
+    let caller = context.caller
     // An exported NFS mount would otherwise move the file aside as if it were open.
     _ = consume victim
     let change = try once(.removes(handle), name, in: directory, &context) { () throws(Nfsstat4) in

@@ -10,7 +10,8 @@ extension MetadataOperations {
       try permissions.checkSetExtendedAttributes(of: object, context)
     }
     defer { barrier.endChange(of: changed) }
-    let (name, caller) = (arguments.name, context.caller)
+    let name = arguments.name
+    let caller = context.caller
     let change = try once(.removesAttribute, name, in: object, &context) { () throws(Nfsstat4) in
       try capabilities.xattrs.removeExtendedAttribute(name, of: object, for: caller)
     }

@@ -54,7 +54,8 @@ extension MetadataOperations {
       try barrier.beginWriting(object, under: stateid, &context)
       file = try resizable(object, stateid, context)
     }
-    let (mask, isOpen) = (arguments.objAttributes.attrmask, file != nil)
+    let mask = arguments.objAttributes.attrmask
+    let isOpen = file != nil
     let changed = try barrier.beginChange(of: [object], &context) { context throws(Nfsstat4) in
       try permissions.checkSetAttributes(mask, of: object, isOpen: isOpen, context)
     }
@@ -87,7 +88,8 @@ extension MetadataOperations {
     guard (try? FileAttributes(decoding: arguments.objAttributes)) != nil else {
       throw .NFS4ERR_BADXDR
     }
-    let (file, clientid) = (object.handle, context.clientid)
+    let file = object.handle
+    let clientid = context.clientid
     let stateid = try context.resolve(arguments.stateid)
     _ = try withState { state throws(Nfsstat4) in
       try state.delegations.find(stateid, clientid: clientid, file: file, in: state.index)

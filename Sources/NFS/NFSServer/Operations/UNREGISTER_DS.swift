@@ -5,7 +5,8 @@ extension MetadataOperations {
   func unregisterDs(
     _ arguments: UNREGISTER_DS4args, _ context: Context
   ) throws(Nfsstat4) -> Void4 {
-    let (clientid, now) = (context.clientid, now())
+    let clientid = context.clientid
+    let now = now()
     let directives = try withState { state throws(Nfsstat4) in
       try state.unregister(arguments.stateid, clientid: clientid, now: now)
     }

@@ -36,7 +36,8 @@ extension MetadataOperations {
     guard try admission.admitDelegation(isWriting: isWriting, context) else {
       return .noneExt(.resource(serverWillSignalAvail: false))
     }
-    let (file, clientid) = (object.handle.detached(), context.clientid)
+    let file = object.handle.detached()
+    let clientid = context.clientid
     if isWriting {
       // A write delegation needs the file opened for writing. Check first, so that this recalls
       // nothing.
@@ -74,7 +75,8 @@ extension MetadataOperations {
       sessions.withTable { $0.hasBackchannel(clientid) } && (isWriting || watched != nil)
     let others = fileSystem.otherHandles(of: object)
     request.isWriter = isWriting && others.isEmpty
-    let (wanted, call) = (request, CallID(context.ticket))
+    let wanted = request
+    let call = CallID(context.ticket)
     let address = context.caller.address
     let (delegation, isToBeKept) = withState { state in
       state.index.clients.add(clientid, from: address)

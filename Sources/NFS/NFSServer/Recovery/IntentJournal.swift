@@ -197,7 +197,8 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
   private static func observe(_ intent: Intent, in fileSystem: FileSystem) throws(Nfsstat4)
     -> Intent.Outcome
   {
-    var (entry, hasAttribute) = (FileSystem.Object?.none, false)
+    var entry = FileSystem.Object?.none
+    var hasAttribute = false
     do throws(Nfsstat4) {
       let object = try fileSystem.object(intent.object, for: intent.caller)
       if intent.effect == .addsAttribute || intent.effect == .removesAttribute {

@@ -167,14 +167,14 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   func reclaimDelegation(
     _ claimed: OpenDelegationType4, on object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> OpenDelegation4 {
-    let (client, isWriting) = (
-      try requestingClient(context.clientid), claimed == .OPEN_DELEGATE_WRITE
-    )
+    let client = try requestingClient(context.clientid)
+    let isWriting = claimed == .OPEN_DELEGATE_WRITE
     try recovery.admit(isWriting ? .reclaimDenial : .reclaim, by: client.key)
     guard object.type == .NF4REG else { throw .NFS4ERR_RECLAIM_BAD }
     guard hold(client, excludes: isWriting ? .opens : .nothing) else { throw .NFS4ERR_DELAY }
     let version = try fileSystem.version(of: try serverState.anyOpenFile(of: object, context))
-    let (file, clientid) = (object.handle.detached(), context.clientid)
+    let file = object.handle.detached()
+    let clientid = context.clientid
     let hasBackchannel = sessions.withTable { $0.hasBackchannel(clientid) }
     let (delegation, isToBeKept) = try withState { state throws(Nfsstat4) in
       state.index.clients.add(clientid, from: context.caller.address)

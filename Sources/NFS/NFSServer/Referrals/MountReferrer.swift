@@ -100,7 +100,8 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     to root: FileSystem.Object, from directory: FileSystem.Object,
     _ context: Context
   ) throws(Nfsstat4) -> Referral? {
-    let (address, now) = (context.caller.address, now())
+    let address = context.caller.address
+    let now = now()
     let key = Key(clientid: context.clientid, export: root.exportID)
     let previous = mounts.withLock { $0[key] }
     guard let paths = serverState.fileSystem.referralPaths(of: root, foundIn: directory) else {
@@ -178,7 +179,8 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   private func reason(for address: HostAddress, export: UInt32) -> UnreferredMount.Reason {
-    let (peers, node) = (cluster.peerAddresses, selector.location(of: address).locality)
+    let peers = cluster.peerAddresses
+    let node = selector.location(of: address).locality
     var local = peers.filter { $0 == address }
     if local.isEmpty, node.node != nil {
       local = peers.filter {

@@ -291,7 +291,9 @@ public final class SessionService: Sendable {
   public func performSessionOperation(
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ encoder: inout XDREncoder
   ) throws(OperationFailure) -> Bool {
-    let (caller, connection, now) = (run.caller, run.connection, now())
+    let caller = run.caller
+    let connection = run.connection
+    let now = now()
     let minorversion = run.minorversion
     switch opnum {
     case .OP_SEQUENCE:
@@ -354,7 +356,9 @@ public final class SessionService: Sendable {
   private func performDestroySession(
     _ run: inout CompoundRun, _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
-    let (ticket, connection, isLast) = (run.ticket, run.connection, run.isLastOperation)
+    let ticket = run.ticket
+    let connection = run.connection
+    let isLast = run.isLastOperation
     let caller = run.caller
     try run.run(DESTROY_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
       try self.checkAccess(of: caller, for: .session(arguments.sessionid))

@@ -36,7 +36,8 @@ struct OperationTable: Sendable {
   /// The operations that have occurred.
   var entries: [TrafficDocument.Operation] {
     (0..<OperationIndex.count).compactMap { row -> TrafficDocument.Operation? in
-      let (operation, measured) = (OperationIndex(value: row), latencies(row))
+      let operation = OperationIndex(value: row)
+      let measured = latencies(row)
       guard measured.count > 0 else { return nil }
       return TrafficDocument.Operation(
         name: operation.name, count: measured.count, errors: cells[row * width],

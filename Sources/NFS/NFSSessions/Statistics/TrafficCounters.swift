@@ -107,7 +107,8 @@ public final class TrafficCounters: Sendable {
         clients[address.unmapped, default: Client()].add(client.usage, at: client.lastNanoseconds)
       }
     }
-    let (sums, now) = (totals(paths: paths), monotonicNanoseconds())
+    let sums = totals(paths: paths)
+    let now = monotonicNanoseconds()
     var document = TrafficDocument()
     document.seconds = Double(now - beganNanoseconds) / 1e9
     document.operations = sums.operations.entries

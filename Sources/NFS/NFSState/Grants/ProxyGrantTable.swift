@@ -193,7 +193,8 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     of ended: [ProxyGrant], server: Clientid4, reader: Clientid4, isNamed: Bool,
     isDeferrable: Bool = false, in index: inout StateIndex<OpenFile>
   ) -> MetadataDirective {
-    let (files, stateids) = (Set(ended.map(\.file)), ended.map(\.stateid))
+    let files = Set(ended.map(\.file))
+    let stateids = ended.map(\.stateid)
     let id = nextRevocation
     nextRevocation += 1
     revocations[id] = PendingRevocation(

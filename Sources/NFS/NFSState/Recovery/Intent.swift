@@ -84,7 +84,8 @@ public protocol IntentStore: Sendable {
 extension IntentRecord: XDRCodable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     let isIntent = try decoder.bool()
-    let (call, position) = (try CallID(from: &decoder), try decoder.uint32())
+    let call = try CallID(from: &decoder)
+    let position = try decoder.uint32()
     let outcome: Intent.Outcome =
       switch try decoder.uint32() {
       case 0: .unknown

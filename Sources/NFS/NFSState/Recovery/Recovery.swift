@@ -78,7 +78,8 @@ public final class Recovery: Sendable {
   /// Whether a client held state when the server restarted and may still reclaim it.
   public func mayReclaim(_ client: ClientRecord) -> Bool {
     // This runs for every SEQUENCE, which is not a reclaim and must not extend the grace period.
-    let (now, key) = (now(), ReclaimKey(client))
+    let now = now()
+    let key = ReclaimKey(client)
     return ledger.withLock { ledger in
       ledger.advance(now: now)
       return (try? ledger.grace.admit(.reclaim, by: key)) != nil

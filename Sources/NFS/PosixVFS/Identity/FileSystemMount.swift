@@ -192,7 +192,8 @@ extension FileSystemMount {
     guard let stream = try? Linux.open([0x2e], in: root, flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     else { return kinds }
     var buffer = DirectoryBuffer()
-    var (isUnstable, sampled) = (false, 0)
+    var isUnstable = false
+    var sampled = 0
     while !isUnstable, sampled < 1024, (try? buffer.refill(stream)) == true {
       while let (name, inode) = buffer.next({ (isConsumed: true, result: ($0.nameBytes, $0.ino)) })
       {

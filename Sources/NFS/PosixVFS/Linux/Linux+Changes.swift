@@ -28,7 +28,8 @@ extension Linux {
     guard let file = try? createUnnamed(in: directory, mode: 0o600) else {
       return UInt64(Int64.max)
     }
-    var (taken, refused) = (Int64(0), Int64.max)
+    var taken = Int64(0)
+    var refused = Int64.max
     if (try? seek(file, to: refused)) != nil { return UInt64(refused) }
     while taken < refused - 1 {
       let middle = taken + (refused - taken) / 2

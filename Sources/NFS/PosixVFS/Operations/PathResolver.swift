@@ -44,7 +44,9 @@ public struct PathResolver: Sendable {
       path.split(separator: UInt8(ascii: "/")).map(Array.init).filter { $0 != [UInt8(ascii: ".")] }
     }
     var trail: [(name: [UInt8], object: PosixObject)] = [([], try resolver.root())]
-    var (rest, linkCount, export) = (names(Array(path.utf8))[...], 0, Export?.none)
+    var rest = names(Array(path.utf8))[...]
+    var linkCount = 0
+    var export = Export?.none
     while let name = rest.popFirst() {
       guard name != Array("..".utf8) else {
         if linkCount > 0,

@@ -69,7 +69,8 @@ package final class Visibility: Sendable {
   package func publicPath(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]?
   {
     guard case .file(let file) = object.backing else { return nil }
-    let (stamp, export) = (self.stamp, file.export)
+    let stamp = self.stamp
+    let export = file.export
     let status = try host.status(of: file.descriptor)
     let memo = object.visibility.withLock { $0 }
     if memo.stamp == stamp, memo.changed == status.changed { return memo.publicPath }
@@ -117,7 +118,8 @@ package final class Visibility: Sendable {
   /// - Parameter hint: see `publicPath`.
   package func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [Name] {
     guard case .file(let file) = object.backing else { return [] }
-    let (stamp, status) = (self.stamp, try host.liveStatus(of: object, file))
+    let stamp = self.stamp
+    let status = try host.liveStatus(of: object, file)
     let memo = object.visibility.withLock { $0 }
     if let known = memo.names, known.stamp == stamp, known.changed == status.changed,
       !known.list.isEmpty
@@ -152,7 +154,8 @@ package final class Visibility: Sendable {
   func classify(
     _ file: PosixObject.File, _ status: FileStatus, at path: [UInt8], for identity: CallerIdentity
   ) throws(Nfsstat4) -> (PermissionClass, isReachable: Bool) {
-    var (guards, isReachable) = (Set<UInt64>(), true)
+    var guards = Set<UInt64>()
+    var isReachable = true
     // Start at the top, because a filer may let only this user pass a guard.
     for above in Self.directories(above: path).reversed() {
       guard let opened = try open(above, in: file.export) else { throw .NFS4ERR_DELAY }
@@ -214,7 +217,8 @@ package final class Visibility: Sendable {
   /// Returns the distinct digests of a path's guards, sorted; nil if they cannot be read.
   package func guards(above path: [UInt8], in export: Export) throws(Nfsstat4) -> [UInt64]? {
     let stamp = self.stamp
-    var (unknown, guards) = ([Directory](), [UInt64]())
+    var unknown = [Directory]()
+    var guards = [UInt64]()
     for above in Self.directories(above: path) {
       let key = Directory(export: export.id, path: above)
       if let known = directories.withLock({ $0[key] }), known.stamp == stamp {

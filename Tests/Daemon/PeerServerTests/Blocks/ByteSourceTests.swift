@@ -127,7 +127,9 @@ import VFS
   @Test("a block that was read ahead from disk counts for the disk")
   func prefetchedFromDisk() async throws {
     try await RunningExchange.with(Self.script()) { running async throws in
-      let (mount, exchange, key) = (Mount(running), running.exchange, running.key(0))
+      let mount = Mount(running)
+      let exchange = running.exchange
+      let key = running.key(0)
       #expect(try await mount.read(0..<65_536) == SourceCounts(mds: 65_536))
       await running.eventually { exchange.store.heldKeys().contains(key) }
       exchange.memory.remove(key)
@@ -155,7 +157,8 @@ import VFS
   @Test("a block that a warm job has fetched is a cache hit")
   func warmed() async throws {
     try await RunningExchange.with(Self.script()) { running async throws in
-      let (mount, exchange) = (Mount(running), running.exchange)
+      let mount = Mount(running)
+      let exchange = running.exchange
       let worker = JobWorker(
         reader: mount.reader, exchange: exchange, store: exchange.store, threads: running.threads,
         quotaBytes: 64 << 20)

@@ -39,7 +39,8 @@ import Testing
     // The rules are unknown, then known, then changed by the time the peer checks its files.
     script.keepAnswers = [answer(0), answer(5), answer(6, forbidden: [Self.file.high])]
     try await keeping(script, interval: .milliseconds(1)) { running in
-      let (server, store) = (running.server, running.exchange.store)
+      let server = running.server
+      let store = running.exchange.store
       await running.eventually { server.seen.withLock { $0.keeps.count >= 6 } }
       let asked = server.seen.withLock { $0.keeps.prefix(6) }
       func held(_ rules: UInt64) -> KEEP1args {

@@ -10,7 +10,8 @@ import Testing
   func pages() async throws {
     var script = ScriptedServer.Script()
     for _ in 0..<5000 { script.content += 0..<251 }
-    let (offset, content) = (655_260, script.content)
+    let offset = 655_260
+    let content = script.content
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       let read = try await reader.read(

@@ -72,7 +72,8 @@ import Testing
   @Test("a peer lends data only to the member and for the digests that the MDS has signed")
   func loans() async throws {
     try await RunningExchange.with(Self.script()) { running in
-      let (exchange, secret) = (running.exchange, GrantSecret())
+      let exchange = running.exchange
+      let secret = GrantSecret()
       exchange.requester.loans.setSecret(secret)
       var digests: [[UInt8]] = []
       for index: UInt32 in [0, 1] {
@@ -183,7 +184,8 @@ import Testing
   @Test("a block evicted from disk is advertised until it is also evicted from RAM")
   func overflown() async throws {
     try await RunningExchange.with(Self.script()) { running in
-      let (exchange, key) = (running.exchange, running.key(0))
+      let exchange = running.exchange
+      let key = running.key(0)
       _ = try await running.fetch(0)
       await running.eventually { exchange.store.heldKeys() == [key] }
       exchange.hasLoaded.store(true, ordering: .releasing)

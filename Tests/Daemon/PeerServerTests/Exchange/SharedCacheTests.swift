@@ -72,7 +72,8 @@ private struct Bed {
   /// Reads and verifies files, or only 4 KiB at some offsets of each.
   func read(_ paths: [String], at offsets: [Int]? = nil, with client: RawClient) throws {
     for path in paths {
-      let (file, expected) = (try open(path, with: client), try #require(files[path]))
+      let file = try open(path, with: client)
+      let expected = try #require(files[path])
       let count = offsets == nil ? 256 << 10 : 4096
       for offset in offsets ?? Array(stride(from: 0, to: expected.count, by: count)) {
         let arguments = READ4args(
@@ -132,7 +133,8 @@ private struct Bed {
       try bed.settle()
       let client = try bed.mount(bed.cluster.peers[0])
       try bed.read(names.map { "a/env/" + $0 }, with: client)
-      let (stored, different) = (try bed.cache("live_bytes"), (256 << 10) + 12_000)
+      let stored = try bed.cache("live_bytes")
+      let different = (256 << 10) + 12_000
       #expect(
         try bed.sent { try bed.read(names.map { "b/copy/" + $0 }, with: client) } < different
           + 20_000)
@@ -147,7 +149,8 @@ private struct Bed {
     try await Bed.with { bed in
       try fill("a/env", in: &bed)
       try bed.settle()
-      let (client, paths) = (try bed.mount(bed.cluster.peers[0]), names.map { "a/env/" + $0 })
+      let client = try bed.mount(bed.cluster.peers[0])
+      let paths = names.map { "a/env/" + $0 }
       try bed.read(paths, with: client)
       for path in paths.dropLast() { chmod(bed.url(path).path, 0o444) }
       try bed.write("a/env/new", [1])

@@ -19,7 +19,8 @@ import Testing
     "a server without the certificate of the MDS is logged and retried, and gets no session",
     arguments: [false, true])
   func impostor(isPeer: Bool) async throws {
-    let (pki, group) = (TestPKI.shared, MultiThreadedEventLoopGroup.singleton)
+    let pki = TestPKI.shared
+    let group = MultiThreadedEventLoopGroup.singleton
     let server = ScriptedServer(script: ScriptedServer.Script())
     let listener = try await server.listen(
       on: group, as: isPeer ? pki.credentials(name: "other") : TestPKI().credentials(role: .mds))

@@ -37,7 +37,8 @@ import Testing
       )
       builder.append(PUTFH.self, PUTFH4args(object: directory))
       builder.append(REMOVE.self, REMOVE4args(target: Array("file".utf8)))
-      let (request, path) = (builder.finish(), cluster.directory.path + "/rw/file")
+      let request = builder.finish()
+      let path = cluster.directory.path + "/rw/file"
       var connection = client.connection
       for attempt in 0..<3 {
         try Data().write(to: URL(fileURLWithPath: path))
@@ -56,7 +57,8 @@ import Testing
   @Test("only the MDS refuses a change in a session that has ended, also after a peer's restart")
   func endedSession() async throws {
     try await withMount { cluster, first in
-      let (directory, peer) = (try first.lookup("rw"), cluster.peers[0])
+      let directory = try first.lookup("rw")
+      let peer = cluster.peers[0]
       try cluster.mds.restart()
       #expect(try nfsStatus { try first.lookup("rw") } == .NFS4ERR_BADSESSION)
       for restarts in [false, true] {
@@ -99,7 +101,8 @@ import Testing
   func drain() async throws {
     try await withMount { cluster, client in
       try Data([1]).write(to: URL(fileURLWithPath: cluster.directory.path + "/rw/file"))
-      let (file, peer) = (try client.open("rw/file"), cluster.peers[0])
+      let file = try client.open("rw/file")
+      let peer = cluster.peers[0]
       try cluster.wait(for: "a grant") {
         try client.read(file.handle, file.stateid) == [1]
           && peer.status().detail["grants"] == .int(1)

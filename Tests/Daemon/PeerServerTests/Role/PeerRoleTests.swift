@@ -286,7 +286,8 @@ import Testing
     script.content = [UInt8](repeating: 7, count: 1 << 20)
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
-      let (channel, whole) = (reader.connection.channel, UInt32(script.content.count))
+      let channel = reader.connection.channel
+      let whole = UInt32(script.content.count)
       try await channel.setOption(.socketOption(.so_rcvbuf), value: 64 << 10).get()
       #expect(try await reader.read(Self.routed, offset: 0, count: whole).status == .NFS4_OK)
       try await channel.setOption(.autoRead, value: false).get()

@@ -42,7 +42,8 @@ import Testing
     try peer.register(9)
     let reader = try TestClient(server, "reader")
     let other = try TestClient(server, "other")
-    let (file, root) = (server.tree.add("file"), try server.tree.root())
+    let file = server.tree.add("file")
+    let root = try server.tree.root()
     let open = try reader.open(file).stateid
     try peer.proxyOpen(try reader.layout(file, open).routed(), open, for: reader)
     _ = server.directives()

@@ -30,7 +30,9 @@ import Testing
 
   /// The operations that change the file, each sent by the writer.
   private var changes: [(String, () throws -> Void)] {
-    let (writer, file, root) = (writer, file, MemoryTree.rootObject)
+    let writer = writer
+    let file = file
+    let root = MemoryTree.rootObject
     return [
       ("OPEN for writing", { try writer.open(file, access: 2) }),
       ("OPEN that denies", { try writer.open(file, access: 3, deny: 2) }),

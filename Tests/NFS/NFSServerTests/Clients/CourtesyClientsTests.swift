@@ -125,7 +125,8 @@ import Testing
   @Test("courtesy ends when another client's open reaches the limit on state")
   func pressure() throws {
     let small = TestServer { $0.rememberedLimit = 40 }
-    let (first, file) = (try TestClient(small), small.tree.add("file", mode: 0o666))
+    let first = try TestClient(small)
+    let file = small.tree.add("file", mode: 0o666)
     try first.open(file, access: 3)
     small.pass(.seconds(91))
     small.operations.advanceTime()

@@ -45,7 +45,8 @@ import Testing
   @Test("a relayed client is offered no layouts")
   func layouts() throws {
     try TestClient(server, "peer").register(1)
-    let (client, file) = (try TestClient(server, relay: 7), server.tree.add("file"))
+    let client = try TestClient(server, relay: 7)
+    let file = server.tree.add("file")
     let mask = GETATTR4args(
       attrRequest: Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS, FATTR4.FS_LAYOUT_TYPES]))
     let reply = try client.run(GETATTR.self, mask, on: file)

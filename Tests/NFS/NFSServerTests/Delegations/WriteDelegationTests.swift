@@ -35,7 +35,8 @@ import Testing
   private func answer(size: UInt64, change: Changeid4) {
     var attributes = FileAttributes.size(size)
     attributes.change = change
-    let (said, now) = (attributes, server.now)
+    let said = attributes
+    let now = server.now
     server.send(
       server.operations.withState {
         $0.delegations.recordWriterReply(held, said, now: now, in: &$0.index)

@@ -97,7 +97,8 @@ import Testing
       default: try client.giveBack(file, first.delegationStateid)
       }
     }
-    let (handle, kept) = (file.handle, other.clientid)
+    let handle = file.handle
+    let kept = other.clientid
     #expect(server.operations.withState { $0.layouts.count } == 1)
     #expect(server.operations.withState { $0.layouts.layout(of: handle, heldBy: kept) } != nil)
   }

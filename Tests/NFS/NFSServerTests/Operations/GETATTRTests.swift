@@ -50,7 +50,8 @@ import Testing
   @Test("attributes of minor version 2 are unsupported in minor version 1")
   func minorVersions() throws {
     let client = try TestClient(server)
-    let (file, late) = (server.tree.add("file"), FATTR4.CHANGE_ATTR_TYPE)
+    let file = server.tree.add("file")
+    let late = FATTR4.CHANGE_ATTR_TYPE
     let mask = Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS, late])
     for (minorversion, isKnown) in [(UInt32(2), true), (1, false)] {
       client.minorversion = minorversion

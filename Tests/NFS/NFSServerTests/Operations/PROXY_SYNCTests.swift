@@ -45,7 +45,8 @@ import Testing
 
     /// Gives the peer its lease and the directory's object.
     func distribute() throws {
-      let (epoch, now) = (try sync().epoch, server.now)
+      let epoch = try sync().epoch
+      let now = server.now
       let fileids: Set = [directory.id, file.id, link.id]
       let isDistributed = directories.withLog {
         $0.beginBuild(of: 1, head: 1, epoch: epoch, version: 0, now: now)

@@ -20,7 +20,8 @@ import XDR
     let interlude = Mutex<ChangesTests.Late?>(nil)
 
     var inheritedIntents: [IntentRecord] {
-      var (decoder, records) = (XDRDecoder(bytes.withLock { $0 }), [IntentRecord]())
+      var decoder = XDRDecoder(bytes.withLock { $0 })
+      var records = [IntentRecord]()
       while let record = try? IntentRecord(from: &decoder) { records.append(record) }
       return records
     }

@@ -219,7 +219,8 @@ import Testing
 
   @Test("if the peer leaves after a referral, the MDS is the only location")
   func peerLeaves() throws {
-    let (peer, client) = (try peer(2), try client(2))
+    let peer = try peer(2)
+    let client = try client(2)
     #expect(getfh(client) == .NFS4ERR_MOVED)
     try peer.client.run(UNREGISTER_DS.self, UNREGISTER_DS4args(stateid: peer.registration))
     #expect(try attributes(client, FATTR4.FS_LOCATIONS).fsLocations?.locations == [Self.direct])

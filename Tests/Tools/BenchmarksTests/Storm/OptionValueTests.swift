@@ -38,7 +38,8 @@ import Testing
 
   @Test("the seed determines the start order")
   func order() {
-    let (pattern, peers) = (ArrivalPattern.stagger(seconds: 6), Array(1...16))
+    let pattern = ArrivalPattern.stagger(seconds: 6)
+    let peers = Array(1...16)
     let order = pattern.ordered(peers, seed: 1)
     #expect(order != peers && order.sorted() == peers)
     #expect(order == pattern.ordered(peers, seed: 1) && order != pattern.ordered(peers, seed: 2))

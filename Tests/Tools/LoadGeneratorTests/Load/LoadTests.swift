@@ -22,7 +22,8 @@ import Testing
   ) async throws -> LoadResult {
     let folder = try Folder()
     try folder.write(Pair.content, to: "copy")
-    let (path, port) = (folder.path + "/copy", pair.mds.port)
+    let path = folder.path + "/copy"
+    let port = pair.mds.port
     return try await withCheckedThrowingContinuation { continuation in
       Thread.detachNewThread {
         continuation.resume(

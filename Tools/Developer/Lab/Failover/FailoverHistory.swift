@@ -101,7 +101,8 @@ public struct FailoverHistory: Sendable {
   public func lostWrites(in pages: [String: [Int]]) -> [String] {
     operations.filter { operation in
       guard operation.error == 0 else { return false }
-      let (stored, value) = (pages[operation.file] ?? [], operation.value)
+      let stored = pages[operation.file] ?? []
+      let value = operation.value
       switch operation.kind {
       case .write: return (stored.min() ?? 0) < value
       case .append: return !stored.indices.contains(value - 1) || stored[value - 1] != value

@@ -50,7 +50,8 @@ final class FailoverServers {
   func leaders() async -> [Leader] {
     var found: [Leader] = []
     for (host, daemon) in daemons.enumerated() where daemon.isRunning {
-      let (start, candidate) = (recorder.now, Leader(host: host, pid: daemon.pid))
+      let start = recorder.now
+      let candidate = Leader(host: host, pid: daemon.pid)
       if candidate != frozen {
         guard await get("/readyz", from: host) != nil, daemon.pid == candidate.pid else { continue }
       }

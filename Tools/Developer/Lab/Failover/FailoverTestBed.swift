@@ -283,7 +283,8 @@ public final class FailoverTestBed {
       if try await isMet(leaders) { return leaders }
       try await Task.sleep(for: .milliseconds(100))
     }
-    let (violations, guests) = (Array(history.violations().prefix(10)), await clients.diagnostics())
+    let violations = Array(history.violations().prefix(10))
+    let guests = await clients.diagnostics()
     throw LabError(
       (["timed out: \(what())"] + violations).joined(separator: "\n"),
       logTail: servers.logTails + guests)

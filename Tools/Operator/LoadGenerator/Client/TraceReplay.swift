@@ -181,7 +181,8 @@ public struct TraceReplay {
     var data = ByteBuffer()
     let end = min(offset + UInt64(count), file.size)
     while offset + UInt64(data.readableBytes) < end {
-      let (start, rest) = (offset + UInt64(data.readableBytes), count - UInt32(data.readableBytes))
+      let start = offset + UInt64(data.readableBytes)
+      let rest = count - UInt32(data.readableBytes)
       let parts: [ByteBuffer]
       if usesLayouts {
         let reply: PnfsClient.ReadReply = try await withCheckedThrowingContinuation { waiter in

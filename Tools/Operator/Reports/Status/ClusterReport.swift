@@ -121,7 +121,8 @@ public struct ClusterReport: Sendable {
   private var metadata: [String] {
     let rates = document.rates
     guard rates.mountCalls > 0 else { return [] }
-    let (calls, forwarded) = (rates.mountCalls.rounded(.up), rates.forwardedCalls.rounded(.up))
+    let calls = rates.mountCalls.rounded(.up)
+    let forwarded = rates.forwardedCalls.rounded(.up)
     return [
       "Metadata on peers: \(Int(min(calls, 1e18))) calls/s, "
         + "\(Int(min(forwarded, 1e18))) calls/s forwarded to the MDS"

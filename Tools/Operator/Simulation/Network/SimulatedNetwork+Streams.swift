@@ -115,7 +115,8 @@ extension SimulatedNetwork {
     -> Int64
   {
     guard let cost = topology.nodes[Int(node)].processor else { return 0 }
-    let (link, time) = (firstProcessor + Int(node), cost[keyPath: work].wholeNanoseconds)
+    let link = firstProcessor + Int(node)
+    let time = cost[keyPath: work].wholeNanoseconds
     let start = max(now, links[link].reservedUntil)
     links[link].reservedUntil = start + time / Int64(cost.cores)
     if now >= cpuCountedFrom { traffic[Int(node)].cpuNanoseconds += time }
@@ -247,7 +248,8 @@ extension SimulatedNetwork {
       return transferNanoseconds(bytes, bytesPerSecond: links[Int(flow.link)].bytesPerSecond)
     }
     let connection = connections[Int(flow.connection)]
-    var (slot, messages) = (Int(connection.head), 0)
+    var slot = Int(connection.head)
+    var messages = 0
     while slot >= 0, envelopes[slot].end <= flow.forwarded + bytes {
       if envelopes[slot].end > flow.forwarded { messages += 1 }
       slot = Int(envelopes[slot].next)
@@ -283,7 +285,8 @@ extension SimulatedNetwork {
 
   /// Returns the receive progress from `source`, or nil if nothing has arrived.
   func heard(from source: Int, by destination: Int) -> Heard? {
-    var (last, byteCount) = (Int64(0), 0)
+    var last = Int64(0)
+    var byteCount = 0
     for channel in 0..<UInt8(PairTable.channelCount) {
       guard let index = pairs.find(Int32(source), Int32(destination), channel) else { continue }
       last = max(last, connections[Int(index)].lastHeard)

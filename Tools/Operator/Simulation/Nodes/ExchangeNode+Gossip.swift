@@ -60,7 +60,8 @@ extension ExchangeNode {
   /// Announces cache changes and load, as the daemons do twenty times per second.
   mutating func announce(_ context: inout Context) {
     context.setTimer(.news, after: AnnouncementBudget.interval)
-    let (now, memberCount) = (context.now, (gossip?.member?.swim.memberCount ?? 0) + 1)
+    let now = context.now
+    let memberCount = (gossip?.member?.swim.memberCount ?? 0) + 1
     let turn = gossip?.budget.tick(memberCount: memberCount, now: now)
     guard let (maySendDelta, isPeriodicWorkDue) = turn else { return }
     if maySendDelta,

@@ -336,7 +336,8 @@ public struct ExchangeNode: SimulatedNode {
     guard context.now - sampledAt >= Self.sampleInterval else { return }
     sampledAt = context.now
     let load = load(&context)
-    let (capacity, slowDownloader) = (Double(load.capacityBytesPerSecond), load.slowDownloader)
+    let capacity = Double(load.capacityBytesPerSecond)
+    let slowDownloader = load.slowDownloader
     let received = Double(load.receivedBytesPerSecond)
     let isNews =
       slowDownloader != reportedDownloader || received != reportedReceived
@@ -357,7 +358,8 @@ public struct ExchangeNode: SimulatedNode {
     let block = block(key)
     let isNew = !held[block]
     if sender == mds, cache != nil {
-      let (file, isHome) = (exchanged(key), home(of: Chunk(of: key)) == node)
+      let file = exchanged(key)
+      let isHome = home(of: Chunk(of: key)) == node
       cache?.fetched(key.index, of: file, isHome: isHome, now: context.now)
     }
     if isNew { keep(key, storedBytes, &context) }

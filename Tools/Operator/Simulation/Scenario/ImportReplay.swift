@@ -136,7 +136,8 @@ private struct ColdPeer {
   /// Loads a directory's object, and packs its small files as `DirectoryScanner` does.
   private mutating func load(directory: String) {
     guard blocks["directory " + directory] == nil else { return }
-    var (bytes, bundle) = (Self.entryBytes, "")
+    var bytes = Self.entryBytes
+    var bundle = ""
     for path in entries[directory] ?? [] {
       bytes += Self.entryBytes + path.utf8.count - directory.utf8.count
       bytes += trace.links[path]?.utf8.count ?? 0

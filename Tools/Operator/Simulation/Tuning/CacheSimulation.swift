@@ -78,7 +78,8 @@ public struct CacheSimulation {
   }
 
   private mutating func read(_ block: Int, by node: Int, now: Instant) {
-    let (file, bytes) = (exchanged(files.file(of: block)), files.uncompressedBytes(of: block))
+    let file = exchanged(files.file(of: block))
+    let bytes = files.uncompressedBytes(of: block)
     let key = BlockKey(version: file.version, index: UInt32(files.indexInFile(block)))
     guard caches[node]?.read(key, now: now) != true else { return counts.localBytes += bytes }
     let home = home(of: block, key)

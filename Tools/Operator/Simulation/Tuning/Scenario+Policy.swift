@@ -28,7 +28,8 @@ extension Workload {
     text: TraceText? = nil, every interval: Duration = .milliseconds(500),
     watch: (Cluster<ExchangeNode>) -> Void = { _ in }, part: (Double) -> Void = { _ in }
   ) -> (cluster: Cluster<ExchangeNode>, counters: StormCounters) {
-    var (peer, origin) = (Exchange.Settings(), OriginExchange.Settings())
+    var peer = Exchange.Settings()
+    var origin = OriginExchange.Settings()
     policy.apply(to: &peer)
     peer.tracker.chunkBlocks = chunkBlocks
     origin.tracker.chunkBlocks = chunkBlocks

@@ -353,7 +353,8 @@ final class CoherenceClient: CoherenceParty {
     _ finish: @escaping (ByteBuffer) -> Void, _ fallBack: @escaping () -> Void
   ) {
     let pending = Pending()
-    let (world, host) = (world, host)
+    let world = world
+    let host = host
     let completion = { (bytes: ByteBuffer?) in
       world.post(after: world.latency, on: host) {
         guard !pending.hasReply else { return }

@@ -24,7 +24,8 @@ struct CoherenceFailover {
   /// Makes the leader fail. It is fenced within a quarter of the NFS lease, as with the defaults.
   func begin() {
     guard host.isUp, !world.isCalm else { return }
-    let (delay, incarnation) = (world.duration(0...1250), host.incarnation)
+    let delay = world.duration(0...1250)
+    let incarnation = host.incarnation
     switch Int.random(in: 0..<3, using: &world.random) {
     case 0:
       world.note("the leader freezes")

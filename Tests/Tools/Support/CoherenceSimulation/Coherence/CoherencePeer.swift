@@ -266,7 +266,8 @@ final class CoherencePeer: CoherenceParty {
   }
 
   private func ask(_ read: CoherenceRead, _ key: GrantKey) {
-    let (mark, sentAt) = (grants.mark(), world.now)
+    let mark = grants.mark()
+    let sentAt = world.now
     session.call(
       { builder in
         builder.append(

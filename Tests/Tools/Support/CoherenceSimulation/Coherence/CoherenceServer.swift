@@ -134,7 +134,8 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
       }
       if isBound { return .existing }
     }
-    let (parameters, caller) = (session.parameters, session.caller)
+    let parameters = session.parameters
+    let caller = session.caller
     var random = world.random.split()
     let (made, dropped) = sessions.withTable { table -> (CREATE_SESSION4resok?, [ClientRecord]) in
       var made: CREATE_SESSION4resok?

@@ -194,7 +194,9 @@ final class CoherenceSession {
 
   private func transmit(_ call: Machine.Call) {
     guard let request = call.request, !request.isDone else { return }
-    let (connection, caller, sentAt) = (connection, caller, world.now)
+    let connection = connection
+    let caller = caller
+    let sentAt = world.now
     send(connection) { [weak self] server in
       let reply = server.reply(to: request.bytes, caller, connection: connection)
       self?.receive(connection) { self?.received(reply, to: call.sequence, sentAt: sentAt) }

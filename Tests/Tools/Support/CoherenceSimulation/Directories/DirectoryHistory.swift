@@ -129,7 +129,8 @@ public struct DirectoryHistory {
     seed: UInt64, flaw: DirectoryFlaw? = nil, log: ((String) -> Void)? = nil
   ) -> Outcome {
     let cast = Cast(seed: seed, flaw: flaw, log: log)
-    let (world, oracle) = (cast.world, cast.oracle)
+    let world = cast.world
+    let oracle = cast.oracle
     defer {
       // Break the reference cycles.
       world.end()
@@ -198,7 +199,8 @@ public struct DirectoryHistory {
     guard let session = world.pick(informed) else { return }
     world.note("\(session.host.name) reaches a deposed leader")
     cast.oracle.count(.deposedLeader)
-    let (disk, host) = (CoherenceDiskBox(), CoherenceHost("deposed leader"))
+    let disk = CoherenceDiskBox()
+    let host = CoherenceHost("deposed leader")
     disk.value.epoch = session.epoch.highest - 1
     let server = CoherenceServer(
       world, cast.tree, disk, host: host, leaseSeconds: CoherenceHistory.leaseSeconds)

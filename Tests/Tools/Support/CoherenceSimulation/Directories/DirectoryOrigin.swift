@@ -43,7 +43,8 @@ final class DirectoryOrigin {
   func object(
     _ name: ObjectName, of directory: UInt64, _ completion: @escaping (DirectoryObject?) -> Void
   ) {
-    let (directories, now) = (server.operations.directories, world.now)
+    let directories = server.operations.directories
+    let now = world.now
     let key = PROXY_SYNC.key(of: name.directory)
     releaseLogged()
     if let known = objects.first(where: { $0.name == name }) { return completion(known.object) }

@@ -89,7 +89,9 @@ final class DirectoryPeer: CoherenceParty {
     isSyncing = true
     isSyncWanted = false
     requestCount += 1
-    let (request, sentAt, resets) = (requestCount, now, follower.resets)
+    let request = requestCount
+    let sentAt = now
+    let resets = follower.resets
     let (epoch, position) = follower.acknowledged
     let arguments = PROXY_SYNC4args(
       epoch: epoch, position: position, state: .serving, leases: follower.wanted)
@@ -129,7 +131,8 @@ final class DirectoryPeer: CoherenceParty {
   }
 
   private func cached(_ id: UInt64) -> DirectoryCache.Lookup {
-    let (now, export) = (now, CoherenceTree.Object(id: id).exportID)
+    let now = now
+    let export = CoherenceTree.Object(id: id).exportID
     guard cache.exports?.contains(export) == true else { return .unavailable }
     let handle = CoherenceTree.Object(id: id).handle
     let result = DirectoryQuery(handle, arrival: now).decide(&cache, &follower, now: now)
