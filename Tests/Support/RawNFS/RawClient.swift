@@ -153,10 +153,8 @@ public final class RawClient: BlockingClient {
   /// Returns the arguments of an OPEN of an existing file that declines delegations.
   public func opening(_ name: String, access: UInt32 = OPEN4.SHARE_ACCESS_READ) -> OPEN4args {
     OPEN4args(
-      seqid: 0, shareAccess: access | OPEN4.SHARE_ACCESS_WANT_NO_DELEG,
-      shareDeny: OPEN4.SHARE_DENY_NONE,
-      owner: StateOwner4(clientid: clientid, owner: Array("owner".utf8)), openhow: .nocreate,
-      claim: .null(Array(name.utf8)))
+      .null(Array(name.utf8)), access: access | OPEN4.SHARE_ACCESS_WANT_NO_DELEG,
+      owner: StateOwner4(clientid: clientid, owner: Array("owner".utf8)))
   }
 
   /// Opens the file at a path, by default for reading.
@@ -205,11 +203,8 @@ public final class RawClient: BlockingClient {
   /// Locks a whole file, and returns the lock's stateid.
   @discardableResult
   public func lock(_ file: File, _ type: NfsLockType4, reclaims: Bool = false) throws -> Stateid4 {
-    let owner = OpenToLockOwner4(
-      openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
-      lockOwner: StateOwner4(clientid: clientid, owner: [1]))
-    let arguments = LOCK4args(
-      locktype: type, reclaim: reclaims, offset: 0, length: .max, locker: .openOwner(owner))
+    let owner = StateOwner4(clientid: clientid, owner: [1])
+    let arguments = LOCK4args(type, under: file.stateid, owner: owner, reclaims: reclaims)
     return try perform(LOCK.self, arguments, on: file.handle).lockStateid
   }
 
@@ -231,9 +226,7 @@ public final class RawClient: BlockingClient {
   /// Returns a read layout's device and the file as its data servers name it, or nil if the MDS
   /// grants no layout now.
   public func layout(of file: File) throws -> (file: File, device: Deviceid4)? {
-    let arguments = LAYOUTGET4args(
-      signalLayoutAvail: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ, offset: 0,
-      length: .max, minlength: 0, stateid: file.stateid, maxcount: 4096)
+    let arguments = LAYOUTGET4args(reading: file.stateid, minlength: 0)
     do {
       let segment = try perform(LAYOUTGET.self, arguments, on: file.handle).layout.first
       guard let layout = try segment.map({ try NfsvFileLayout4(xdr: $0.content.body) }),

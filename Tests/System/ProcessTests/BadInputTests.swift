@@ -1,6 +1,7 @@
 import ClusterWire
 import Glibc
 import Lab
+import NFSClient
 import NFSv4
 import NIOCore
 import NodeIdentity
@@ -68,12 +69,7 @@ extension ProcessTests {
         },
         compound {
           $0.append(PUTFH.self, PUTFH4args(object: handle))
-          $0.append(
-            LAYOUTGET.self,
-            LAYOUTGET4args(
-              signalLayoutAvail: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ,
-              offset: 0,
-              length: .max, minlength: 4096, stateid: stateid, maxcount: 4096))
+          $0.append(LAYOUTGET.self, LAYOUTGET4args(reading: stateid))
         },
         compound { $0.append(REGISTER_DS.self, RawClient.registration(at: "10.77.0.9")) },
         compound {

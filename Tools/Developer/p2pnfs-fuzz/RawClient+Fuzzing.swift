@@ -1,4 +1,5 @@
 import ClusterWire
+import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -70,9 +71,7 @@ extension RawClient {
     let blockFile = BlockFile1(
       fh: file, change: try change(of: file), size: UInt64(FuzzCluster.fileBytes),
       blockBytes: 256 << 10)
-    let arguments = OPEN4args(
-      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ, shareDeny: OPEN4.SHARE_DENY_NONE,
-      owner: StateOwner4(clientid: clientid, owner: [1]), openhow: .nocreate, claim: .fh)
+    let arguments = OPEN4args(.fh, owner: StateOwner4(clientid: clientid, owner: [1]))
     // Earlier inputs may have left state that conflicts with the open or the layout.
     let stateid = (try? perform(OPEN.self, arguments, on: file).stateid) ?? .anonymous
     let layout = try? layout(of: (file, stateid))

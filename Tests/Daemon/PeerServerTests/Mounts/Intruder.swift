@@ -248,8 +248,6 @@ final class Intruder {
     let mask = Bitmap4(attributes: [FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.MODE])
     var open = pick([mount, client]).opening(name, access: pick([1, 1, 3]))
     open.claim = pick([open.claim, .fh, .previous(.OPEN_DELEGATE_NONE)])
-    let locker = OpenToLockOwner4(
-      openSeqid: 0, openStateid: stateid, lockSeqid: 0, lockOwner: open.owner)
     // A peer can answer the first group by itself.
     if chance(2) {
       return pick([
@@ -277,10 +275,7 @@ final class Intruder {
         .init(stateid: stateid, offset: 0, stable: .UNSTABLE4, data: ByteBuffer(bytes: bytes))),
       Operation(
         OPEN_DOWNGRADE.self, .init(openStateid: stateid, seqid: 0, shareAccess: 1, shareDeny: 0)),
-      Operation(
-        LOCK.self,
-        .init(
-          locktype: .READ_LT, reclaim: false, offset: 0, length: .max, locker: .openOwner(locker))),
+      Operation(LOCK.self, LOCK4args(.READ_LT, under: stateid, owner: open.owner)),
       Operation(LOCKT.self, .init(locktype: .READ_LT, offset: 0, length: .max, owner: open.owner)),
       Operation(
         LOCKU.self,

@@ -51,6 +51,9 @@ final class RawMount: BlockingClient, HistoryClient {
   /// The file that is open in each directory.
   private var files: [Int: OpenState] = [:]
 
+  private var owner: StateOwner4 { StateOwner4(clientid: client.clientid, owner: [UInt8(user)]) }
+  private var lockType: NfsLockType4 { isWriter ? .WRITE_LT : .READ_LT }
+
   init(
     _ export: String, from server: InProcessNode, in cluster: InProcessCluster, writes: Bool = false
   ) throws {
@@ -234,11 +237,8 @@ final class RawMount: BlockingClient, HistoryClient {
   }
 
   private func opening(_ claim: OpenClaim4) -> OPEN4args {
-    var arguments = client.opening(
-      "", access: isWriter ? OPEN4.SHARE_ACCESS_BOTH : OPEN4.SHARE_ACCESS_READ)
-    arguments.claim = claim
-    arguments.owner.owner = [UInt8(user)]
-    return arguments
+    let access = isWriter ? OPEN4.SHARE_ACCESS_BOTH : OPEN4.SHARE_ACCESS_READ
+    return OPEN4args(claim, access: access | OPEN4.SHARE_ACCESS_WANT_NO_DELEG, owner: owner)
   }
 
   private func open(
@@ -308,12 +308,7 @@ final class RawMount: BlockingClient, HistoryClient {
   }
 
   private func lock(_ state: OpenState, reclaims: Bool = false) throws {
-    let owner = OpenToLockOwner4(
-      openSeqid: 0, openStateid: state.stateid, lockSeqid: 0,
-      lockOwner: StateOwner4(clientid: client.clientid, owner: [UInt8(user)]))
-    let arguments = LOCK4args(
-      locktype: isWriter ? .WRITE_LT : .READ_LT, reclaim: reclaims, offset: 0, length: .max,
-      locker: .openOwner(owner))
+    let arguments = LOCK4args(lockType, under: state.stateid, owner: owner, reclaims: reclaims)
     state.lock = try call(LOCK.self, arguments, on: state.handle).lockStateid
   }
 
@@ -321,8 +316,7 @@ final class RawMount: BlockingClient, HistoryClient {
     guard let lock = state.lock else { return }
     state.lock = nil
     let arguments = LOCKU4args(
-      locktype: isWriter ? .WRITE_LT : .READ_LT, seqid: 0, lockStateid: lock, offset: 0,
-      length: .max)
+      locktype: lockType, seqid: 0, lockStateid: lock, offset: 0, length: .max)
     let unlocked = try call(LOCKU.self, arguments, on: state.handle).lockStateid
     // Linux ignores the result.
     _ = try nfsStatus { try call(FREE_STATEID.self, .init(stateid: unlocked), on: nil) }

@@ -1,5 +1,6 @@
 import Foundation
 import InProcessCluster
+import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -147,11 +148,8 @@ import Testing
     try await withMount { cluster, client in
       try cluster.put([1], at: "rw/file")
       func lock(_ type: NfsLockType4, _ file: RawClient.File) throws {
-        let locker = OpenToLockOwner4(
-          openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
-          lockOwner: StateOwner4(clientid: 0, owner: [1]))
-        let arguments = LOCK4args(
-          locktype: type, reclaim: false, offset: 0, length: 1, locker: .openOwner(locker))
+        let owner = StateOwner4(clientid: 0, owner: [1])
+        let arguments = LOCK4args(type, under: file.stateid, owner: owner, length: 1)
         _ = try client.perform(LOCK.self, arguments, on: file.handle)
       }
       let file = try client.open("rw/file")
