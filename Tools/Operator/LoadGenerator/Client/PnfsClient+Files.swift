@@ -62,13 +62,6 @@ extension PnfsClient {
   /// The attributes that a stock client requests with OPEN on a pNFS server.
   public static let asked = revalidated.union(Bitmap4(attributes: [FATTR4.MDSTHRESHOLD]))
 
-  /// Returns the LAYOUTGET arguments for a whole-file read layout.
-  public static func layoutget(_ stateid: Stateid4) -> LAYOUTGET4args {
-    LAYOUTGET4args(
-      signalLayoutAvail: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ,
-      offset: 0, length: NFS4.UINT64_MAX, minlength: 4096, stateid: stateid, maxcount: 4096)
-  }
-
   /// Opens a file for reading: SEQUENCE PUTFH OPEN GETFH ACCESS GETATTR LAYOUTGET.
   /// - Parameters:
   ///   - name: the file's name in `directory`.
@@ -85,16 +78,12 @@ extension PnfsClient {
     let recalls = state.withLock { $0.layouts.recalledCount }
     return try await mds.session.call(as: identity.user) { builder in
       builder.append(PUTFH.self, PUTFH4args(object: directory))
-      builder.append(
-        OPEN.self,
-        OPEN4args(
-          seqid: 0, shareAccess: access, shareDeny: OPEN4.SHARE_DENY_NONE,
-          owner: owner, openhow: .nocreate, claim: .null(name)))
+      builder.append(OPEN.self, OPEN4args(.null(name), access: access, owner: owner))
       builder.append(GETFH.self, Void4())
       builder.append(ACCESS.self, ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE]))
       builder.append(
         GETATTR.self, GETATTR4args(attrRequest: wantsLayout ? Self.asked : Self.revalidated))
-      if wantsLayout { builder.append(LAYOUTGET.self, Self.layoutget(.current)) }
+      if wantsLayout { builder.append(LAYOUTGET.self, LAYOUTGET4args(reading: .current)) }
     } read: { [self] results throws(CompoundError) in
       _ = try results.next(PUTFH.self)
       let open = try results.next(OPEN.self)

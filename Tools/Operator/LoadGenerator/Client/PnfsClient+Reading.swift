@@ -74,7 +74,7 @@ extension PnfsClient {
     mds.session.submit(
       ClientSession.Request(credential: identity.user) { builder in
         builder.append(PUTFH.self, PUTFH4args(object: file.handle))
-        builder.append(LAYOUTGET.self, Self.layoutget(stateid))
+        builder.append(LAYOUTGET.self, LAYOUTGET4args(reading: stateid))
       } completion: { result in
         let outcome = Self.second(PUTFH.self, LAYOUTGET.self, of: result)
         let now = NIODeadline.now()

@@ -139,7 +139,7 @@ public struct MetaLoad: Sendable {
       builder.append(ACCESS.self, ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE]))
       builder.append(GETATTR.self, GETATTR4args(attrRequest: PnfsClient.revalidated))
       if kind == .openLayout {
-        builder.append(LAYOUTGET.self, PnfsClient.layoutget(.current))
+        builder.append(LAYOUTGET.self, LAYOUTGET4args(reading: .current))
       }
     }
     // The stateid follows the PUTFH result and OPEN's opcode and status.

@@ -103,16 +103,13 @@ public final class PlainSession: BlockingClient {
   }
 
   public static func open(_ name: String, owner: String) -> OPEN4args {
-    OPEN4args(
-      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ, shareDeny: OPEN4.SHARE_DENY_NONE,
-      owner: StateOwner4(clientid: 0, owner: Array(owner.utf8)), openhow: .nocreate,
-      claim: .null(Component4(name.utf8)))
+    OPEN4args(.null(Array(name.utf8)), owner: StateOwner4(clientid: 0, owner: Array(owner.utf8)))
   }
 
   /// Returns the data server and filehandle from a file's layout.
   /// - Throws: `ClientError` if no layout is available.
   public func layout(of file: OpenFile) throws -> (server: ServerAddress, handle: NfsFh4) {
-    let request = PnfsClient.layoutget(file.stateid)
+    let request = LAYOUTGET4args(reading: file.stateid)
     let segments = try perform(LAYOUTGET.self, request, on: file.handle).layout
     guard let content = segments.first?.content, content.type == .NFSV4_1_FILES else {
       throw ClientError.unusable("the layout is not a file layout")
