@@ -143,21 +143,15 @@ private final class Bench: Sendable {
   func pass(_ time: TimeAmount) { clock.withLock { $0 = $0 + time } }
 
   /// Returns a directive that recalls one of the client's delegations.
-  func recall() throws -> MetadataDirective {
+  /// - Parameter isEarly: whether the reply that grants the delegation is still in flight, so that
+  ///   the client may not know it yet.
+  func recall(isEarly: Bool = false) throws -> MetadataDirective {
     var state = MetadataState<Int>(instance: 1)
     let file = NfsFh4(ByteBuffer(integer: UInt64(1)))
     _ = state.delegations.delegate(file, change: 1, to: clientid, in: &state.index)
-    return try #require(state.contentChanged(file, change: 2, now: .zero).first)
-  }
-
-  /// Returns a recall of a delegation that the client may not know yet, because the reply that
-  /// grants it is still in flight.
-  func earlyRecall() throws -> MetadataDirective {
-    var state = MetadataState<Int>(instance: 1)
-    let file = NfsFh4(ByteBuffer(integer: UInt64(1)))
-    _ = state.delegations.delegate(file, change: 1, to: clientid, in: &state.index)
-    state.delegations.recordGrantingCall(
-      of: file, clientid: clientid, by: CallID(try request(1)))
+    if isEarly {
+      state.delegations.recordGrantingCall(of: file, clientid: clientid, by: CallID(try request(1)))
+    }
     return try #require(state.contentChanged(file, change: 2, now: .zero).first)
   }
 
@@ -286,7 +280,7 @@ private let revoke = NfsCbOpnum4.OP_CB_PROXY_REVOKE.rawValue
   func earlyRecall() async throws {
     let denial = ScriptedPath.Reply.statuses(.NFS4_OK, .NFS4ERR_BAD_STATEID)
     let bench = try Bench(last: denial)
-    bench.sender.issue([try bench.earlyRecall()])
+    bench.sender.issue([try bench.recall(isEarly: true)])
     while bench.path.calls.count < 10 { await Task.yield() }
     // Reusing the slot shows that the client has received the reply.
     try bench.request(2)

@@ -29,15 +29,6 @@ private struct ServedBlocks {
   let member: TestMember
   let port: Int
 
-  private struct Service: RPCService {
-    let calls: BlockCalls
-    func opened(_ connection: RPCConnection) {}
-    func received(_ call: RPCCall, on connection: RPCConnection) {
-      calls.received(call, on: connection)
-    }
-    func closed(_ connection: RPCConnection) { calls.closed(connection) }
-  }
-
   /// - Parameter change: customizes the export.
   static func with(
     _ change: (inout ExportDefinition) -> Void = { _ in },
@@ -66,11 +57,8 @@ private struct ServedBlocks {
       operations: OriginHost().operations(serveRules), serveRules: serveRules, directories: nil,
       logger: logger)
     let calls = BlockCalls(handler: origin)
-    let listener = try await RPCListener.bind(
-      host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup,
-      service: Service(calls: calls), limits: RPCConnectionLimits(), connectionLimit: 10,
-      security: TestPKI.shared.credentials(role: .mds), logger: logger)
-    let port = try #require(listener.localAddress?.port)
+    let (listener, port) = try await MemberService(calls: calls)
+      .listen(as: TestPKI.shared.credentials(role: .mds))
     let member = try await TestMember(port: port)
     try await body(
       ServedBlocks(files: files, tree: tree, origin: origin, member: member, port: port))

@@ -65,12 +65,14 @@ struct MemberService: RPCService {
   }
   func closed(_ connection: RPCConnection) { calls.closed(connection) }
 
-  /// Listens on a free port of the loopback interface.
-  func listen() async throws -> (listener: RPCListener, port: Int) {
+  /// Listens on a free port of the loopback interface, by default as member 1.
+  func listen(
+    as credentials: NodeCredentials? = nil
+  ) async throws -> (listener: RPCListener, port: Int) {
     let listener = try await RPCListener.bind(
       host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup, service: self,
       limits: RPCConnectionLimits(), connectionLimit: 100,
-      security: TestPKI.shared.credentials(id: 1), logger: quiet)
+      security: credentials ?? TestPKI.shared.credentials(id: 1), logger: quiet)
     return (listener, try #require(listener.localAddress?.port))
   }
 }

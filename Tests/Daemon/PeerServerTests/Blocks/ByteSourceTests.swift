@@ -106,7 +106,7 @@ import VFS
 
     /// Prefetches the first block and waits until it is in RAM.
     func prefetch() async {
-      await running.eventually {
+      await eventually {
         reader.prefetch([0], of: running.file)
         return reader.memory.contains(running.key(0))
       }
@@ -131,7 +131,7 @@ import VFS
       let exchange = running.exchange
       let key = running.key(0)
       #expect(try await mount.read(0..<65_536) == SourceCounts(mds: 65_536))
-      await running.eventually { exchange.store.heldKeys().contains(key) }
+      await eventually { exchange.store.heldKeys().contains(key) }
       exchange.memory.remove(key)
       exchange.recent.withLock { $0.removeAll { $0 == key } }
       await mount.prefetch()

@@ -41,7 +41,7 @@ import Testing
     try await keeping(script, interval: .milliseconds(1)) { running in
       let server = running.server
       let store = running.exchange.store
-      await running.eventually { server.seen.withLock { $0.keeps.count >= 6 } }
+      await eventually { server.seen.withLock { $0.keeps.count >= 6 } }
       let asked = server.seen.withLock { $0.keeps.prefix(6) }
       func held(_ rules: UInt64) -> KEEP1args {
         KEEP1args(rules: rules, export: Self.file.export, files: [Self.file.high])
@@ -54,7 +54,7 @@ import Testing
         ])
       #expect(store.contains(running.key(0)))
       server.script.withLock { $0.forbidden = [Self.file.high] }
-      await running.eventually { !store.contains(running.key(0)) }
+      await eventually { !store.contains(running.key(0)) }
     }
   }
 
@@ -63,7 +63,7 @@ import Testing
     var script = ScriptedServer.Script()
     script.keepRefusals = 2
     try await keeping(script, interval: .seconds(3600)) { running in
-      await running.eventually { running.server.seen.withLock { $0.keeps.count >= 3 } }
+      await eventually { running.server.seen.withLock { $0.keeps.count >= 3 } }
     }
   }
 }

@@ -46,7 +46,7 @@ import Testing
       #expect(Array(block.bytes.readableBytesView) == Array(script.content.prefix(65_536)))
       #expect(block.source == .mds)
       #expect(liar.seen.withLock { $0.blocks } == [0])
-      await running.eventually { running.server.seen.withLock { !$0.reportedCorrupt.isEmpty } }
+      await eventually { running.server.seen.withLock { !$0.reportedCorrupt.isEmpty } }
       #expect(running.server.seen.withLock { $0.reportedCorrupt } == [2])
     }
   }
@@ -79,7 +79,7 @@ import Testing
       for index: UInt32 in [0, 1] {
         digests.append(BlockSigner.digest(of: try await running.fetch(index).bytes))
       }
-      await running.eventually { digests.allSatisfy(exchange.store.contains(digest:)) }
+      await eventually { digests.allSatisfy(exchange.store.contains(digest:)) }
       let code = secret.code(for: BORROW1args(digests: [digests[0]]).message(for: 2))
       for (id, digest, count) in [(2, digests[0], 1), (2, digests[1], 0), (3, digests[0], 0)] {
         let links = BlockLinks(
@@ -118,9 +118,9 @@ import Testing
       #expect(block.source == .mds)
       let delayed = exchange.counters.delayedBlocks.load(ordering: .relaxed)
       #expect(delayed == 1)
-      await running.eventually { exchange.store.statistics.waitingBytes == 0 }
+      await eventually { exchange.store.statistics.waitingBytes == 0 }
       reader.prefetch([1], of: running.file)
-      await running.eventually { exchange.store.contains(running.key(1)) }
+      await eventually { exchange.store.contains(running.key(1)) }
     }
   }
 
@@ -164,7 +164,7 @@ import Testing
     try await RunningExchange.with(script) { running in
       let store = running.exchange.store
       for index in 0..<2 as Range<UInt32> { _ = try await running.fetch(index) }
-      await running.eventually { store.heldKeys().count == 2 }
+      await eventually { store.heldKeys().count == 2 }
       script.content[99_999] ^= 1
       running.server.script.withLock { [content = script.content] in
         $0.change = 2
@@ -177,7 +177,7 @@ import Testing
         Array(first.bytes.readableBytesView) + Array(second.bytes.readableBytesView)
           == script.content)
       // No block of the old version remains.
-      await running.eventually { Set(store.heldKeys()) == [running.key(0), running.key(1)] }
+      await eventually { Set(store.heldKeys()) == [running.key(0), running.key(1)] }
     }
   }
 
@@ -187,7 +187,7 @@ import Testing
       let exchange = running.exchange
       let key = running.key(0)
       _ = try await running.fetch(0)
-      await running.eventually { exchange.store.heldKeys() == [key] }
+      await eventually { exchange.store.heldKeys() == [key] }
       exchange.hasLoaded.store(true, ordering: .releasing)
       exchange.store.remove(key)
       _ = exchange.takeDelta(limitBytes: 900)

@@ -105,9 +105,4 @@ struct RunningExchange {
     }
     #expect(holders == [id])
   }
-
-  /// Waits until `condition` is true or the test times out.
-  func eventually(_ condition: () -> Bool) async {
-    while !condition(), !Task.isCancelled { await Task.yield() }
-  }
 }

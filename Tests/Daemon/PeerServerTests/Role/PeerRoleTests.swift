@@ -150,7 +150,7 @@ import Testing
       #expect(answer == .NFS4_OK)
       #expect(
         try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4ERR_PNFS_NO_LAYOUT)
-      await peer.eventually { peer.server.seen.withLock { !$0.returnedDelegations.isEmpty } }
+      await eventually { peer.server.seen.withLock { !$0.returnedDelegations.isEmpty } }
       #expect(
         peer.server.seen.withLock { $0.returnedDelegations } == [ScriptedServer.delegation])
     }
@@ -163,7 +163,7 @@ import Testing
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       async let read = reader.read(Self.routed, offset: 0, count: 10)
-      await peer.eventually { peer.server.heldCount > 0 }
+      await eventually { peer.server.heldCount > 0 }
       _ = try await peer.server.callback(
         CB_PROXY_REVOKE.self,
         CB_PROXY_REVOKE4args(
@@ -183,7 +183,7 @@ import Testing
       #expect(
         try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4ERR_PNFS_NO_LAYOUT)
       peer.server.release()
-      await peer.eventually { peer.server.seen.withLock { $0.proxyOpens.count >= 1 } }
+      await eventually { peer.server.seen.withLock { $0.proxyOpens.count >= 1 } }
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
     }
   }
@@ -265,7 +265,7 @@ import Testing
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
       let previous = peer.server.seen.withLock { $0.connections.values.map { $0 } }
       for connection in previous where connection.id != reader.connection.id { connection.close() }
-      await peer.eventually {
+      await eventually {
         peer.server.seen.withLock { seen in
           seen.connections.keys.contains { id in
             !previous.contains { $0.id == id }
@@ -295,7 +295,7 @@ import Testing
       async let late = reader.read(Self.routed, offset: 0, count: whole)
       // One more read from the socket receives the start of the reply.
       channel.read()
-      await peer.eventually { reader.connection.lastHeard?.byteCount != heardBytes }
+      await eventually { reader.connection.lastHeard?.byteCount != heardBytes }
       let answer = try await peer.server.callback(
         CB_PROXY_REVOKE.self,
         CB_PROXY_REVOKE4args(clientid: ScriptedServer.readerID, all: true, stateids: []))
@@ -317,7 +317,7 @@ import Testing
       for connection in peer.server.seen.withLock({ $0.connections.values.map { $0 } }) {
         connection.close()
       }
-      await peer.eventually { peer.server.seen.withLock { $0.registrations == 2 } }
+      await eventually { peer.server.seen.withLock { $0.registrations == 2 } }
       peer.server.script.withLock { $0.proxyOpenStatus = .NFS4ERR_BAD_STATEID }
       // The MDS counts a registration before the peer sees it. Until then READs are STALE.
       var status = Nfsstat4.NFS4ERR_STALE
@@ -338,10 +338,10 @@ import Testing
       let reader = try await StockReader(port: peer.port, group: peer.group)
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
       await peer.stop()
-      await peer.eventually { peer.server.seen.withLock { $0.unregistrations == 1 } }
+      await eventually { peer.server.seen.withLock { $0.unregistrations == 1 } }
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
       // The session is destroyed last.
-      await peer.eventually {
+      await eventually {
         peer.server.sessions.withLock({ $0 }).withTable { $0.clientCount } == 0
       }
     }

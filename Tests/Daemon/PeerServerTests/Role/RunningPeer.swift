@@ -81,9 +81,4 @@ struct RunningPeer {
 
   /// Triggers a graceful shutdown, as SIGINT does.
   func stop() async { await services.triggerGracefulShutdown() }
-
-  /// Waits until `condition` is true or the test times out.
-  func eventually(_ condition: () -> Bool) async {
-    while !condition(), !Task.isCancelled { await Task.yield() }
-  }
 }
