@@ -17,8 +17,12 @@ extension WorkingClients {
         $0.mds.prefix = ["unshare", "--mount"]
       }))
   struct ExportOptionTests {
+    private let cluster: StockCluster
+
+    init() throws { cluster = try SharedCluster.get() }
+
     /// Reloads the MDS with these keys added to the export.
-    private func configure(_ cluster: StockCluster, _ keys: String...) async throws {
+    private func configure(_ keys: String...) async throws {
       try await cluster.mds.apply { $0.exports[0].overrides = keys }
     }
 
@@ -32,26 +36,24 @@ extension WorkingClients {
 
     @Test("a noresvport mount is refused by default, and reads through a peer with secure: false")
     func secure() async throws {
-      let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
-      try await configure(cluster)
+      try await configure()
       // This guest has no other mount, whose connection it would share.
       await #expect(throws: LabError.self) {
         try await cluster.client(1, options: "vers=4.2,noresvport")
       }
       #expect(try cluster.mds.daemon.logTail.contains("client_mount_options"))
-      try await configure(cluster, "secure: false")
+      try await configure("secure: false")
       let guest = try await cluster.client(1, options: "vers=4.2,noresvport")
       let read = "cat \(mountPoint)/large > /dev/null"
       #expect(try await bytesFromPeer(read, guest, peer) >= 500_000)
       try await cluster.unmount(1)
-      try await configure(cluster)
+      try await configure()
     }
 
     @Test("writing sends no separate LAYOUTGET, and reads still go to the peer")
     func writeHint() async throws {
-      let cluster = try SharedCluster.get()
-      try await configure(cluster, "anonuid: 0", "anongid: 0")
+      try await configure("anonuid: 0", "anongid: 0")
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       let before = try await guest.operationCounts()
@@ -67,10 +69,9 @@ extension WorkingClients {
       "only the read-write range can write, and root's files belong to anonuid and anongid",
       .needsOtherUsers)
     func accessByRange() async throws {
-      let cluster = try SharedCluster.get()
       #expect(chmod(cluster.exportPath, 0o777) == 0)
       try await configure(
-        cluster, "clients: [0.0.0.0/0, {cidr: \(cluster.guests[1].address), access: ro}]",
+        "clients: [0.0.0.0/0, {cidr: \(cluster.guests[1].address), access: ro}]",
         "anonuid: 4321", "anongid: 4322")
       let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
       let file = mountPoint + "/written"
@@ -87,7 +88,6 @@ extension WorkingClients {
       "with manage_gids a user in 20 groups reads the files of all of them through a peer",
       .needsOtherUsers)
     func manageGroups() async throws {
-      let cluster = try SharedCluster.get()
       let groups = (1...20).map { UInt32(5000 + $0) }
       for group in groups {
         #expect(chown(cluster.exportPath + "/groups/\(group - 5000)", 0, group) == 0)
@@ -98,10 +98,10 @@ extension WorkingClients {
       let guest = try await cluster.client(0)
       let member = Guest.User(uid: 1234, gid: 1234, groups: groups)
       let folder = mountPoint + "/groups"
-      try await configure(cluster)
+      try await configure()
       #expect(try await guest.run("cat \(folder)/20", as: member).status != 0)
 
-      try await configure(cluster, "manage_gids: true")
+      try await configure("manage_gids: true")
       // Peers do not serve a file for two seconds after it has changed.
       try await Task.sleep(until: changed + Cluster.settlingTime)
       let read = "cat \(folder)/* > /dev/null"

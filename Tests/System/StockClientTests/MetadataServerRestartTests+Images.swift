@@ -9,22 +9,18 @@ extension WaitingClients.MetadataServerRestartTests {
 
   /// Starts a second MDS, in a mount namespace of its own, on a new image. Its files have equal
   /// sizes and times, and each contains its name and the version.
-  private func serveImage(
-    of names: String, version: Int, _ cluster: StockCluster
-  ) async throws -> Daemon {
+  private func serveImage(of names: String, version: Int) async throws -> Daemon {
     let mount = """
       rm -rf source image; mkdir source
       for name in \(names); do echo ${name}\(version) > source/$name; done
       mksquashfs source image -quiet -no-progress -processors 1 -all-time 1000 -mkfs-time 1000
       mount -o loop image export
       """
-    return try await serve("image\(version)", after: mount, cluster)
+    return try await serve("image\(version)", after: mount)
   }
 
   /// Starts that MDS after running a script in the directory that contains its export.
-  private func serve(_ name: String, after mount: String, _ cluster: StockCluster) async throws
-    -> Daemon
-  {
+  private func serve(_ name: String, after mount: String) async throws -> Daemon {
     let directory = cluster.network.directory + "/image"
     let script = "mkdir -p \(directory)/export; cd \(directory)\n\(mount)\nexec \"$@\""
     let mds = cluster.base.makeMDS(name, on: cluster.mds.node)
@@ -42,13 +38,12 @@ extension WaitingClients.MetadataServerRestartTests {
     "a mounted client reads a rebuilt image, not its page cache, without mounting again",
     .enabled(if: canMountImages, "needs mksquashfs and loop devices"))
   func rebuiltImage() async throws {
-    let cluster = try SharedCluster.get()
     let guest = cluster.guests[0]
-    let first = try await serveImage(of: "b c d", version: 1, cluster)
+    let first = try await serveImage(of: "b c d", version: 1)
     try await guest.mount(cluster.mds.node.address, at: "/tmp/image", port: 2051)
     #expect(try await guest.check("cd /tmp/image && cat b c d") == "b1\nc1\nd1\n")
     _ = try await first.terminate()
-    let second = try await serveImage(of: "a b c d", version: 2, cluster)
+    let second = try await serveImage(of: "a b c d", version: 2)
     #expect(try await guest.check("cd /tmp/image && cat b c d a") == "b2\nc2\nd2\na2\n")
     try await guest.unmount("/tmp/image")
     _ = try await second.terminate()
@@ -58,7 +53,6 @@ extension WaitingClients.MetadataServerRestartTests {
     "a client that holds a delegation reads a block-level copy that is mounted over the original",
     .enabled(if: canMountImages, "needs mksquashfs and loop devices"), arguments: ["", "below"])
   func swappedCopy(point: String) async throws {
-    let cluster = try SharedCluster.get()
     let guest = cluster.guests[0]
     // A file is delegated only when it is two seconds old.
     let mount = """
@@ -66,7 +60,7 @@ extension WaitingClients.MetadataServerRestartTests {
       mount -o loop one export/\(point); echo old > export/\(point)/file; sync -f export/\(point)
       cp one two; sleep 2.5
       """
-    let mds = try await serve("copy\(point)", after: mount, cluster)
+    let mds = try await serve("copy\(point)", after: mount)
     try await guest.mount(cluster.mds.node.address, at: "/tmp/image", port: 2051)
     let read = "cat /tmp/image/\(point)/file"
     for _ in 0..<2 { #expect(try await guest.check(read) == "old\n") }

@@ -20,6 +20,10 @@ extension WaitingClients {
         MadeFile(path: "restart/unread", byteCount: 1 << 10),
       ]))
   struct MetadataServerRestartTests {
+    let cluster: StockCluster
+
+    init() throws { cluster = try SharedCluster.get() }
+
     /// Reads one open file repeatedly with O_DIRECT until /tmp/stop exists, then prints the digests
     /// that it saw.
     private static let reader = """
@@ -38,7 +42,7 @@ extension WaitingClients {
 
     /// Reads a file through the first peer and keeps it open and locked until /tmp/NAME.go exists,
     /// then reports its content.
-    private func hold(_ name: String, _ cluster: StockCluster) async throws -> Guest.Job {
+    private func hold(_ name: String) async throws -> Guest.Job {
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       try await cluster.base.waitUntilRegistered(cluster.peers[0])
@@ -55,13 +59,12 @@ extension WaitingClients {
     }
 
     /// Whether all clients that may reclaim state have done so.
-    private func graceIsOver(_ cluster: StockCluster) async throws -> Bool {
+    private func graceIsOver() async throws -> Bool {
       try await cluster.mds.status().counters["grace_seconds_left"] == 0
     }
 
     @Test("kill -9 of the MDS causes no error for clients of a warm peer or a cold peer")
     func killed() async throws {
-      let cluster = try SharedCluster.get()
       let warm = try await cluster.peer(0, cold: true)
       let cold = try await cluster.peer(1, cold: true)
       let (first, second) = (try await cluster.client(0), try await cluster.client(1))
@@ -96,7 +99,7 @@ extension WaitingClients {
       #expect(try await read.quietOutput(within: .seconds(60)) == expected)
       // The client notices the restart with its next request at the latest.
       try await first.check("ls \(mountPoint)/tree")
-      try await eventually("all clients have reclaimed") { try await graceIsOver(cluster) }
+      try await eventually("all clients have reclaimed") { try await graceIsOver() }
       let reopened = try await warm.readBytes()
       try await first.check("touch /tmp/stop")
       let digests = try await loop.quietOutput(within: .seconds(30))
@@ -114,8 +117,7 @@ extension WaitingClients {
 
     @Test("a client reclaims its open and its read delegation")
     func reclaimed() async throws {
-      let cluster = try SharedCluster.get()
-      let job = try await hold("held", cluster)
+      let job = try await hold("held")
       let guest = cluster.guests[0]
       let opens = try await guest.operationCounts()["OPEN"] ?? 0
       try await cluster.crashMDS()
@@ -137,8 +139,7 @@ extension WaitingClients {
 
     @Test("if a file changes while the MDS is down, a client drops its data and keeps its lock")
     func changed() async throws {
-      let cluster = try SharedCluster.get()
-      let job = try await hold("changed", cluster)
+      let job = try await hold("changed")
       let guest = cluster.guests[0]
       @Sendable func isLocked() async throws -> Bool {
         let command = #"grep "OFDLCK.*:$(stat -c %i changed) " /proc/locks || true"#

@@ -21,11 +21,14 @@ extension StockClients {
       ], sharesAddresses: true))
   struct PeerLossTests {
     private static let largeBytes = 96 << 20
+    private let cluster: StockCluster
+
+    init() throws { cluster = try SharedCluster.get() }
 
     /// Starts to read a large file through a cold peer, and waits until the peer has sent part of
     /// it.
     private func startReading(
-      _ name: String, _ cluster: StockCluster, by guest: Guest, through peer: Daemon
+      _ name: String, by guest: Guest, through peer: Daemon
     ) async throws -> Guest.Job {
       // Throttle the link so that the read is still running when the test checks it.
       try await cluster.mds.node.limit(megabitsPerSecond: 50)
@@ -40,7 +43,6 @@ extension StockClients {
 
     @Test("two clients with four connections each read the tree at the same time")
     func connections() async throws {
-      let cluster = try SharedCluster.get()
       let expected = try await cluster.expected(Look.checksums)
       var jobs: [Guest.Job] = []
       for index in 0..<2 {
@@ -68,7 +70,6 @@ extension StockClients {
 
     @Test("a hot file's data stays correct when the peer switches to zero-copy sends")
     func popular() async throws {
-      let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       let expected = try await cluster.expected("md5sum file", in: "popular")
@@ -83,7 +84,6 @@ extension StockClients {
 
     @Test("a client continues after its connection to the MDS is briefly interrupted")
     func cut() async throws {
-      let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       try await guest.dropCaches()
@@ -109,12 +109,11 @@ extension StockClients {
 
     @Test("a large file is read correctly although its peer gets kill -9 during the read")
     func killed() async throws {
-      let cluster = try SharedCluster.get()
       let expected = try await cluster.expected("md5sum killed", in: "large")
       let peer = try await cluster.peer(0, cold: true)
       try await cluster.peers[1].stop()
       let guest = try await cluster.client(0)
-      let job = try await startReading("killed", cluster, by: guest, through: peer)
+      let job = try await startReading("killed", by: guest, through: peer)
       let sent = try await peer.readBytes()
       await peer.kill()
       #expect(!job.isDone)
@@ -125,11 +124,10 @@ extension StockClients {
 
     @Test("when a peer gets SIGTERM during a read, the client fails over immediately")
     func terminated() async throws {
-      let cluster = try SharedCluster.get()
       let expected = try await cluster.expected("md5sum terminated", in: "large")
       let (peer, other) = (try await cluster.peer(0, cold: true), try await cluster.peer(1))
       let guest = try await cluster.client(0)
-      let job = try await startReading("terminated", cluster, by: guest, through: peer)
+      let job = try await startReading("terminated", by: guest, through: peer)
       let otherBefore = try await other.readBytes()
       #expect(try await peer.terminate(with: SIGTERM) == .code(0))
       #expect(
@@ -147,11 +145,10 @@ extension StockClients {
 
     @Test("clients leave a drained peer during a read, and return when it is undrained")
     func drained() async throws {
-      let cluster = try SharedCluster.get()
       let expected = try await cluster.expected("md5sum drained", in: "large")
       let (peer, other) = (try await cluster.peer(0, cold: true), try await cluster.peer(1))
       let guest = try await cluster.client(0)
-      let job = try await startReading("drained", cluster, by: guest, through: peer)
+      let job = try await startReading("drained", by: guest, through: peer)
       let said = try await cluster.peers[0].command("drain", "--wait")
       #expect(said.hasSuffix("drained; no client reads from this peer with a layout\n"))
       #expect(
@@ -178,7 +175,6 @@ extension StockClients {
 
     @Test("a peer that is started later is used by the next open")
     func startedLater() async throws {
-      let cluster = try SharedCluster.get()
       try await cluster.peers[0].stop()
       try await cluster.peers[1].stop()
       let guest = try await cluster.client(0)
@@ -202,7 +198,6 @@ extension StockClients {
 
     @Test("a client unmounts promptly after the peer that it read from has been stopped")
     func unmounted() async throws {
-      let cluster = try SharedCluster.get()
       let (peer, _) = (try await cluster.peer(0), try await cluster.peer(1))
       let guest = try await cluster.client(0)
       let before = try await peer.readBytes()

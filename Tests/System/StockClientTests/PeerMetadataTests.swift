@@ -17,12 +17,13 @@ extension StockClients {
       ], leaseSeconds: 10, sharesAddresses: true))
   struct PeerMetadataTests {
     private static let look = "\(Look.find); \(Look.list); \(Look.checksums); cat odd/link | md5sum"
+    private let cluster: StockCluster
 
     /// Adds the export /env by a reload, and the files that the tests change. Each change has its
     /// own directory, which the peer has cached until then.
-    private func prepare() async throws -> StockCluster {
-      let cluster = try SharedCluster.get()
-      if FileManager.default.fileExists(atPath: cluster.exportPath + "/changes") { return cluster }
+    init() async throws {
+      cluster = try SharedCluster.get()
+      if FileManager.default.fileExists(atPath: cluster.exportPath + "/changes") { return }
       try await cluster.onHost(
         """
         chmod 700 private/closed && mkdir changes && cd changes &&
@@ -33,12 +34,11 @@ extension StockClients {
       let export = Export(
         path: cluster.exportPath, pseudo: "/env", squash: .none, servesMetadata: true)
       try await cluster.mds.apply { $0.exports.insert(export, at: 0) }
-      return cluster
     }
 
     /// Returns a client that has /env mounted from the peer on its node.
     private func referred(
-      _ index: Int, _ cluster: StockCluster, at directory: String = "/mnt/env",
+      _ index: Int, at directory: String = "/mnt/env",
       options: String = "vers=4.2"
     ) async throws -> Guest {
       try await cluster.peer(index)
@@ -53,15 +53,14 @@ extension StockClients {
       try await guest.check("export LC_ALL=C.UTF-8; cd \(directory)/tree && { \(Self.look); }")
     }
 
-    private func forwardedCalls(_ cluster: StockCluster) async throws -> Int {
+    private func forwardedCalls() async throws -> Int {
       try await cluster.peer(0).metric("p2pnfs_mount_forwarded_calls_total")
     }
 
     @Test("referred clients see the same tree, and a second node costs the MDS few requests")
     func sameTree() async throws {
-      let cluster = try await prepare()
       let expected = try await cluster.expected(Self.look)
-      let (first, second) = (try await referred(0, cluster), try await referred(1, cluster))
+      let (first, second) = (try await referred(0), try await referred(1))
       #expect(difference(try await walk(first), expected) == nil)
       let before = try await cluster.mds.daemon.metric("p2pnfs_compounds_total")
       #expect(difference(try await walk(second), expected) == nil)
@@ -73,8 +72,7 @@ extension StockClients {
 
     @Test("private files and directories are open to their owner only")
     func privateFiles() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       let read = "md5sum secret closed/file; ls closed"
       let expected = try await cluster.expected(read, in: "private")
       #expect(try await guest.check("cd /mnt/env/private; \(read)") == expected)
@@ -86,8 +84,7 @@ extension StockClients {
 
     @Test("the path below /.direct is not referred")
     func direct() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(1, cluster)
+      let guest = try await referred(1)
       try await guest.mount(cluster.mds.node.address, path: "/.direct/env", at: "/mnt/direct")
       #expect(try await guest.hasMounted("/mnt/direct", from: cluster.mds.node))
       #expect(try await guest.check("cat /mnt/direct/changes/swap/other") == "new\n")
@@ -95,9 +92,8 @@ extension StockClients {
 
     @Test("a change through another export is visible at once, and a local one eventually")
     func changes() async throws {
-      let cluster = try await prepare()
       let guest = try await referred(
-        0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
+        0, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
       try await cluster.client(0)
       let steps = [
         ("cat create/new; echo new > $W/create/new; cat create/new", "new\n"),
@@ -122,8 +118,7 @@ extension StockClients {
 
     @Test("an open just after a change on the server reads one whole version")
     func unnoticedChanges() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       let names = ["longer", "shorter", "emptied", "replaced"]
       try await cluster.onHost(
         """
@@ -133,7 +128,7 @@ extension StockClients {
         """)
       // The peer gets the directory objects, but of the contents only the start of the large file.
       let start = "cd /mnt/env/unnoticed; "
-      try await cache("unnoticed", reading: "head -c 1 large/file", on: guest, cluster)
+      try await cache("unnoticed", reading: "head -c 1 large/file", on: guest)
       try await cluster.onHost(
         """
         echo 'LIMIT = 1000000; VERSION = 2' > longer/file; echo V=2 > shorter/file; : > emptied/file
@@ -152,13 +147,13 @@ extension StockClients {
     /// Waits until the peer has the directories in a folder, and fills its cache with a command. It
     /// does not look up the files, because the MDS would then keep them open for a while.
     private func cache(
-      _ folder: String, reading command: String, on guest: Guest, _ cluster: StockCluster
+      _ folder: String, reading command: String, on guest: Guest
     ) async throws {
       try await eventually("the peer has the directories", within: .seconds(30)) {
-        let before = try await forwardedCalls(cluster)
+        let before = try await forwardedCalls()
         let look = try await guest.run(
           "echo 3 > /proc/sys/vm/drop_caches; cd /mnt/env/\(folder) && ls *")
-        return try await forwardedCalls(cluster) == before && look.status == 0
+        return try await forwardedCalls() == before && look.status == 0
       }
       try await guest.check("cd /mnt/env/\(folder) && \(command)")
       try await guest.dropCaches()
@@ -166,8 +161,7 @@ extension StockClients {
 
     /// Makes a change on the server and starts a command before the MDS can report the change.
     private func start(
-      _ command: String, on guest: Guest, racing change: String, in folder: String,
-      _ cluster: StockCluster
+      _ command: String, on guest: Guest, racing change: String, in folder: String
     ) async throws -> Guest.Job {
       let mds = try cluster.mds.daemon
       mds.stop()
@@ -181,17 +175,16 @@ extension StockClients {
 
     @Test("a partly cached program starts after a change on the server that keeps its contents")
     func sameContents() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       let changes = ["touch bash", "chmod 775 bash", "ln bash other", "ln bash ../elsewhere$$"]
       try await cluster.onHost(
         "for n in $(seq 0 \(2 * changes.count - 1)); do install -D /bin/bash same/$n/bash; done")
-      try await cache("same", reading: "head -c 1 */bash", on: guest, cluster)
+      try await cache("same", reading: "head -c 1 */bash", on: guest)
       for (number, change) in (changes + changes).enumerated() {
         let (command, folder) = ("./bash -c 'echo started'", "same/\(number)")
         let job: Guest.Job
         if number < changes.count {
-          job = try await start(command, on: guest, racing: change, in: folder, cluster)
+          job = try await start(command, on: guest, racing: change, in: folder)
         } else {
           try await cluster.onHost(change, in: folder)
           job = try guest.start("cd /mnt/env/\(folder); \(command)")
@@ -203,21 +196,19 @@ extension StockClients {
 
     @Test("a large file that no node has read can be read right after an append on the server")
     func appended() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       try await cluster.onHost(
         "mkdir -p appended/in && head -c 1000000 /dev/zero > appended/in/log")
-      try await cache("appended", reading: "true", on: guest, cluster)
+      try await cache("appended", reading: "true", on: guest)
       let job = try await start(
-        "cat log | wc -c", on: guest, racing: "echo new >> log", in: "appended/in", cluster)
+        "cat log | wc -c", on: guest, racing: "echo new >> log", in: "appended/in")
       let result = try await job.output()
       #expect(["1000000\n", "1000004\n"].contains(result.output), "\(result.error)")
     }
 
     @Test("a file that is replaced on the server around its open is later read as one version")
     func replacedAroundOpen() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       // Each file is large or small, cached or not, and replaced before or after the open.
       try await cluster.onHost(
         """
@@ -228,7 +219,7 @@ extension StockClients {
           done
         done
         """)
-      try await cache("replaced", reading: "md5sum *-cached-*/file", on: guest, cluster)
+      try await cache("replaced", reading: "md5sum *-cached-*/file", on: guest)
       func read(_ time: String) -> String {
         """
         for name in *-\(time); do
@@ -241,7 +232,7 @@ extension StockClients {
       try await guest.check("until [ $(ls /tmp/open-* | wc -l) = 4 ]; do sleep 0.01; done")
       let second = try await start(
         read("before"), on: guest, racing: replace("after") + "; " + replace("before"),
-        in: "replaced", cluster)
+        in: "replaced")
       for job in [first, second] {
         let lines = try await job.quietOutput(within: .seconds(60)).split(separator: "\n")
         #expect(lines.count == 4)
@@ -255,12 +246,11 @@ extension StockClients {
 
     @Test("a file that is created on the server is found by the first lookup after its report")
     func createdOnServer() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       _ = try await referred(
-        0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
+        0, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
       try await cluster.onHost("mkdir -p created/in && touch created/in/old")
-      try await cache("created", reading: "true", on: guest, cluster)
+      try await cache("created", reading: "true", on: guest)
       try await cluster.onHost("echo new > new; touch later", in: "created/in")
       // Linux remembers a failed lookup, so the wait uses another name and another mount.
       try await guest.wait(for: "/mnt/fresh/created/in/later")
@@ -281,10 +271,9 @@ extension StockClients {
 
     @Test("running programs keep their files while pip, rsync and a symlink replace them")
     func upgrades() async throws {
-      let cluster = try await prepare()
       try await cluster.onHost(Self.makePackages)
       let guest = try await referred(
-        0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
+        0, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
       try await cluster.client(0)
       let old = try await cluster.expected("md5sum < data", in: "upgrade/v1/app")
       let new = try await cluster.expected("md5sum < data; ls", in: "upgrade/v2/app")
@@ -323,10 +312,9 @@ extension StockClients {
 
     @Test("a file that has just been opened survives its removal and the death of the peer")
     func pinned() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       try await cluster.onHost("mkdir -p pinned/in && echo old > pinned/in/file")
-      try await cache("pinned", reading: "cat in/file", on: guest, cluster)
+      try await cache("pinned", reading: "cat in/file", on: guest)
       let job = try guest.start(
         """
         set -e; exec 3< /mnt/env/pinned/in/file; touch /tmp/pinned
@@ -343,8 +331,7 @@ extension StockClients {
 
     @Test("a mount and its open files continue after the peer's process is killed")
     func killed() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       let expected = try await cluster.expected("md5sum < blocks")
       try await guest.dropCaches()
       let job = try guest.start(
@@ -361,10 +348,9 @@ extension StockClients {
     @Test(
       "a program that locks a file at each of ten opens costs the MDS no more than without peers")
     func locksToRead() async throws {
-      let cluster = try await prepare()
       try await cluster.onHost(
         "mkdir locked && cp tree/blocks locked/a.h5 && cp tree/blocks locked/b.h5")
-      let guest = try await referred(1, cluster)
+      let guest = try await referred(1)
       let peer = try await cluster.peer(1)
       try await guest.mount(cluster.mds.node.address, path: "/.direct/env", at: "/mnt/control")
       try await eventually("the peer has the directory") {
@@ -393,8 +379,7 @@ extension StockClients {
     @Test(
       "a read lock excludes writers until it is closed, across restarts of the MDS and the peer")
     func locks() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
+      let guest = try await referred(0)
       try await cluster.client(0)
       let (shared, writable) = ("/mnt/env/tree/blocks", "\(mountPoint)/tree/blocks")
       func mayWrite() async throws -> Bool {

@@ -27,10 +27,12 @@ extension StockClients {
     private static let strangerCall = AuthsysParms(uid: 1235, gid: 1235, gids: [7])
     private static let byteCount = 300_000
     private static let folder = "\(mountPoint)/private"
+    private let cluster: StockCluster
+
+    init() throws { cluster = try SharedCluster.get() }
 
     @Test("a user without permission cannot read a file, whether or not it is cached")
     func mount() async throws {
-      let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       let before = try await peer.readBytes()
@@ -49,9 +51,8 @@ extension StockClients {
 
     @Test("a data server refuses a READ with a filehandle and stateid copied off the wire")
     func dataServer() async throws {
-      let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
-      let stolen = try await steal(cluster)
+      let stolen = try await steal()
       let (first, second) = (stolen.first, stolen.second)
       let expected = try Data(
         contentsOf: URL(fileURLWithPath: cluster.exportPath + "/private/first"))
@@ -129,9 +130,8 @@ extension StockClients {
 
     @Test("the MDS refuses a READ with a filehandle and stateid copied off the wire")
     func metadataServer() async throws {
-      let cluster = try SharedCluster.get()
       try await cluster.peer(0)
-      let stolen = try await steal(cluster)
+      let stolen = try await steal()
       let minorversion = stolen.minorversion
       // A data server's filehandle is a routing cookie followed by the MDS's filehandle.
       let handle = NfsFh4(
@@ -186,7 +186,7 @@ extension StockClients {
 
     /// Reads both files through a data server as a group member, and captures the arguments of the
     /// READs.
-    private func steal(_ cluster: StockCluster) async throws -> Stolen {
+    private func steal() async throws -> Stolen {
       let node = cluster.nodes[0]
       let guest = try await cluster.client(0)
       try await guest.unmount(mountPoint)

@@ -12,27 +12,30 @@ extension StockClients {
       fileCount: 20, byteCount: 1_000_000, isWritable: true, squash: .none, nodeCount: 3,
       leaseSeconds: 10))
   struct VersionTests {
+    private let cluster: StockCluster
+
+    init() throws { cluster = try SharedCluster.get() }
+
     /// Returns the version of the first file on the host.
-    private func version(_ cluster: StockCluster) -> Int {
+    private func version() -> Int {
       let file = FileHandle(forReadingAtPath: cluster.exportPath + "/versions/0")
       let record = (try? file?.read(upToCount: 15)) ?? Data()
       return Int(String(decoding: record, as: UTF8.self)) ?? 0
     }
 
     /// Waits until the writer has rewritten all of its files.
-    private func writerGoesOn(_ cluster: StockCluster, after what: String) async throws {
-      var last = version(cluster)
+    private func writerGoesOn(after what: String) async throws {
+      var last = version()
       for _ in 0..<2 {
         try await eventually("versions are written after \(what)", within: .seconds(60)) {
-          version(cluster) > last
+          version() > last
         }
-        last = version(cluster)
+        last = version()
       }
     }
 
     @Test("despite faults, no read fails or returns a version older than the last one closed")
     func faults() async throws {
-      let cluster = try SharedCluster.get()
       let folder = try cluster.makeFolder("versions").guest
       var programs: [String] = []
       for (index, guest) in cluster.guests.enumerated() {
@@ -43,21 +46,21 @@ extension StockClients {
       }
       let writing = try cluster.guests[0].start(
         "exec \(programs[0]) versions write \(folder) --files 8 --pause 400 --until /tmp/stop")
-      try await eventually("all files are there") { version(cluster) >= 2 }
+      try await eventually("all files are there") { version() >= 2 }
       let reading = try (1...2).map {
         try cluster.guests[$0].start(
           "exec \(programs[$0]) versions read \(folder) --files 8 --until /tmp/stop")
       }
-      try await writerGoesOn(cluster, after: "the start")
+      try await writerGoesOn(after: "the start")
 
       await cluster.peers[1].kill()
-      try await writerGoesOn(cluster, after: "a peer was killed")
+      try await writerGoesOn(after: "a peer was killed")
       try await cluster.peer(1)
       let hanging = try await cluster.peer(2)
       kill(hanging.pid, SIGSTOP)
-      try await writerGoesOn(cluster, after: "a peer hung")
+      try await writerGoesOn(after: "a peer hung")
       try await cluster.crashMDS()
-      try await writerGoesOn(cluster, after: "the metadata server was killed")
+      try await writerGoesOn(after: "the metadata server was killed")
       // The partition is shorter than a lease, because a stock client that is partitioned for
       // longer keeps trusting its cache.
       try await cluster.nodes[1].cut()
@@ -69,7 +72,7 @@ extension StockClients {
         try await cluster.mds.status().registeredAddresses.count == 2
       }
       try await cluster.nodes[1].restore()
-      try await writerGoesOn(cluster, after: "a reader and its peer were cut off")
+      try await writerGoesOn(after: "a reader and its peer were cut off")
 
       for guest in cluster.guests { try await guest.check("touch /tmp/stop") }
       let written = try await writing.output(within: .seconds(60))
@@ -90,7 +93,6 @@ extension StockClients {
 
     @Test("files that were removed or replaced while open survive kill -9 of the server")
     func removedWhileOpen() async throws {
-      let cluster = try SharedCluster.get()
       let (reader, other) = (try await cluster.client(0), try await cluster.client(1))
       let folder = "\(mountPoint)/open"
       try await other.check(
@@ -117,13 +119,12 @@ extension StockClients {
     /// The cases run concurrently because they mostly wait for leases to expire.
     @Test("clients that were partitioned or paused past their lease resume with current data")
     func expired() async throws {
-      let cluster = try SharedCluster.get()
-      async let cutOff: Void = beCutOff(cluster)
-      async let paused: Void = bePaused(cluster)
+      async let cutOff: Void = beCutOff()
+      async let paused: Void = bePaused()
       _ = try await (cutOff, paused)
     }
 
-    private func beCutOff(_ cluster: StockCluster) async throws {
+    private func beCutOff() async throws {
       let guest = try await cluster.client(1)
       let path = "\(mountPoint)/expired"
       let job = try guest.start(
@@ -134,7 +135,7 @@ extension StockClients {
         """)
       try await guest.wait(for: "/tmp/written")
       try await cluster.nodes[1].cut()
-      try await givenUp(guest, cluster)
+      try await givenUp(guest)
       try await cluster.nodes[1].restore()
       try await guest.check("touch /tmp/back")
       let output = try await job.output(within: .seconds(90))
@@ -144,9 +145,8 @@ extension StockClients {
     @Test(
       "a lock outlasts its lease unless a client or a local process takes it", .needs("python3"))
     func courtesy() async throws {
-      let cluster = try SharedCluster.get()
       let guests = try await [cluster.client(0), cluster.client(1), cluster.client(2)]
-      let before = try guests.map { try courtesyCount(of: $0, cluster) }
+      let before = try guests.map { try courtesyCount(of: $0) }
       let jobs = try guests.enumerated().map { index, guest in
         try guest.start(
           """
@@ -158,7 +158,7 @@ extension StockClients {
       for guest in guests { try await guest.wait(for: "/tmp/held") }
       for node in cluster.nodes { try await node.cut() }
       try await eventually("the leases have ended", within: .seconds(30)) {
-        try zip(guests, before).allSatisfy { try courtesyCount(of: $0, cluster) > $1 }
+        try zip(guests, before).allSatisfy { try courtesyCount(of: $0) > $1 }
       }
       try await cluster.onHost(
         "python3 -c 'import fcntl; fcntl.lockf(open(\"lock1\", \"a\"), fcntl.LOCK_EX)'")
@@ -174,7 +174,7 @@ extension StockClients {
     }
 
     /// How often a guest has become a courtesy client.
-    private func courtesyCount(of guest: Guest, _ cluster: StockCluster) throws -> Int {
+    private func courtesyCount(of guest: Guest) throws -> Int {
       let log = try String(contentsOfFile: cluster.mds.daemon.logPath, encoding: .utf8)
       return log.split(separator: "\n").count { line in
         line.contains("lease has ended") && "\(line) ".contains("client=\(guest.address) ")
@@ -182,10 +182,10 @@ extension StockClients {
     }
 
     /// Waits until a client's lease has ended, and makes it lose its state.
-    private func givenUp(_ guest: Guest, _ cluster: StockCluster) async throws {
-      let before = try courtesyCount(of: guest, cluster)
+    private func givenUp(_ guest: Guest) async throws {
+      let before = try courtesyCount(of: guest)
       try await eventually("the MDS has expired the client", within: .seconds(30)) {
-        if try courtesyCount(of: guest, cluster) > before {
+        if try courtesyCount(of: guest) > before {
           _ = try? await cluster.mds.command("clients", "--expire", guest.address)
         }
         let clients = String(
@@ -196,7 +196,7 @@ extension StockClients {
 
     /// One client reads what another writes. The reader is paused, and then its clock is set
     /// forward and back.
-    private func bePaused(_ cluster: StockCluster) async throws {
+    private func bePaused() async throws {
       let (writer, reader) = (try await cluster.client(0), try await cluster.client(2))
       let peer = try await cluster.peer(2)
       let files = "\(mountPoint)/paused --files 8"
@@ -219,7 +219,7 @@ extension StockClients {
       try await readOn("at first")
       reader.pause()
       do {
-        try await givenUp(reader, cluster)
+        try await givenUp(reader)
       } catch {
         reader.resume()
         throw error
