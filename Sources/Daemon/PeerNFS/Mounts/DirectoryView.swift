@@ -47,18 +47,10 @@ struct DirectoryView: Sendable {
     }
   }
 
-  /// Returns an entry if it is not being changed, and clients have not seen another version of it.
+  /// Returns an entry if the peer may answer from it.
   /// - Throws: a `Detour` otherwise.
   mutating func usable(_ file: ListedFile, now: Instant) throws(Detour) -> ListedFile {
-    let currentAt = cache[revalidationOf: file.source]?.currentAt
-    guard file.flags.contains(.stable),
-      cache.seen.accepts(
-        file.change, of: file.id, remembers: file.flags.contains(.relisted), currentAt: currentAt,
-        now: now)
-    else {
-      cache[revalidationOf: file.source]?.isSuspect = true
-      throw .relay(.changed)
-    }
+    guard cache.mayShow(file, now: now) else { throw .relay(.changed) }
     return file
   }
 

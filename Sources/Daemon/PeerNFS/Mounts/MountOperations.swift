@@ -27,13 +27,15 @@ final class MountOperations: Sendable {
   private let lease: DirectoryLease
   private let store: MountStore
   private let reader: ObjectReader
+  private let now: @Sendable () -> Instant
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
   /// The files whose READs the MDS wants to serve itself, according to its last statement on them.
   private let direct = TableLock(BoundedCache<NfsFh4, Bool>(capacity: 256))
   private let policy = TableLock(OpenPolicy())
 
-  init(lease: DirectoryLease, reader: ObjectReader) {
+  init(lease: DirectoryLease, reader: ObjectReader, now: @escaping @Sendable () -> Instant) {
+    self.now = now
     self.lease = lease
     store = lease.store
     self.reader = reader
@@ -343,13 +345,15 @@ final class MountOperations: Sendable {
     }
     assert(data.readableBytes == file.size)
     let key = MountOpen.Key(clientid: context.requester.clientid, owner: owner, handle: file.handle)
-    context.now = MonotonicClock.now()
+    context.now = now()
     // Check again and record the open under the lock that applies the log, so that the peer cannot
     // acknowledge a later entry without it.
     let stateid: Stateid4 = try withObjects(context) { [context] view throws(Detour) in
       let source = try view.directory(file.source.directory, part: file.source.part, context)
-      guard source.name == file.source else { throw .relay(.changed) }
-      show(try view.usable(file, now: context.now), context)
+      guard OpenPolicy.confirm(file, in: source, &view.cache, now: context.now) else {
+        throw .relay(.changed)
+      }
+      show(file, context)
       let pin = Pin(
         file: file, data: data, access: access, since: context.now, region: source.region)
       guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
@@ -409,7 +413,7 @@ final class MountOperations: Sendable {
 
   /// Relays the READs of a file for a while, so that they do not all wait for the same failure.
   func relayReads(of handle: NfsFh4, for time: Duration = DirectoryCache.retryInterval) {
-    let end = MonotonicClock.now() + time
+    let end = now() + time
     unavailable.withLock { $0[handle.detached()] = max(end, $0[handle] ?? end) }
   }
 

@@ -87,7 +87,7 @@ package final class MountServer: Sendable {
     lease = client.directories
     self.reader = reader
     self.threads = threads
-    operations = MountOperations(lease: lease, reader: reader)
+    operations = MountOperations(lease: lease, reader: reader, now: MonotonicClock.now)
     gate = MountGate(client: client)
     relayed = Fallbacks(
       "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger

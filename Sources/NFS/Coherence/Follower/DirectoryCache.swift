@@ -224,6 +224,20 @@ package struct DirectoryCache: Sendable {
     retries[name] = (max(known.at, now + Self.retryInterval), known.wait)
   }
 
+  /// Whether an entry is not being changed, and clients have not seen another version of it.
+  package mutating func mayShow(_ file: ListedFile, now: Instant) -> Bool {
+    let currentAt = self[revalidationOf: file.source]?.currentAt
+    guard file.flags.contains(.stable),
+      seen.accepts(
+        file.change, of: file.id, remembers: file.flags.contains(.relisted), currentAt: currentAt,
+        now: now)
+    else {
+      self[revalidationOf: file.source]?.isSuspect = true
+      return false
+    }
+    return true
+  }
+
   /// Whether an object is still the current one of its directory.
   package func isCurrent(_ name: ObjectName) -> Bool {
     name.high == epoch && name.low == version(of: name.key, part: name.part)

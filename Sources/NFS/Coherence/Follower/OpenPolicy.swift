@@ -55,6 +55,14 @@ package struct OpenPolicy: Sendable {
     return repeated.wantsDelegation(file.id, now: now) ? .wantsDelegation : .answer
   }
 
+  /// Whether the decision to answer still holds when the file's contents have arrived.
+  /// - Parameter source: the object that `DirectoryQuery` now gives for the file's directory.
+  package static func confirm(
+    _ file: ListedFile, in source: Directory, _ cache: inout DirectoryCache, now: Instant
+  ) -> Bool {
+    source.name == file.source && cache.mayShow(file, now: now)
+  }
+
   /// Records that the MDS has granted a lock on a file.
   package mutating func recordLock(on file: FileID) { locked[file] = true }
 

@@ -34,6 +34,7 @@ extension CoherenceTree {
     func described(_ id: UInt64) -> Fattr4 {
       var attributes = FileAttributes()
       attributes.fileid = id
+      attributes.type = try? memory.object(id).type
       attributes.change = changeAttribute(of: id)
       return Fattr4(attributes)
     }

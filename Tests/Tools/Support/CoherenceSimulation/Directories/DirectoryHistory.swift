@@ -44,6 +44,8 @@ public struct DirectoryHistory {
     case reply
     /// It did so from an incomplete object that lacked some of the directory's names.
     case incompleteReply
+    /// A peer answered an OPEN.
+    case open
     /// A peer forwarded a call because it had no lease.
     case callWithoutLease
     /// The MDS discarded an object because a change overlapped its build.

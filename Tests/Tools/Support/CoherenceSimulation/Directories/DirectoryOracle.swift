@@ -31,6 +31,15 @@ final class DirectoryOracle {
     fail("version \(name.low) of a directory has two contents")
   }
 
+  /// Checks that a peer has opened the current version of the file that has this name now.
+  func opened(_ file: ListedFile, in directory: UInt64, on host: CoherenceHost) {
+    count(.open)
+    guard let id = tree.listing(of: directory)[file.name],
+      CoherenceTree.Object(id: id).handle == file.handle,
+      file.change == tree.changeAttribute(of: id)
+    else { return fail("\(host.name) opens an outdated file in directory \(directory)") }
+  }
+
   /// Checks that a reply describes the directory as it is now. That is stricter than clients need,
   /// because a change that has been made may not have been acknowledged yet.
   func replied(from directory: Directory, describing id: UInt64, on host: CoherenceHost) {

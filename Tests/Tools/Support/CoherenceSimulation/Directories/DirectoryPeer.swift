@@ -6,8 +6,9 @@ import NFSv4
 import Support
 import VFS
 
-/// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
-/// cache, decides with `DirectoryQuery`, and mirrors the requests of `DirectoryLease`.
+/// A simulated peer whose mounts list directories and open files. It uses the real follower, lease
+/// and cache, decides with `DirectoryQuery` and `OpenPolicy`, and mirrors the requests of
+/// `DirectoryLease`.
 final class DirectoryPeer: CoherenceParty {
   let host: CoherenceHost
   let session: CoherenceSession
@@ -19,6 +20,7 @@ final class DirectoryPeer: CoherenceParty {
   private let clockRate: Double
   private var follower = DirectoryFollower()
   private var cache = DirectoryCache()
+  private var policy = OpenPolicy()
   /// The objects in the disk cache, which survives a restart.
   private var disk: [ObjectName: DirectoryObject] = [:]
   /// Counts the requests for the log, so that a reply after its timeout is ignored.
@@ -50,6 +52,7 @@ final class DirectoryPeer: CoherenceParty {
   /// Starts the peer's process, keeping only its disk cache.
   func start() {
     follower = DirectoryFollower()
+    policy = OpenPolicy()
     // The smaller cache holds two directories.
     cache = DirectoryCache(entryLimit: world.chance(1, in: 3) ? 14 : 64)
     isSyncing = false
@@ -125,8 +128,21 @@ final class DirectoryPeer: CoherenceParty {
       guard let self, let id = self.world.pick(CoherenceTree.directories) else { return }
       self.scheduleCall()
       self.load(id) { directory in
-        if let directory { self.oracle.replied(from: directory, describing: id, on: self.host) }
+        guard let directory else { return }
+        self.oracle.replied(from: directory, describing: id, on: self.host)
+        if let file = self.world.pick(directory.entries) { self.open(file, in: id) }
       }
+    }
+  }
+
+  /// The directory can change while the file's contents are fetched.
+  private func open(_ file: ListedFile, in id: UInt64) {
+    guard policy.decide(on: file, now: now) == .answer else { return }
+    world.post(after: world.latency, on: host) { [weak self] in
+      guard let self, case .found(let source) = self.cached(id) else { return }
+      let now = self.now
+      guard OpenPolicy.confirm(file, in: source, &self.cache, now: now) else { return }
+      self.oracle.opened(file, in: id, on: self.host)
     }
   }
 
