@@ -64,7 +64,7 @@ struct DatasetCommand: AsyncParsableCommand {
     try check("nodes", nodes, 1...16)
     try check("epochs", epochs, 1...100)
     try check("megabytes", megabytes, 16...65_536)
-    guard (0.01...16).contains(fill) else { throw ValidationError("--fill: expected 0.01 to 16") }
+    try check("fill", fill, 0.01...16)
     guard !modes.contains(where: \.isImage) else {
       throw ValidationError("--modes: expected plain, layouts or metadata")
     }

@@ -46,9 +46,7 @@ struct JobsCommand: AsyncParsableCommand {
     try check("nodes", nodes, 2...16)
     try check("rounds", rounds, 1...100)
     try check("read-ahead", readAhead ?? 0, 0...65_536)
-    guard roundTrips.allSatisfy((0...1000).contains) else {
-      throw ValidationError("--round-trips must be between 0 and 1000")
-    }
+    for value in roundTrips { try check("round-trips", value, 0...1000) }
     guard !modes.contains(where: \.isImage), !stages.contains(.distant) else {
       throw ValidationError("only 'import' has images and the stage distant")
     }

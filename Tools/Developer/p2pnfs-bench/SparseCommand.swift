@@ -1,5 +1,6 @@
 import ArgumentParser
 import Benchmarks
+import Commands
 import Foundation
 import ImportBenchmark
 import Lab

@@ -37,12 +37,9 @@ struct Demo: AsyncParsableCommand {
   var json = false
 
   func validate() throws {
-    for (name, value, range) in [
-      ("nodes", nodes, 1...8), ("megabytes", megabytes, 1...99_999), ("link", link, 1...99_999),
-    ] where !range.contains(value) {
-      throw ValidationError(
-        "--\(name) must be between \(range.lowerBound) and \(range.upperBound), not \(value)")
-    }
+    try check("nodes", nodes, 1...8)
+    try check("megabytes", megabytes, 1...99_999)
+    try check("link", link, 1...99_999)
   }
 
   func run() async throws {

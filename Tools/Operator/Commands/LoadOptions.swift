@@ -43,12 +43,8 @@ struct LoadOptions: ParsableArguments {
   var json = false
 
   func validate() throws {
-    guard (1...16).contains(connections) else {
-      throw ValidationError("--connections must be between 1 and 16, not \(connections)")
-    }
-    guard (1...256).contains(slots) else {
-      throw ValidationError("--slots must be between 1 and 256, not \(slots)")
-    }
+    try check("connections", connections, 1...16)
+    try check("slots", slots, 1...256)
     guard seconds > 0, seconds <= 86400 else {
       throw ValidationError("--seconds must be greater than 0 and at most 86400, not \(seconds)")
     }

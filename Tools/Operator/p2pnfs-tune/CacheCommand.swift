@@ -50,9 +50,7 @@ struct CacheCommand: ParsableCommand {
     guard sizes.allSatisfy({ ByteSize($0)?.bytes ?? 0 >= 16 << 20 }) else {
       throw ValidationError("--sizes: expected sizes of at least 16MiB, such as 100GiB")
     }
-    guard (1...1000).contains(epochs ?? 1) else {
-      throw ValidationError("--epochs: expected 1 to 1000")
-    }
+    try check("epochs", epochs, 1...1000)
   }
 
   func run() throws {

@@ -4,7 +4,6 @@ import Foundation
 import Placement
 import Settings
 import Simulation
-
 import Terminal
 
 /// Measures how the failure of any one peer, at any time, affects a simulated boot storm.
@@ -50,9 +49,7 @@ struct FaultsCommand: AsyncParsableCommand {
   }
 
   func validate() throws {
-    guard (1...100_000).contains(runs) else {
-      throw ValidationError("--runs: invalid value \(runs), expected 1 to 100000")
-    }
+    try check("runs", runs, 1...100_000)
     if let stall, !(stall > 0) {
       throw ValidationError("--stall: invalid value \(stall), expected above 0")
     }

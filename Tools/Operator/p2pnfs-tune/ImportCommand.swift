@@ -46,12 +46,8 @@ struct ImportCommand: ParsableCommand {
 
   func validate() throws {
     guard nodes ?? 1 >= 1 else { throw ValidationError("--nodes: expected at least 1") }
-    guard (0...3600).contains(think ?? 0) else {
-      throw ValidationError("--think: expected 0 to 3600")
-    }
-    guard (1...1000).contains(compression) else {
-      throw ValidationError("--compression: expected 1 to 1000")
-    }
+    try check("think", think, 0...3600)
+    try check("compression", compression, 1...1000)
   }
 
   func run() throws {

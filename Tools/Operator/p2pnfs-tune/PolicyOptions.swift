@@ -1,4 +1,5 @@
 import ArgumentParser
+import Commands
 import Placement
 import Settings
 import Support
@@ -28,16 +29,11 @@ struct PolicyOptions: ParsableArguments {
   var fanoutCost: Double?
 
   func validate() throws {
-    for (name, count) in [
-      ("--slots", slots), ("--slots-per-member", slotsPerMember), ("--origin-slots", originSlots),
-      ("--origin-slots-per-member", originSlotsPerMember),
-    ] {
-      guard let count, !(1...1024).contains(count) else { continue }
-      throw ValidationError("\(name): invalid value \(count), expected 1 to 1024")
-    }
-    if let fanoutCost, !(0...1_000_000).contains(fanoutCost) {
-      throw ValidationError("--fanout-cost: invalid value \(fanoutCost), expected 0 to 1000000")
-    }
+    try check("slots", slots, 1...1024)
+    try check("slots-per-member", slotsPerMember, 1...1024)
+    try check("origin-slots", originSlots, 1...1024)
+    try check("origin-slots-per-member", originSlotsPerMember, 1...1024)
+    try check("fanout-cost", fanoutCost, 0...1_000_000)
     _ = try uncompressedBlockBytes()
   }
 

@@ -84,18 +84,10 @@ struct SweepCommand: AsyncParsableCommand {
 
   func validate() throws {
     if scenarios.isEmpty { throw ValidationError("expected at least one scenario file") }
-    guard (2...100).contains(seeds) else {
-      throw ValidationError("--seeds: invalid value \(seeds), expected 2 to 100")
-    }
-    guard (1...10_000_000).contains(maxRuns) else {
-      throw ValidationError("--max-runs: invalid value \(maxRuns), expected 1 to 10000000")
-    }
-    guard (0.01...100_000).contains(maxMinutes) else {
-      throw ValidationError("--max-minutes: invalid value \(maxMinutes), expected 0.01 to 100000")
-    }
-    if let size = chunkBlocks.first(where: { !(1...32).contains($0) }) {
-      throw ValidationError("--chunk-blocks: invalid value \(size), expected 1 to 32")
-    }
+    try check("seeds", seeds, 2...100)
+    try check("max-runs", maxRuns, 1...10_000_000)
+    try check("max-minutes", maxMinutes, 0.01...100_000)
+    for size in chunkBlocks { try check("chunk-blocks", size, 1...32) }
     _ = try cacheSizes()
   }
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Commands
 import Doctor
 import Glibc
 import NodeIdentity
@@ -91,9 +92,7 @@ struct JoinCommand: AsyncParsableCommand {
     if let advertise, AdvertisedAddress(advertise) == nil {
       throw ValidationError("--advertise must be an IP address, with or without a port")
     }
-    if let readAhead, !(0...65_536).contains(readAhead) {
-      throw ValidationError("--read-ahead must be between 0 and 65536")
-    }
+    try check("read-ahead", readAhead, 0...65_536)
     if let cacheSize, (ByteSize(cacheSize)?.bytes ?? 0) < 1 {
       throw ValidationError("--cache-size must be a positive integer with a unit, such as 500GiB")
     }

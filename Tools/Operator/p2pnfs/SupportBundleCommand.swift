@@ -50,9 +50,7 @@ struct SupportBundleCommand: AsyncParsableCommand {
   @OptionGroup var node: NodeOption
 
   func validate() throws {
-    guard (1...3600).contains(timeout) else {
-      throw ValidationError("--timeout must be between 1 and 3600, not \(timeout)")
-    }
+    try check("timeout", timeout, 1...3600)
   }
 
   func run() async throws {

@@ -125,9 +125,7 @@ struct TLS: ParsableCommand {
     @OptionGroup var source: Source
 
     func validate() throws {
-      guard (1...3650).contains(days) else {
-        throw ValidationError("--days: invalid value \(days), expected 1 to 3650")
-      }
+      try check("days", days, 1...3650)
     }
 
     func run() throws {

@@ -40,9 +40,7 @@ struct Top: AsyncParsableCommand {
   var interval = 2.0
 
   func validate() throws {
-    guard interval >= 0.5, interval <= 3600 else {
-      throw ValidationError("--interval must be between 0.5 and 3600.")
-    }
+    try check("interval", interval, 0.5...3600)
   }
 
   func run() async throws {
