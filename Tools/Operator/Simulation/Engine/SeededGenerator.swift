@@ -1,3 +1,5 @@
+import Support
+
 /// The xoshiro256** generator (Blackman and Vigna, 2018), seeded by SplitMix64. All random choices
 /// in a run come from generators that derive from one seed.
 public struct SeededGenerator: RandomNumberGenerator, Hashable, Sendable {
@@ -5,11 +7,8 @@ public struct SeededGenerator: RandomNumberGenerator, Hashable, Sendable {
 
   /// Creates a generator from a seed. Any seed is valid, including 0.
   public init(seed: UInt64) {
-    var mixer = seed
-    let first = Self.splitMix(&mixer)
-    let second = Self.splitMix(&mixer)
-    let third = Self.splitMix(&mixer)
-    state = (first, second, third, Self.splitMix(&mixer))
+    var mixer = SplitMix64(seed: seed)
+    state = (mixer.next(), mixer.next(), mixer.next(), mixer.next())
   }
 
   /// A generator in a given state, which must not be all zero.
@@ -56,13 +55,5 @@ public struct SeededGenerator: RandomNumberGenerator, Hashable, Sendable {
 
   private static func rotate(_ value: UInt64, _ count: UInt64) -> UInt64 {
     value << count | value >> (64 - count)
-  }
-
-  private static func splitMix(_ state: inout UInt64) -> UInt64 {
-    state &+= 0x9E37_79B9_7F4A_7C15
-    var mixed = state
-    mixed = (mixed ^ mixed >> 30) &* 0xBF58_476D_1CE4_E5B9
-    mixed = (mixed ^ mixed >> 27) &* 0x94D0_49BB_1331_11EB
-    return mixed ^ mixed >> 31
   }
 }
