@@ -22,17 +22,6 @@ struct PolicyTrial {
   private let progress = ProgressLine()
   private let interrupt = Interrupt()
 
-  init(
-    live: LiveOptions, policy: Policy, watch: WatchedMetric, duration: Duration,
-    worseBy: Double
-  ) {
-    self.live = live
-    self.policy = policy
-    self.watch = watch
-    self.duration = duration
-    self.worseBy = worseBy
-  }
-
   /// The time after which the metadata server ends a stage on its own.
   private var trialSeconds: Int { Int((duration + Self.timeout) / .seconds(1)) + 30 }
 

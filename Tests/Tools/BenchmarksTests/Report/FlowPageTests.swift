@@ -3,7 +3,7 @@ import Foundation
 import FoundationXML
 import Testing
 
-import struct Simulation.FlowRecord
+@testable import Simulation
 
 @Suite struct FlowPageTests {
   private func run(_ title: String, peerCount: Int) -> FlowRecord {

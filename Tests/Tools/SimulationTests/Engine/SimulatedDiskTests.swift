@@ -1,5 +1,6 @@
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct SimulatedDiskTests {
   private func cluster(_ speed: DiskSpeed) -> Cluster<ProbeNode> {

@@ -1,5 +1,6 @@
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct DatagramTests {
   @Test("a datagram takes the transmission time of each link plus the latency")

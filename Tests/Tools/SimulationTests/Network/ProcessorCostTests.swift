@@ -1,5 +1,6 @@
-import Simulation
 import Testing
+
+@testable import Simulation
 
 /// Checks simulated times against hand calculations.
 @Suite struct ProcessorCostTests {

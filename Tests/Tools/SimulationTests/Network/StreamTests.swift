@@ -1,5 +1,6 @@
-import Simulation
 import Testing
+
+@testable import Simulation
 
 /// Checks the timing of reliable messages against hand calculations. A 100 Mbit/s link takes 2.6 ms
 /// for a 32 KiB piece.

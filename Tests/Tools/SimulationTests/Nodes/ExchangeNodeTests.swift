@@ -1,6 +1,7 @@
-import Simulation
 import Support
 import Testing
+
+@testable import Simulation
 
 /// Complete boot storms with the daemons' real block exchange, based on the example scenarios.
 @Suite struct ExchangeNodeTests {

@@ -1,7 +1,8 @@
 import Foundation
 import Placement
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct FlowRecordTests {
   @Test("every byte that a peer received is attributed to an uploader")

@@ -1,6 +1,7 @@
 import Membership
-import Simulation
 import Support
+
+@testable import Simulation
 
 /// The bandwidth and speed of membership gossip in a simulated cluster. All members join through
 /// the MDS; an idle period, a broadcast and a crash follow.

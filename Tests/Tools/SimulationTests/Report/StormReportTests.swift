@@ -1,6 +1,7 @@
 import Foundation
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct StormReportTests {
   /// Four peers, of which one is late and one need not finish.

@@ -1,5 +1,6 @@
 import Settings
-import Simulation
+
+@testable import Simulation
 
 /// The folder of the example scenarios.
 let scenarioFolder = {

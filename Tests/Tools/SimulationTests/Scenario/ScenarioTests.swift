@@ -1,6 +1,7 @@
 import Settings
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct ScenarioTests {
   @Test(

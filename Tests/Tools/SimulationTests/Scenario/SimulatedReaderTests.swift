@@ -1,5 +1,6 @@
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct SimulatedReaderTests {
   private let set = FileSet(

@@ -1,6 +1,7 @@
 import Foundation
-import Simulation
 import Testing
+
+@testable import Simulation
 
 /// The caches of a cluster add up.
 @Suite struct CacheSimulationTests {

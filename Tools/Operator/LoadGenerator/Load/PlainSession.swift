@@ -10,12 +10,6 @@ public final class PlainSession: BlockingClient {
     public let stateid: Stateid4
     /// The size in bytes.
     public let size: UInt64
-
-    public init(handle: NfsFh4, stateid: Stateid4, size: UInt64) {
-      self.handle = handle
-      self.stateid = stateid
-      self.size = size
-    }
   }
 
   let channel: PlainChannel

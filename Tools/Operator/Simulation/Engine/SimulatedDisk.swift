@@ -25,20 +25,9 @@ public struct DiskSpeed: Hashable, Sendable {
   /// The write throughput, or nil if it is unlimited.
   public var writeBytesPerSecond: Int?
   /// The fixed latency that is added to every operation.
-  public var operationLatency: Duration
+  public var operationLatency: Duration = .zero
   /// The capacity, or nil if it is unlimited.
   public var capacityBytes: Int?
-
-  /// Creates a disk, by default with no latency and unlimited speed and capacity.
-  public init(
-    readBytesPerSecond: Int? = nil, writeBytesPerSecond: Int? = nil,
-    operationLatency: Duration = .zero, capacityBytes: Int? = nil
-  ) {
-    self.readBytesPerSecond = readBytesPerSecond
-    self.writeBytesPerSecond = writeBytesPerSecond
-    self.operationLatency = operationLatency
-    self.capacityBytes = capacityBytes
-  }
 }
 
 /// A disk that executes operations one at a time, in submission order.

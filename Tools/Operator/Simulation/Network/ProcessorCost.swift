@@ -7,25 +7,13 @@ public struct ProcessorCost: Hashable, Sendable {
   /// The number of cores, at least 1.
   public var cores: Int
   /// The time of one core for each GiB sent, including packet headers.
-  public var sendPerGiB: Duration
+  public var sendPerGiB: Duration = .zero
   /// The time of one core for each GiB received, including packet headers.
-  public var receivePerGiB: Duration
+  public var receivePerGiB: Duration = .zero
   /// The additional time of one core for each message or datagram sent or received.
-  public var perMessage: Duration
+  public var perMessage: Duration = .zero
   /// The time of one core for the TLS handshake of a connection, at each end.
-  public var perHandshake: Duration
-
-  /// Creates a cost. Omitted parts are free.
-  public init(
-    cores: Int, sendPerGiB: Duration = .zero, receivePerGiB: Duration = .zero,
-    perMessage: Duration = .zero, perHandshake: Duration = .zero
-  ) {
-    self.cores = cores
-    self.sendPerGiB = sendPerGiB
-    self.receivePerGiB = receivePerGiB
-    self.perMessage = perMessage
-    self.perHandshake = perHandshake
-  }
+  public var perHandshake: Duration = .zero
 
   /// Returns the time that one core needs.
   func nanoseconds(bytes: Int, messages: Int, isReceiving: Bool) -> Int64 {

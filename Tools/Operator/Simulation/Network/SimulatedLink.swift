@@ -31,11 +31,6 @@ struct SimulatedFlow {
   var next: Int32 = -1
   /// Whether the flow is queued for the link or is being sent.
   var isScheduled = false
-
-  init(connection: Int32, link: Int32) {
-    self.connection = connection
-    self.link = link
-  }
 }
 
 /// A one-way stream of messages between two nodes on one channel. The reverse direction is a
@@ -77,18 +72,6 @@ struct SimulatedConnection {
   var deliveredCount = 0
 
   var lastFlow: Int32 { firstFlow + flowCount - 1 }
-
-  init(
-    source: Int32, destination: Int32, channel: UInt8, tier: Tier, firstFlow: Int32,
-    flowCount: Int32
-  ) {
-    self.source = source
-    self.destination = destination
-    self.channel = channel
-    self.tier = tier
-    self.firstFlow = firstFlow
-    self.flowCount = flowCount
-  }
 }
 
 /// The metadata of a message or datagram in flight.

@@ -26,21 +26,9 @@ public struct Topology: Hashable, Sendable {
     /// The link to the rack's switch.
     public var link: LinkRates
     /// The node's disk.
-    public var disk: DiskSpeed
+    public var disk = DiskSpeed()
     /// The CPU time that messages cost, or nil if they are free.
     public var processor: ProcessorCost?
-
-    /// Creates a node.
-    public init(
-      name: String, rack: Int, link: LinkRates, disk: DiskSpeed = DiskSpeed(),
-      processor: ProcessorCost? = nil
-    ) {
-      self.name = name
-      self.rack = rack
-      self.link = link
-      self.disk = disk
-      self.processor = processor
-    }
   }
 
   /// Machines under one switch.
@@ -48,24 +36,13 @@ public struct Topology: Hashable, Sendable {
     /// The index of the rack's zone in ``Topology/zones``.
     public var zone: Int
     /// The link to the other racks of the zone.
-    public var link: LinkRates
-
-    /// Creates a rack, by default with an unlimited uplink.
-    public init(zone: Int, link: LinkRates = LinkRates()) {
-      self.zone = zone
-      self.link = link
-    }
+    public var link = LinkRates()
   }
 
   /// Racks that are near each other.
   public struct Zone: Hashable, Sendable {
     /// The link to the other zones.
-    public var link: LinkRates
-
-    /// Creates a zone, by default with an unlimited uplink.
-    public init(link: LinkRates = LinkRates()) {
-      self.link = link
-    }
+    public var link = LinkRates()
   }
 
   /// The nodes, which are identified by their index in this array.
@@ -75,25 +52,11 @@ public struct Topology: Hashable, Sendable {
   /// The zones, which are identified by their index in this array.
   public var zones: [Zone]
   /// The one-way latency between nodes, in addition to the transmission time on the links.
-  public var latency: Tiered<Duration>
+  public var latency: Tiered<Duration> = Topology.usualLatency
   /// The maximum random latency that is added, uniformly distributed. It can reorder datagrams.
-  public var jitter: Tiered<Duration>
+  public var jitter: Tiered<Duration> = Topology.noJitter
   /// The probability, at each link it crosses, that a datagram is lost.
-  public var lossProbability: Double
-
-  /// Creates a topology, by default with data centre latencies and 10 ms between zones.
-  public init(
-    nodes: [Node], racks: [Rack], zones: [Zone],
-    latency: Tiered<Duration> = Topology.usualLatency,
-    jitter: Tiered<Duration> = Topology.noJitter, lossProbability: Double = 0
-  ) {
-    self.nodes = nodes
-    self.racks = racks
-    self.zones = zones
-    self.latency = latency
-    self.jitter = jitter
-    self.lossProbability = lossProbability
-  }
+  public var lossProbability: Double = 0
 
   /// Returns a topology with one rack of nodes that have identical links.
   public static func oneRack(

@@ -9,13 +9,6 @@ public struct FlowRecord: Hashable, Sendable {
     public var seconds: Double
     public var mdsBytes: Int
     public var peerBytes: Int
-
-    /// Creates a sample.
-    public init(seconds: Double, mdsBytes: Int, peerBytes: Int) {
-      self.seconds = seconds
-      self.mdsBytes = mdsBytes
-      self.peerBytes = peerBytes
-    }
   }
 
   /// The run's display name.

@@ -63,18 +63,6 @@ public struct StormCounters: Hashable, Sendable, Codable {
     public var mustCarryBytes: Int
     /// The bytes that actually crossed the link.
     public var carriedBytes: Int
-
-    /// Creates the counters of one direction of a link.
-    public init(
-      name: String, isBetweenRacks: Bool, bytesPerSecond: Double?, mustCarryBytes: Int,
-      carriedBytes: Int
-    ) {
-      self.name = name
-      self.isBetweenRacks = isBetweenRacks
-      self.bytesPerSecond = bytesPerSecond
-      self.mustCarryBytes = mustCarryBytes
-      self.carriedBytes = carriedBytes
-    }
   }
 
   /// The stored size of all distinct blocks that were read.

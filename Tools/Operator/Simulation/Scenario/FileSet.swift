@@ -8,14 +8,7 @@ public struct FileSet: Hashable, Sendable {
     /// The uncompressed size.
     public var bytes: Int
     /// The ratio of uncompressed to stored size, at least 1.
-    public var compressionRatio: Double
-
-    /// Creates a file, which is incompressible by default.
-    public init(name: String, bytes: Int, compressionRatio: Double = 1) {
-      self.name = name
-      self.bytes = bytes
-      self.compressionRatio = compressionRatio
-    }
+    public var compressionRatio: Double = 1
   }
 
   /// The files, in reading order.

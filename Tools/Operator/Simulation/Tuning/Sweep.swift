@@ -18,13 +18,6 @@ public struct Sweep: Sendable {
     public var values: [Double]
     /// The index of the current value.
     public var start: Int
-
-    /// Creates a knob. `start` is an index into `values`.
-    public init(name: String, values: [Double], start: Int) {
-      self.name = name
-      self.values = values
-      self.start = start
-    }
   }
 
   /// One combination of settings on one case.
@@ -40,13 +33,7 @@ public struct Sweep: Sendable {
     /// The positive value to minimize.
     public var cost: Double
     /// The fraction by which a limit was exceeded, or 0 if all limits were met.
-    public var excess: Double
-
-    /// Creates an outcome, by default within all limits.
-    public init(cost: Double, excess: Double = 0) {
-      self.cost = cost
-      self.excess = excess
-    }
+    public var excess: Double = 0
   }
 
   /// Runs that may be performed in any order or in parallel.
