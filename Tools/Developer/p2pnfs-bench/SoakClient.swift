@@ -85,9 +85,7 @@ struct SoakClient: Sendable {
       ["export", SoakPlan.directory(of: number)].map { Array($0.utf8) })
     let file = try await client.open(
       Array(SoakPlan.name(of: number).utf8), in: directory, wantsDelegation: wantsDelegation)
-    let reply: PnfsClient.ReadReply = try await withCheckedThrowingContinuation { continuation in
-      client.read(file, at: 0, count: UInt32(SoakPlan.fileBytes)) { continuation.resume(with: $0) }
-    }
+    let reply = try await client.read(file, at: 0, count: UInt32(SoakPlan.fileBytes))
     guard reply.data == ByteBuffer(bytes: SoakPlan.content(of: number)) else {
       throw LabError("wrong content read from \(SoakPlan.path(of: number))")
     }

@@ -111,9 +111,8 @@ actor OwnClient: Client {
     var offset = 0
     var isEqual = file.size == original.count
     while isEqual, offset < original.count {
-      let data = try await withCheckedContinuation { done in
-        client.read(file, at: UInt64(offset), count: Self.readBytes) { done.resume(returning: $0) }
-      }.get().data.withUnsafeReadableBytes { Data($0) }
+      let reply = try await client.read(file, at: UInt64(offset), count: Self.readBytes)
+      let data = reply.data.withUnsafeReadableBytes { Data($0) }
       isEqual = !data.isEmpty && data == original[offset...].prefix(data.count)
       offset += data.count
       byteCount += data.count

@@ -61,11 +61,7 @@ struct Pair: Sendable {
   func read(
     _ file: PnfsClient.OpenFile, at offset: Int = 0, count: Int = 1000
   ) async throws -> PnfsClient.ReadReply {
-    try await withCheckedThrowingContinuation { continuation in
-      client.read(file, at: UInt64(offset), count: UInt32(count)) { result in
-        continuation.resume(with: result)
-      }
-    }
+    try await client.read(file, at: UInt64(offset), count: UInt32(count))
   }
 
   /// Polls until a condition is true.

@@ -30,6 +30,14 @@ extension PnfsClient {
     attempt(PendingRead(file: file, offset: offset, count: count, completion: completion))
   }
 
+  /// Sends one READ and waits for the reply, which may have fewer than `count` bytes.
+  /// - Throws: `ClientError` if the fallback to the MDS fails too.
+  public func read(_ file: OpenFile, at offset: UInt64, count: UInt32) async throws -> ReadReply {
+    try await withCheckedThrowingContinuation { continuation in
+      read(file, at: offset, count: count) { continuation.resume(with: $0) }
+    }
+  }
+
   /// The maximum number of READs waiting for one layout, device or connection. Others go to the
   /// MDS.
   static let waitingLimit = 4096

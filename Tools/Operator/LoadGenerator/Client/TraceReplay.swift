@@ -185,10 +185,7 @@ public struct TraceReplay {
       let rest = count - UInt32(data.readableBytes)
       let parts: [ByteBuffer]
       if usesLayouts {
-        let reply: PnfsClient.ReadReply = try await withCheckedThrowingContinuation { waiter in
-          client.read(file, at: start, count: rest) { waiter.resume(with: $0) }
-        }
-        parts = [reply.data]
+        parts = [try await client.read(file, at: start, count: rest).data]
       } else {
         let arguments = READ4args(stateid: delegation ?? file.stateid, offset: start, count: rest)
         parts = try await call(READ.self, arguments, on: file.handle).data
