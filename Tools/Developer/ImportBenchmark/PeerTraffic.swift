@@ -22,12 +22,10 @@ public struct PeerTraffic: Codable, Sendable {
   /// Reads a peer's counters and subtracts an earlier reading. Returns nil if there is no peer.
   init?(of peer: Daemon?, since earlier: PeerTraffic? = nil) async throws {
     guard let peer else { return nil }
-    let lines = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
-      .split(separator: "\n")
-      .filter { line in !Self.timed.contains { line.contains("procedure=\"\($0)\"") } }
+    let series = try await peer.series()
+      .filter { key, _ in !Self.timed.contains { key.contains("procedure=\"\($0)\"") } }
     func growth(_ names: String..., from start: Double?) -> Double? {
-      let values: [Double] = lines.filter { line in names.contains { line.hasPrefix($0) } }
-        .compactMap { Double($0.split(separator: " ").last ?? "") }
+      let values = series.filter { key, _ in names.contains { key.hasPrefix($0) } }.values
       return values.isEmpty ? nil : values.reduce(-(start ?? 0), +)
     }
     readCount = growth("p2pnfs_reads_total", from: earlier?.readCount) ?? 0

@@ -256,6 +256,19 @@ public final class Daemon: Sendable {
     try StatusDocument(json: await get("/v1/status"))
   }
 
+  /// Returns the finite values of GET /metrics, by name and labels: `name{label="value"}`.
+  /// - Throws: as ``get(_:)``.
+  public func series() async throws -> [String: Double] {
+    var values: [String: Double] = [:]
+    for line in try await get("/metrics").split(separator: UInt8(ascii: "\n")) {
+      guard line.first != UInt8(ascii: "#"), let space = line.lastIndex(of: UInt8(ascii: " ")),
+        let value = Double(String(decoding: line[(space + 1)...], as: UTF8.self)), value.isFinite
+      else { continue }
+      values[String(decoding: line[..<space], as: UTF8.self)] = value
+    }
+    return values
+  }
+
   /// Returns the bytes of file data that the daemon has sent in READ replies.
   /// - Throws: as ``status()``.
   public func readBytes() async throws -> Int { try await status().counters["read_bytes"] ?? 0 }

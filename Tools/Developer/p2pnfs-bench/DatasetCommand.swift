@@ -150,8 +150,7 @@ struct DatasetCommand: AsyncParsableCommand {
   }
 
   private func cacheBytes(of peer: Daemon?) async throws -> Int {
-    let metrics = String(decoding: try await peer?.get("/metrics") ?? [], as: UTF8.self)
-    return metrics.firstMatch(of: #/\np2pnfs_cache_bytes (\d+)/#).flatMap { Int($0.1) } ?? 0
+    Int(try await peer?.series()["p2pnfs_cache_bytes"] ?? 0)
   }
 
   /// What the script prints.

@@ -24,12 +24,7 @@ struct SoakSample: Sendable {
     descriptors = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
     residentBytes = ServerProcess(pid: pid).residentBytes
     cpuSeconds = ServerProcess(pid: pid).cpuSeconds
-    for line in try await daemon.get("/metrics").split(separator: UInt8(ascii: "\n"))
-    where line.first != UInt8(ascii: "#") {
-      guard let space = line.lastIndex(of: UInt8(ascii: " ")),
-        let value = Double(String(decoding: line[(space + 1)...], as: UTF8.self)), value.isFinite
-      else { continue }
-      let series = String(decoding: line[..<space], as: UTF8.self)
+    for (series, value) in try await daemon.series().sorted(by: { $0.key < $1.key }) {
       if series.hasPrefix(Self.tablePrefix) {
         tables[String(series.dropFirst(Self.tablePrefix.count).prefix { $0 != "\"" })] = Int(value)
       } else if let name = Self.stateGauges.first(where: { series == "p2pnfs_" + $0 }) {

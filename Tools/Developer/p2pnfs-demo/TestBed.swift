@@ -167,13 +167,11 @@ struct TestBed: Sendable {
 
   /// Returns the number of NFS requests and other RPCs that the MDS has received.
   private func requestCount() async throws -> Int {
-    let metrics = String(decoding: try await cluster.mds.daemon.get("/metrics"), as: UTF8.self)
     let names = ["p2pnfs_compounds_total{", "p2pnfs_member_calls_received_total{"]
     // The NFS requests of peers are in both counters.
-    return metrics.split(separator: "\n")
-      .filter { line in names.contains { line.hasPrefix($0) } && !line.contains("\"COMPOUND\"") }
-      .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }
-      .reduce(0) { $0 + Int($1) }
+    return try await cluster.mds.daemon.series()
+      .filter { key, _ in names.contains { key.hasPrefix($0) } && !key.contains("\"COMPOUND\"") }
+      .reduce(0) { $0 + Int($1.value) }
   }
 
   private func counts() async throws -> Counts {
