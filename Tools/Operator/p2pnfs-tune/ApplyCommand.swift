@@ -79,17 +79,12 @@ struct ApplyCommand: AsyncParsableCommand {
   func run() async throws {
     var settings = Policy()
     if let policy {
-      do throws(ConfigurationError) {
-        let file = try PolicyFile.load(file: policy)
-        settings = file.policy
-        if file.minFileBytes > 0 {
-          printError(
-            "\(programName): \(policy): min_file_bytes is not applied: the metadata server reads "
-              + "it from its own configuration file at startup")
-        }
-      } catch {
-        printError("\(error)")
-        throw Exit.configuration
+      let file = try configured(PolicyFile.load(file: policy))
+      settings = file.policy
+      if file.minFileBytes > 0 {
+        printError(
+          "\(programName): \(policy): min_file_bytes is not applied: the metadata server reads "
+            + "it from its own configuration file at startup")
       }
       guard settings != Policy() else {
         printError(

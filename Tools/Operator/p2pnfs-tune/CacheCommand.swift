@@ -55,9 +55,7 @@ struct CacheCommand: ParsableCommand {
 
   func run() throws {
     try OutputFile.check(plot)
-    let loaded = try attemptConfigured { () throws(ConfigurationError) in
-      try Scenario.load(file: scenario)
-    }
+    let loaded = try configured(Scenario.load(file: scenario))
     let workload = Workload(loaded, seed: seed)
     let files = workload.files
     let nodeCount = loaded.peers.count

@@ -56,9 +56,8 @@ struct FaultsCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let (scenario, given) = try attemptConfigured { () throws(ConfigurationError) in
-      (try Scenario.load(file: self.scenario), try policy.map(PolicyFile.load))
-    }
+    let scenario = try configured(Scenario.load(file: self.scenario))
+    let given = try configured(policy.map(PolicyFile.load))
     let settings = given ?? PolicyFile(policy: Policy())
     let seed = seed ?? scenario.seeds[0]
     let simulated = SimulatedRuns(ProgressLine())

@@ -52,9 +52,7 @@ struct ImportCommand: ParsableCommand {
 
   func run() throws {
     let settings = try options.settings()
-    var cluster = try attemptConfigured { () throws(ConfigurationError) in
-      try Scenario.load(file: scenario)
-    }.with(settings)
+    var cluster = try configured(Scenario.load(file: scenario)).with(settings)
     if let nodes { cluster = cluster.reduced(toPeers: nodes) }
     let data = try Data(contentsOf: URL(filePath: trace))
     guard let recorded = try? JSONDecoder().decode(ImportTrace.self, from: data),

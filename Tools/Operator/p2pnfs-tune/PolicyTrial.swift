@@ -43,7 +43,7 @@ struct PolicyTrial {
         number = try await startStage(on: peers, trial: number)
         try await compare(on: peers, before)
       }
-      _ = try await send { () throws(AdminClient.Failure) in
+      _ = try await live.node.body { () throws(AdminClient.Failure) in
         try await post(PolicyRequest(policy: policy, trial: number))
       }
     } catch {
@@ -61,7 +61,7 @@ struct PolicyTrial {
 
   /// Returns all nodes to the settings in their configuration files.
   func reset() async throws {
-    _ = try await send { () throws(AdminClient.Failure) in
+    _ = try await live.node.body { () throws(AdminClient.Failure) in
       try await live.node.client.delete("/v1/policy")
     }
     let waiting = try await untilCurrent()
@@ -95,7 +95,7 @@ struct PolicyTrial {
     // The server checks the token before it rejects the empty body, so this changes nothing.
     let response = try? await client.post("/v1/policy", json: [])
     if let response, [401, 403].contains(response.status) {
-      _ = try await send { () throws(AdminClient.Failure) in response }
+      _ = try await live.node.body { () throws(AdminClient.Failure) in response }
     }
     if let trial = try await live.policy().trial, trial.policy != policy {
       printError(
@@ -130,7 +130,7 @@ struct PolicyTrial {
   /// - Parameter number: the trial to continue, or nil to start one.
   /// - Returns: the trial number.
   private func startStage(on peers: String?, trial number: Int?) async throws -> Int {
-    let response = try await send { () throws(AdminClient.Failure) in
+    let response = try await live.node.body { () throws(AdminClient.Failure) in
       try await post(
         PolicyRequest(
           policy: policy, peers: peers.map { [$0] }, trialSeconds: trialSeconds, trial: number))
@@ -236,12 +236,6 @@ struct PolicyTrial {
       throw .unexpected("cannot encode the policy as JSON")
     }
     return try await live.node.client.post("/v1/policy", json: bytes)
-  }
-
-  private func send(
-    _ ask: () async throws(AdminClient.Failure) -> AdminClient.Reply
-  ) async throws -> [UInt8] {
-    try await live.node.body(ask)
   }
 
   private static func names(_ nodes: [PolicyDocument.Node]) -> String {

@@ -53,9 +53,8 @@ struct ReportCommand: AsyncParsableCommand {
     var texts: [String] = []
     var titles: [String] = []
     for file in scenarios {
-      let (scenario, recorded) = try attemptConfigured { () throws(ConfigurationError) in
-        (try Scenario.load(file: file), try FlowRecord.recorded(file: file))
-      }
+      let scenario = try configured(Scenario.load(file: file))
+      let recorded = try configured(FlowRecord.recorded(file: file))
       // Recordings of the same cluster have the same title, so add the file name.
       let names = scenarios.count > 1 ? [scenario.title, "(\(file))"] : [scenario.title]
       let title = scenario.title.isEmpty ? file : names.joined(separator: " ")

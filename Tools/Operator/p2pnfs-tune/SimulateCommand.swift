@@ -66,9 +66,7 @@ struct SimulateCommand: AsyncParsableCommand {
     let runs = SimulatedRuns(ProgressLine())
     var results: [SimulatedRun] = []
     for file in scenarios {
-      let scenario = try attemptConfigured { () throws(ConfigurationError) in
-        try Scenario.load(file: file)
-      }
+      let scenario = try configured(Scenario.load(file: file))
       let seeds = seed.map { [$0] } ?? scenario.seeds
       let text = try trace.map { try TraceText(path: $0) }
       let items = policies.flatMap { policy in seeds.map { (policy, $0) } }
@@ -125,9 +123,7 @@ struct TriedPolicy: Sendable {
 
   /// Loads a policy file. Prints the error and exits if the file is invalid.
   init(file: String, over other: PolicyFile) throws {
-    let read = try attemptConfigured { () throws(ConfigurationError) in
-      try PolicyFile.load(file: file)
-    }
+    let read = try configured(PolicyFile.load(file: file))
     let name = file.split(separator: "/").last.map(String.init) ?? file
     self.name = name.hasSuffix(".yml") ? String(name.dropLast(4)) : name
     settings = PolicyFile(
@@ -136,14 +132,12 @@ struct TriedPolicy: Sendable {
   }
 }
 
-/// Runs `body`. If it throws a configuration error, prints the error and exits.
-func attemptConfigured<Value>(
-  _ body: () throws(ConfigurationError) -> Value
-) throws(ExitCode) -> Value {
+/// Loads a file. If it is invalid, prints the error and exits.
+func configured<Value>(_ load: @autoclosure () throws -> Value) throws -> Value {
   do {
-    return try body()
+    return try load()
   } catch {
-    FileHandle.standardError.write(Data("\(error)\n".utf8))
+    printError("\(error)")
     throw Exit.configuration
   }
 }

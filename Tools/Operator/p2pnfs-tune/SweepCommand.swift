@@ -104,17 +104,13 @@ struct SweepCommand: AsyncParsableCommand {
   func run() async throws {
     let output = output.map { OutputFile(path: $0) }
     try output?.check()
-    let loaded = try scenarios.map { file in
-      try attemptConfigured { () throws(ConfigurationError) in try Scenario.load(file: file) }
-    }
+    let loaded = try scenarios.map { file in try configured(Scenario.load(file: file)) }
     if loaded.contains(where: { $0.topology.racks.count == 1 }),
       ([minimize] + limit.map(\.metric)).contains(.crossRack)
     {
       throw ValidationError("cross-rack: expected scenarios with more than one rack")
     }
-    let start = try policy.map { file in
-      try attemptConfigured { () throws(ConfigurationError) in try PolicyFile.load(file: file) }
-    }
+    let start = try policy.map { file in try configured(PolicyFile.load(file: file)) }
     let plan = SimulationSweep(
       loaded, minimize: minimize, limits: limit, start: start ?? PolicyFile(policy: Policy()),
       cacheSizes: try cacheSizes(), chunkSizes: chunkBlocks, seed: seed)
