@@ -57,9 +57,7 @@ public struct ComparisonPage {
       document.text(
         label, Self.labelWidth + (values.max() ?? 0) * scale + 8, top + 13, .faint)
     }
-    return document.text(title: metric.title)
-      .split(separator: "\n", omittingEmptySubsequences: false).dropFirst()
-      .joined(separator: "\n")
+    return document.element(title: metric.title)
   }
 }
 

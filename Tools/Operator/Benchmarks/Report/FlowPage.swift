@@ -47,9 +47,9 @@ public struct FlowPage {
       """
       <section>
       <h2>\(SVGDocument.escaped(run.title))</h2>
-      <figure>\(inline(flows(run), "Traffic between nodes"))</figure>
-      <figure>\(inline(egress(run), "Upload throughput over time"))</figure>
-      <figure>\(inline(finishes(run), "Finished readers over time"))</figure>
+      <figure>\(flows(run).element(title: "Traffic between nodes"))</figure>
+      <figure>\(egress(run).element(title: "Upload throughput over time"))</figure>
+      <figure>\(finishes(run).element(title: "Finished readers over time"))</figure>
       </section>
 
       """
@@ -77,12 +77,6 @@ public struct FlowPage {
       </html>
 
       """
-  }
-
-  private func inline(_ document: SVGDocument, _ title: String) -> String {
-    document.text(title: title)
-      .split(separator: "\n", omittingEmptySubsequences: false).dropFirst()
-      .joined(separator: "\n")
   }
 
   // MARK: Traffic matrix

@@ -74,9 +74,13 @@ struct SVGDocument {
   /// Returns the complete document.
   /// - Parameter title: the accessible name, for screen readers.
   func text(title: String) -> String {
+    "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n" + element(title: title)
+  }
+
+  /// Returns the `svg` element alone, for a web page.
+  func element(title: String) -> String {
     let size = "\(Self.n(width)) \(Self.n(height))"
     return """
-      <?xml version="1.0" encoding="UTF-8"?>
       <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 \(size)" role="img">
       <title>\(Self.escaped(title))</title>
       <style>\(Self.styleSheet)</style>
