@@ -56,7 +56,6 @@ struct FaultsCommand: AsyncParsableCommand {
 
   func run() async throws {
     let progress = ProgressLine()
-    let (only, blocks, rounds, otherDaemon) = (only, blocks, rounds, otherDaemon)
     let faults = self.faults.isEmpty ? FailoverFault.allCases : self.faults
     let seed = self.seed ?? UInt64.random(in: 0..<1_000_000)
     let results = try await report(json: json) {

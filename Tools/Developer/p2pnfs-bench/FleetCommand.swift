@@ -35,19 +35,18 @@ struct FleetCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let options = self
     let progress = ProgressLine()
     try await report(json: json) {
       var metrics: [Metric] = []
-      for part in options.only.map({ [$0] }) ?? Part.allCases {
+      for part in only.map({ [$0] }) ?? Part.allCases {
         progress.note("Measuring: \(part.rawValue)")
         metrics += try await Network.temporary(part == .nodes ? .loopback : .namespaces) {
           switch part {
-          case .stall: try await options.stall(on: $0)
-          case .flood: try await options.flood(on: $0)
-          case .changes: try await options.changes(on: $0)
+          case .stall: try await stall(on: $0)
+          case .flood: try await flood(on: $0)
+          case .changes: try await changes(on: $0)
           case .nodes:
-            try await IdleFleet(on: $0, progress).measure(options.nodes, options.replacements)
+            try await IdleFleet(on: $0, progress).measure(nodes, replacements)
           }
         }
       }

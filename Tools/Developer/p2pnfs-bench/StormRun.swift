@@ -170,8 +170,7 @@ struct StormRun {
   /// Runs all readers to completion and returns the measurements.
   func measure() async throws -> StormMeasurement {
     let first = options.pattern.ordered(peers.filter { $0.fate != .late }, seed: options.seed)
-    let isRolling: Bool
-    if case .rolling = options.pattern { isRolling = true } else { isRolling = false }
+    let isRolling = if case .rolling = options.pattern { true } else { false }
     if !isRolling {
       progress.note("Starting readers")
       try await mount(first)

@@ -2,7 +2,7 @@ import Support
 
 /// The xoshiro256** generator (Blackman and Vigna, 2018), seeded by SplitMix64. All random choices
 /// in a run come from generators that derive from one seed.
-public struct SeededGenerator: RandomNumberGenerator, Hashable, Sendable {
+public struct SeededGenerator: RandomNumberGenerator, Equatable, Sendable {
   private var state: (UInt64, UInt64, UInt64, UInt64)
 
   /// Creates a generator from a seed. Any seed is valid, including 0.
@@ -43,14 +43,6 @@ public struct SeededGenerator: RandomNumberGenerator, Hashable, Sendable {
   /// Returns whether two generators have the same state.
   public static func == (left: SeededGenerator, right: SeededGenerator) -> Bool {
     left.state == right.state
-  }
-
-  /// Hashes the state.
-  public func hash(into hasher: inout Hasher) {
-    hasher.combine(state.0)
-    hasher.combine(state.1)
-    hasher.combine(state.2)
-    hasher.combine(state.3)
   }
 
   private static func rotate(_ value: UInt64, _ count: UInt64) -> UInt64 {
