@@ -1,4 +1,5 @@
 import NFSv4
+import TestSupport
 import Testing
 
 @testable import Benchmarks
@@ -9,7 +10,7 @@ import Testing
   private static let pieceBytes = 16_384
 
   private static func manifest() throws -> Manifest.File {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     try folder.write(Pair.content, to: "file")
     let manifest = try Manifest(
       root: folder.path, paths: ["file"], readBytes: pieceBytes, blockBytes: 65_536)

@@ -1,15 +1,15 @@
 import Foundation
 import NIOCore
 import Support
+import TestSupport
 import Testing
 
 @testable import Benchmarks
-@testable import ScriptedPNFS
 
 @Suite struct ManifestTests {
   @Test("every piece, including the last, has the digest of its content")
   func digests() throws {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     let bytes = (0..<2_500_000).map { UInt8(truncatingIfNeeded: $0 &* 7 >> 2) }
     try folder.write(bytes, to: "a/b")
     let manifest = try Manifest(
@@ -28,7 +28,7 @@ import Testing
 
   @Test("stored bytes count compressed blocks, and random data does not shrink")
   func storedBytes() throws {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     var generator = SplitMix64(seed: 7)
     try folder.write(
       (0..<600_000).map { _ in UInt8.random(in: 0...255, using: &generator) }, to: "random")
@@ -43,7 +43,7 @@ import Testing
 
   @Test("a manifest round-trips through JSON")
   func json() throws {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     try folder.write([1, 2, 3], to: "a")
     let manifest = try Manifest(
       root: folder.path, paths: ["a"], readBytes: 4096, blockBytes: 65_536)
@@ -53,7 +53,7 @@ import Testing
 
   @Test("the error for an unreadable file names it")
   func missing() throws {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     #expect {
       try Manifest(
         root: folder.path, paths: ["nothing"], readBytes: 4096, blockBytes: 65_536)

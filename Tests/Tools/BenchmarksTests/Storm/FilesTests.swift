@@ -1,12 +1,12 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import Benchmarks
-@testable import ScriptedPNFS
 
 @Suite struct FileChoiceTests {
-  private func folder() throws -> Folder {
-    let folder = try Folder()
+  private func folder() throws -> TemporaryDirectory {
+    let folder = TemporaryDirectory()
     try folder.write([UInt8](repeating: 1, count: 100), to: "b/small")
     try folder.write([UInt8](repeating: 2, count: 3000), to: "a/large")
     try folder.write([UInt8](repeating: 3, count: 500), to: "c")
@@ -39,7 +39,7 @@ import Testing
 
   @Test("an empty or missing directory is an error")
   func nothing() throws {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     #expect(throws: FileChoice.Failure.self) {
       try FileChoice(below: folder.path, order: .name, limitBytes: 1 << 20)
     }
@@ -54,7 +54,7 @@ import Testing
   func seeds() throws {
     let sizes = [1, 300_000, 4096]
     func contents(_ seed: UInt64) throws -> [Data] {
-      let folder = try Folder()
+      let folder = TemporaryDirectory()
       try RandomFiles.make(sizes, seed: seed, in: folder.path)
       return try (0..<3).map {
         try Data(contentsOf: URL(fileURLWithPath: folder.path + "/d0/f\($0)"))

@@ -2,6 +2,7 @@ import Foundation
 import NFSClient
 import NFSv4
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import LoadGenerator
@@ -20,7 +21,7 @@ import Testing
     _ read: ReadLoad, at pair: Pair, host: String = "127.0.0.1", turnLimit: Int = 100,
     checkInterval: Int = 1
   ) async throws -> LoadResult {
-    let folder = try Folder()
+    let folder = TemporaryDirectory()
     try folder.write(Pair.content, to: "copy")
     let path = folder.path + "/copy"
     let port = pair.mds.port
