@@ -41,7 +41,6 @@ final class CoherenceClient: CoherenceParty {
   /// The file that is open for writing.
   private var writable: UInt64?
   private(set) var failure: String?
-  private(set) var doneCount = 0
   /// Whether the client has stopped starting new operations.
   var isResting = false
 
@@ -90,11 +89,7 @@ final class CoherenceClient: CoherenceParty {
 
   private func begin() {
     guard !isResting, let file = world.pick(tree.files) else { return }
-    let done = { [weak self] in
-      guard let self else { return }
-      self.doneCount += 1
-      self.scheduleNext()
-    }
+    let done: () -> Void = { [weak self] in self?.scheduleNext() }
     switch Int.random(in: 0..<10, using: &world.random) {
     case 0, 1: write(file, done)
     case 2: setAttributes(of: file, done)

@@ -14,10 +14,6 @@ public struct CoherenceHistory {
     public var failure: String?
     /// The number of blocks that clients read.
     public var readCount = 0
-    /// The number of completed client operations, such as opening and reading a file.
-    public var operationCount = 0
-    /// The number of events. The same seed always gives the same count.
-    public var stepCount = 0
     /// The number of blocks that data servers served.
     public var servedCount = 0
     /// The number of those served under a previous leader's grant by a peer that knew the new
@@ -113,12 +109,10 @@ public struct CoherenceHistory {
     while failure(cast) == nil, world.step(until: end) {}
     outcome.failure = failure(cast) ?? recover(cast)
     outcome.readCount = cast.tree.withOracle { $0.readCount }
-    outcome.operationCount = cast.clients.reduce(0) { $0 + $1.doneCount }
     outcome.servedCount = cast.peers.reduce(0) { $0 + $1.servedCount }
     for peer in cast.peers { outcome.signedGrants.merge(peer.signedGrants, uniquingKeysWith: +) }
     outcome.retainedCount = cast.peers.reduce(0) { $0 + $1.retainedCount }
     outcome.failoverCount = cast.failoverCount
-    outcome.stepCount = world.stepCount
     return outcome
   }
 

@@ -39,7 +39,6 @@ final class CoherenceWorld: @unchecked Sendable {
   var wallClockOffset = Duration.seconds(1_000_000_000)
   /// A logical clock that increases with every event, so that events are totally ordered.
   private(set) var moment: UInt64 = 0
-  private(set) var stepCount = 0
   private var events: [Event] = []
   /// Scratch space for the indices of the events that are due.
   private var ready: [Int] = []
@@ -108,7 +107,6 @@ final class CoherenceWorld: @unchecked Sendable {
   func step(until end: Instant) -> Bool {
     while true {
       if let event = takeReady(withFaults: true) {
-        stepCount += 1
         moment += 1
         event.body()
         return true
