@@ -24,43 +24,12 @@ struct LOCKTTests {
 
   @Test("NFS4ERR_DENIED includes the conflicting lock")
   func denied() throws {
-    try expectWire(
-      LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner),
-      """
-      000000000000000a  offset
-      0000000000000014  length
-      00000002  !locktype
-      1122334455667788  owner.clientid
-      00000003  !owner.owner length
-      6f776e00  owner.owner
-      """)
-    try expectRefusal(
-      LOCKT.self, .NFS4ERR_DENIED,
-      """
-      000000000000000a  offset
-      0000000000000014  length
-      00000002  !locktype
-      1122334455667788  owner.clientid
-      00000003  !owner.owner length
-      6f776e00  owner.owner
-      """
-    ) { encoder in
-      LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner)
-        .encode(to: &encoder)
-    }
+    try LOCKTests.expectDenial(of: LOCKT.self)
   }
 
   @Test("NFS4ERR_DENIED is well formed when the conflicting lock is unknown")
   func deniedByNobody() throws {
-    try expectRefusal(
-      LOCKT.self, .NFS4ERR_DENIED,
-      """
-      0000000000000000  offset
-      ffffffffffffffff  length
-      00000002  !locktype
-      0000000000000000  owner.clientid
-      00000000  !owner.owner length
-      """)
+    try expectRefusal(LOCKT.self, .NFS4ERR_DENIED, LOCKTests.unknownLock)
   }
 
   @Test("other errors contain only a status")

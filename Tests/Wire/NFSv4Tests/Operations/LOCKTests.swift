@@ -3,6 +3,30 @@ import Testing
 
 @Suite("LOCK")
 struct LOCKTests {
+  /// The denial of LOCK or LOCKT when the conflicting lock is unknown.
+  static let unknownLock = """
+    0000000000000000  offset
+    ffffffffffffffff  length
+    00000002  !locktype
+    0000000000000000  owner.clientid
+    00000000  !owner.owner length
+    """
+
+  /// Checks the encoding of a conflicting lock, alone and as the denial of LOCK or LOCKT.
+  static func expectDenial<Op: NfsOperation>(of operation: Op.Type) throws {
+    let lock = LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner)
+    let wire = """
+      000000000000000a  offset
+      0000000000000014  length
+      00000002  !locktype
+      1122334455667788  owner.clientid
+      00000003  !owner.owner length
+      6f776e00  owner.owner
+      """
+    try expectWire(lock, wire)
+    try expectRefusal(operation, .NFS4ERR_DENIED, wire) { lock.encode(to: &$0) }
+  }
+
   @Test("a new lock owner is encoded with its open stateid")
   func newOwner() throws {
     try expectWire(
@@ -58,43 +82,12 @@ struct LOCKTests {
 
   @Test("NFS4ERR_DENIED includes the conflicting lock")
   func denied() throws {
-    try expectWire(
-      LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner),
-      """
-      000000000000000a  offset
-      0000000000000014  length
-      00000002  !locktype
-      1122334455667788  owner.clientid
-      00000003  !owner.owner length
-      6f776e00  owner.owner
-      """)
-    try expectRefusal(
-      LOCK.self, .NFS4ERR_DENIED,
-      """
-      000000000000000a  offset
-      0000000000000014  length
-      00000002  !locktype
-      1122334455667788  owner.clientid
-      00000003  !owner.owner length
-      6f776e00  owner.owner
-      """
-    ) { encoder in
-      LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner)
-        .encode(to: &encoder)
-    }
+    try Self.expectDenial(of: LOCK.self)
   }
 
   @Test("NFS4ERR_DENIED is well formed when the conflicting lock is unknown")
   func deniedByNobody() throws {
-    try expectRefusal(
-      LOCK.self, .NFS4ERR_DENIED,
-      """
-      0000000000000000  offset
-      ffffffffffffffff  length
-      00000002  !locktype
-      0000000000000000  owner.clientid
-      00000000  !owner.owner length
-      """)
+    try expectRefusal(LOCK.self, .NFS4ERR_DENIED, Self.unknownLock)
   }
 
   @Test("other errors contain only a status")

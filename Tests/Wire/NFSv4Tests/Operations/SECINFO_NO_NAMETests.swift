@@ -12,20 +12,8 @@ struct SECINFO_NO_NAMETests {
       """)
   }
 
-  @Test("the result matches the RFC's XDR definition")
-  func result() throws {
-    try expectWire(
-      SECINFO4resok(flavors: [
-        .gss(RpcsecGssInfo(oid: [6, 9], qop: 1, service: .RPC_GSS_SVC_PRIVACY)), .flavor(1),
-      ]),
-      """
-      00000002  !count
-      00000006  flavor
-      00000002  !oid length
-      06090000  oid
-      00000001  qop
-      00000003  !service
-      00000001  flavor
-      """)
+  @Test("the result is that of SECINFO")
+  func result() {
+    #expect(SECINFO_NO_NAME.Resok.self == SECINFO4resok.self)
   }
 }
