@@ -22,7 +22,7 @@ import Testing
       #expect(at - start < .seconds(14), "node \(index) after \(at - start), seed \(seed)")
       #expect(at - start > .seconds(4), "node \(index) after \(at - start), seed \(seed)")
     }
-    #expect(cluster.count { if case .failed = $0 { true } else { false } } == victim)
+    #expect(cluster.count(isFailed) == victim)
   }
 
   @Test("a crash is also detected in a cluster of two")
@@ -54,7 +54,7 @@ import Testing
     #expect(cluster.joinAll())
     cluster.isCut = { ($0, $1) == (0, 1) || ($0, $1) == (1, 0) }
     cluster.run(for: .seconds(60))
-    #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0)
+    #expect(cluster.count(isFailed) == 0)
   }
 
   @Test("20% packet loss causes no false failures", arguments: [31, 32, 33] as [UInt64])
@@ -63,7 +63,7 @@ import Testing
     #expect(cluster.joinAll())
     cluster.loss = 0.2
     cluster.run(for: .seconds(60))
-    #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0, "seed \(seed)")
+    #expect(cluster.count(isFailed) == 0, "seed \(seed)")
   }
 
   @Test(
@@ -83,7 +83,7 @@ import Testing
       cluster.run(for: .milliseconds(500))
     }
     #expect(cluster.nodes.contains { $0.swim.statistics.lateCalls > 100 })
-    #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0, "seed \(seed)")
+    #expect(cluster.count(isFailed) == 0, "seed \(seed)")
   }
 
   @Test("a process that was suspended declares no live member dead")

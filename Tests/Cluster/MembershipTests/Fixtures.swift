@@ -19,3 +19,7 @@ func record(_ index: Int, boot: UInt64? = nil) -> MemberRecord {
     rack: "r\(index / 16)", node: "n\(index)", flags: .serving,
     boot: boot ?? 0xb007_0000_0000 + UInt64(index))
 }
+
+func isFailed(_ event: SwimDirective) -> Bool {
+  if case .failed = event { true } else { false }
+}

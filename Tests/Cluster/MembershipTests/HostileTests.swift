@@ -14,10 +14,6 @@ private func datagram(
   return writer.bytes + rumors.flatMap { $0 }
 }
 
-private func isFailed(_ event: SwimDirective) -> Bool {
-  if case .failed = event { true } else { false }
-}
-
 @Suite struct HostileTests {
   /// Returns a cluster and a sample of the datagrams that its members exchanged.
   private func recorded(_ count: Int, seed: UInt64) -> (VirtualCluster, [[UInt8]]) {

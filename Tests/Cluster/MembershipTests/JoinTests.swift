@@ -29,7 +29,7 @@ import Testing
   func everybody(count: Int) {
     let cluster = VirtualCluster(count, seed: 3)
     #expect(cluster.joinAll(within: .seconds(4)))
-    #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0)
+    #expect(cluster.count(isFailed) == 0)
   }
 
   @Test("300 members converge without overloading their seed")
@@ -73,7 +73,7 @@ import Testing
     #expect(cluster.run(atMost: .seconds(1)) { $0.isComplete })
     cluster.run(for: .seconds(20))
     #expect(cluster.count { $0 == .left(cluster.id(5), boot: record(5).boot) } == 11)
-    #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0)
+    #expect(cluster.count(isFailed) == 0)
     #expect(cluster.count { if case .suspected = $0 { true } else { false } } == 0)
     #expect(cluster.isComplete)
   }

@@ -1,10 +1,6 @@
 import Membership
 import Testing
 
-private func isFailed(_ event: SwimDirective) -> Bool {
-  if case .failed = event { true } else { false }
-}
-
 @Suite struct PartitionTests {
   @Test(
     "both sides of a partition declare each other dead, then merge and agree",

@@ -274,3 +274,8 @@ final class Mesh {
     }
   }
 }
+
+/// Returns the condition that every peer, except those in `but`, has the whole file.
+func isDone(_ file: ExchangedFile, _ but: Set<MemberID> = []) -> (Mesh) -> Bool {
+  { mesh in mesh.peers.keys.allSatisfy { but.contains($0) || mesh.isComplete($0, file) } }
+}

@@ -9,10 +9,6 @@ import Testing
 @Suite struct MeshSoakTests {
   private let members = (1...8).map { neighbor(UInt64($0)) }
 
-  private func isDone(_ file: ExchangedFile, _ but: Set<MemberID>) -> (Mesh) -> Bool {
-    { mesh in mesh.peers.keys.allSatisfy { but.contains($0) || mesh.isComplete($0, file) } }
-  }
-
   @Test(
     "the other peers get every block despite any faults in two of eight",
     arguments: UInt64(1)...scaled(10, full: 40))

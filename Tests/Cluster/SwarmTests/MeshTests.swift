@@ -8,10 +8,6 @@ import Testing
 @Suite struct MeshTests {
   private func members(_ count: UInt64) -> [Neighbor] { (1...count).map { neighbor($0) } }
 
-  private func isDone(_ file: ExchangedFile, _ but: Set<MemberID> = []) -> (Mesh) -> Bool {
-    { mesh in mesh.peers.keys.allSatisfy { but.contains($0) || mesh.isComplete($0, file) } }
-  }
-
   /// Makes every peer want the whole file at the same time.
   private func storm(_ mesh: Mesh, _ file: ExchangedFile) {
     for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<file.blockCount) }
