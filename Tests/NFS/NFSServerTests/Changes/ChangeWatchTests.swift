@@ -8,8 +8,7 @@ import Testing
   func noticed() throws {
     let server = TestServer()
     let watch = ChangeWatch(operations: server.operations, sessions: server.sessions)
-    let peer = try TestClient(server, "peer", uid: 0)
-    try peer.register(9)
+    let peer = try server.addPeer(uid: 0)
     let reader = try TestClient(server, "reader")
     let (changed, same) = (server.tree.add("changed"), server.tree.add("same"))
     for file in [changed, same] {
@@ -38,8 +37,7 @@ import Testing
   @Test("no client sees a new version while data servers may still serve the old one")
   func told() throws {
     let server = TestServer()
-    let peer = try TestClient(server, "peer", uid: 0)
-    try peer.register(9)
+    let peer = try server.addPeer(uid: 0)
     let reader = try TestClient(server, "reader")
     let other = try TestClient(server, "other")
     let file = server.tree.add("file")

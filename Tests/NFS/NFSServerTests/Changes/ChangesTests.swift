@@ -17,8 +17,7 @@ import Testing
   /// Sets up a reader with a delegation, a layout and a grant at a data server.
   init() throws {
     server.tree.change(try server.tree.root()) { $0.mode = 0o777 }
-    peer = try TestClient(server, "peer", uid: 0, address: [10, 0, 0, 9])
-    try peer.register(9)
+    peer = try server.addPeer(uid: 0, address: [10, 0, 0, 9])
     reader = try TestClient(server, "reader")
     writer = try TestClient(server, "writer")
     file = server.tree.add("file", mode: 0o666, uid: 1000)
@@ -36,7 +35,7 @@ import Testing
     return [
       ("OPEN for writing", { try writer.open(file, access: 2) }),
       ("OPEN that denies", { try writer.open(file, access: 3, deny: 2) }),
-      ("truncating OPEN", { try writer.create("file", .unchecked(sizeAttribute(0)), access: 1) }),
+      ("truncating OPEN", { try writer.create("file", .unchecked(Fattr4(.size(0))), access: 1) }),
       ("WRITE", { try writer.write(file) }),
       ("size", { try writer.setattr(file, .size(3)) }),
       ("mode", { try writer.setattr(file, .mode(0o600)) }),
@@ -369,7 +368,7 @@ import Testing
     }
     server.sessions.withTable { _ = $0.connectionClosed(peer.connection) }
     let next = try TestClient(server, "peer", verifier: 2, uid: 0, address: [10, 0, 0, 9])
-    _ = status { try next.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }
+    _ = status { try next.completeReclaim() }
     try next.register(200)
     #expect(isAwaited())
     try next.register(9)

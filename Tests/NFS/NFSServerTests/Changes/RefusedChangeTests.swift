@@ -12,7 +12,7 @@ import Testing
   init() throws {
     file = server.tree.add("file", mode: 0o644, uid: 1000)
     root = try server.tree.root()
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let reader = try TestClient(server, "reader")
     let open = try reader.open(file)
     _ = try #require(open.delegationStateid)

@@ -98,8 +98,7 @@ import Testing
 
   @Test("a data server and a client without state get no courtesy")
   func excluded() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     try pass()
     #expect(Set(server.droppedClients) == [away.clientid, peer.clientid])
   }

@@ -13,8 +13,7 @@ import Testing
 
   @Test("dropping a client releases all its state and revokes its grants in one callback")
   func drop() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     for number in 0..<3 {
       let file = server.tree.add("file\(number)")
@@ -43,8 +42,7 @@ import Testing
 
   @Test("dropping a data server removes its registration and the layouts that select it")
   func dropServer() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let open = try client.open(file).stateid
@@ -61,8 +59,7 @@ import Testing
 
   @Test("a client's grants end when it expires without courtesy")
   func leaseEnd() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let open = try client.open(file).stateid
@@ -125,7 +122,7 @@ import Testing
     let held = try #require(try client.open(file).delegationStateid)
     server.tree.rewrite(file)
     #expect(try other.open(file).delegationStateid == nil)
-    try client.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: held), on: file)
+    try client.giveBack(file, held)
     #expect(try other.open(file).delegationStateid != nil)
   }
 
@@ -148,8 +145,7 @@ import Testing
 
   @Test("the reply to a recall does not end a layout that was granted again since")
   func layoutGone() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let open = try client.open(file).stateid
@@ -171,8 +167,7 @@ import Testing
 
   @Test("a client's grants are revoked all at once if there are too many to list")
   func manyGrants() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server, back: false)
     let file = server.tree.add("file")
     var layout: LAYOUTGET4resok?

@@ -102,8 +102,7 @@ import VFS
   func counted() throws {
     let server = TestServer()
     let file = server.tree.add("file", mode: 0o666)
-    let peer = try TestClient(server, "peer", address: [10, 0, 0, 9])
-    try peer.register(9)
+    let peer = try server.addPeer(address: [10, 0, 0, 9])
     let client = try TestClient(server)
     let other = try TestClient(server, "other", address: [10, 0, 0, 2])
     let count = { server.operations.withState { $0.index.clients.chargedCount } }

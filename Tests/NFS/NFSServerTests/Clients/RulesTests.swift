@@ -12,8 +12,7 @@ import Testing
   private var routed: [NfsFh4] = []
 
   init() throws {
-    peer = try TestClient(server, "peer", uid: 0, address: [10, 0, 0, 9])
-    try peer.register(9)
+    peer = try server.addPeer(uid: 0, address: [10, 0, 0, 9])
     client = try TestClient(server, back: false)
     files = [server.tree.add("allowed"), server.tree.add("forbidden")]
     for file in files {

@@ -48,8 +48,7 @@ import Testing
   @Test("a READ under a delegation, and the COMPOUND that returns it, run inline")
   func delegated() throws {
     let server = TestServer()
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("f")
     let open = try client.open(file, access: 1 | OPEN4.extendedShareAccessBits)
@@ -128,8 +127,7 @@ import Testing
   @Test("PROXY_OPEN runs inline, except a data server's first and those for uncached files")
   func proxyOpen() throws {
     let server = TestServer()
-    let peer = try TestClient(server, "peer", uid: 0)
-    try peer.register(9)
+    let peer = try server.addPeer(uid: 0)
     let client = try TestClient(server)
     let file = server.tree.add("f", content: Array("content".utf8))
     let open = try client.open(file)

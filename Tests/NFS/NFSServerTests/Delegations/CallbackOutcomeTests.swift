@@ -11,8 +11,7 @@ import Testing
       CallbackOutcome.replied(.NFS4ERR_BADXDR), .replied(.NFS4ERR_SERVERFAULT), .abandoned,
     ])
   func deafDataServer(outcome: CallbackOutcome) throws {
-    let peer = try TestClient(server, "peer", uid: 0)
-    try peer.register(9)
+    let peer = try server.addPeer(uid: 0)
     let reader = try TestClient(server, "reader")
     let writer = try TestClient(server, "writer")
     let file = server.tree.add("file", mode: 0o666)

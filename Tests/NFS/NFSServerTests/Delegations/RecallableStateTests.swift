@@ -235,8 +235,7 @@ import Testing
       $0.delegationsPerClient = 5
       $0.rememberedLimit = 450
     })
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     for number in 0..<300 {
       let file = server.tree.add("file\(number)")

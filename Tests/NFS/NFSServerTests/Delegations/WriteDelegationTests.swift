@@ -121,7 +121,7 @@ import Testing
 
   @Test("a write delegation excludes delegations and layouts, even after CLOSE")
   func exclusive() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     try writer.close(file, open.stateid)
     #expect(status { try writer.layout(file, held) } == .NFS4ERR_BADLAYOUT)
     #expect(server.operations.withState { $0.index.files.isClosedToReaders(file.handle) })

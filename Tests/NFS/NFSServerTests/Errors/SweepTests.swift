@@ -13,12 +13,8 @@ import Testing
     #expect(!sweep.trials.isEmpty)
     for (operation, errors) in sweep.trials {
       let status = try status(operation)
-      #expect(errors == [Self.name(status)], "\(operation.name): \(status)")
+      #expect(errors == [ValidErrors.name(status)], "\(operation.name): \(status)")
     }
-  }
-
-  private static func name(_ status: Nfsstat4) -> String {
-    String("\(status)".dropFirst("NFS4ERR_".count))
   }
 
   @Test("truncated arguments fail with NFS4ERR_BADXDR for every operation")
@@ -139,7 +135,7 @@ import Testing
           default: stage.fifo
           }
         let status = try stage.status(of: operation, on: object)
-        #expect(Self.name(status) == error, "\(operation.name)")
+        #expect(ValidErrors.name(status) == error, "\(operation.name)")
       }
     }
   }
@@ -153,7 +149,7 @@ import Testing
         let stateid =
           operation.name == "LOCK"
           ? try stage.client.open(stage.file).stateid : Stateid4.anonymous
-        let fault = try #require(Nfsstat4.allCases.first { Self.name($0) == error })
+        let fault = try #require(Nfsstat4.allCases.first { ValidErrors.name($0) == error })
         stage.server.tree.fault.withLock { $0 = fault }
         #expect(try stage.status(of: operation, stateid) == fault, "\(operation.name)")
       }

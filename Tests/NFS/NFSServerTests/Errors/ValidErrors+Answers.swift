@@ -42,7 +42,7 @@ extension ValidErrors {
     String("\(operation)".dropFirst("OP_".count))
   }
 
-  private static func name(_ status: Nfsstat4) -> String {
+  static func name(_ status: Nfsstat4) -> String {
     String("\(status)".dropFirst("NFS4ERR_".count))
   }
 }

@@ -38,7 +38,7 @@ import Testing
       $0.firstReadBytes = 7
       change(&$0)
     }
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     return (server, try TestClient(server))
   }
 

@@ -193,8 +193,7 @@ extension TestClient {
 
   init() throws {
     server = TestServer()
-    peer = try TestClient(server, "peer", address: [10, 0, 0, 9])
-    try peer.register(9)
+    peer = try server.addPeer(address: [10, 0, 0, 9])
     client = try TestClient(server)
   }
 

@@ -6,12 +6,6 @@ import Testing
 @Suite struct CLOSETests {
   private let server = TestServer()
 
-  private func close(
-    _ client: TestClient, _ stateid: Stateid4, _ object: MemoryTree.Object
-  ) throws -> CLOSE4resok {
-    try client.run(CLOSE.self, CLOSE4args(seqid: 0, openStateid: stateid), on: object)
-  }
-
   @Test("an unknown stateid, or one of another client or file, gets NFS4ERR_BAD_STATEID")
   func badStateids() throws {
     let client = try TestClient(server)
@@ -19,10 +13,10 @@ import Testing
     let (file, another) = (server.tree.add("file"), server.tree.add("another"))
     let open = try client.open(file).stateid
     let made = Stateid4(seqid: 0, other: StateidOther(high: 1, low: 2))
-    #expect(status { _ = try close(client, made, file) } == .NFS4ERR_BAD_STATEID)
-    #expect(status { _ = try close(other, open, file) } == .NFS4ERR_BAD_STATEID)
-    #expect(status { _ = try close(client, open, another) } == .NFS4ERR_BAD_STATEID)
-    #expect(status { _ = try close(client, .current, file) } == .NFS4ERR_BAD_STATEID)
+    #expect(status { try client.close(file, made) } == .NFS4ERR_BAD_STATEID)
+    #expect(status { try other.close(file, open) } == .NFS4ERR_BAD_STATEID)
+    #expect(status { try client.close(another, open) } == .NFS4ERR_BAD_STATEID)
+    #expect(status { try client.close(file, .current) } == .NFS4ERR_BAD_STATEID)
     #expect(server.operations.withState { $0.opens.count } == 1)
   }
 
@@ -35,11 +29,11 @@ import Testing
     #expect(stateid.seqid == 2)
     for (seqid, expected) in [(1, Nfsstat4.NFS4ERR_OLD_STATEID), (3, .NFS4ERR_BAD_STATEID)] {
       stateid.seqid = UInt32(seqid)
-      #expect(status { _ = try close(client, stateid, file) } == expected)
+      #expect(status { try client.close(file, stateid) } == expected)
     }
     stateid.seqid = 0
-    #expect(try close(client, stateid, file).openStateid == .invalid)
-    #expect(status { _ = try close(client, stateid, file) } == .NFS4ERR_BAD_STATEID)
+    #expect(try client.close(file, stateid).openStateid == .invalid)
+    #expect(status { try client.close(file, stateid) } == .NFS4ERR_BAD_STATEID)
     #expect(server.operations.withState { $0.opens.count } == 0)
   }
 
@@ -51,7 +45,7 @@ import Testing
     let written = try client.write(file, open, stable: .UNSTABLE4)
     #expect(written.committed == .UNSTABLE4)
     server.tree.change(file) { $0.isDoomed = true }
-    #expect(try close(client, open, file).openStateid == .invalid)
+    #expect(try client.close(file, open).openStateid == .invalid)
     server.tree.forget(file)
     let arguments = COMMIT4args(offset: 0, count: 0)
     #expect(try client.run(COMMIT.self, arguments, on: file).writeverf != written.writeverf)
@@ -59,15 +53,14 @@ import Testing
 
   @Test("the last CLOSE revokes the open's grants and ends the layout")
   func grants() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server, back: false)
     let file = server.tree.add("file")
     let open = try client.open(file).stateid
     let layout = try client.layout(file, open)
     let granted = try peer.proxyOpen(try layout.routed(), open, for: client)
     _ = server.directives()
-    _ = try close(client, open, file)
+    try client.close(file, open)
     let directives = server.directives()
     guard case .revokeGrants(let revocation) = directives.first else {
       Issue.record("no revocation: \(directives)")
@@ -82,8 +75,7 @@ import Testing
 
   @Test("a layout lasts until its client has neither an open nor a delegation", arguments: 0..<3)
   func layoutLifetime(last: Int) throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let (client, other) = (try TestClient(server), try TestClient(server, "other"))
     let file = server.tree.add("file")
     let (first, second) = (try client.open(file), try client.open(file, owner: "second"))

@@ -35,8 +35,7 @@ import Testing
 
   @Test("returning a peer's or a reader's delegation ends the grants that depend on it")
   func grants() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let open = try client.open(file)
@@ -46,13 +45,13 @@ import Testing
     let one = try peer.proxyOpen(routed, open.stateid, for: client)
     let other = try peer.proxyOpen(routed, local, for: client)
     _ = server.directives()
-    try client.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: local), on: file)
+    try client.giveBack(file, local)
     guard case .revokeGrants(let revoked) = server.directives().first else {
       Issue.record("no revocation")
       return
     }
     #expect(revoked.stateids == [other.proxyStateid])
-    try peer.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: one.delegation), on: file)
+    try peer.giveBack(file, one.delegation)
     guard case .revokeGrants(let rest) = server.directives().first else {
       Issue.record("no revocation")
       return

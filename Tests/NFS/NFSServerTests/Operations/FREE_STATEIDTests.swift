@@ -39,7 +39,7 @@ import Testing
         == [.NFS4ERR_DELEG_REVOKED])
     #expect(
       status {
-        try client.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: stateid), on: file)
+        try client.giveBack(file, stateid)
       } == .NFS4ERR_DELEG_REVOKED)
     try client.run(FREE_STATEID.self, FREE_STATEID4args(stateid: stateid))
     #expect(try client.flags() == [])

@@ -80,7 +80,7 @@ import Testing
     let after = try attributes(other, mask, file).change
     #expect(after != before)
     #expect(try attributes(client, mask, file).change == before)
-    try client.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: held), on: file)
+    try client.giveBack(file, held)
     #expect(try attributes(client, mask, file).change == after)
   }
 

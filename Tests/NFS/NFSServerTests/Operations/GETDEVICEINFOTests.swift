@@ -23,7 +23,7 @@ import Testing
 
   @Test("an unknown device, another instance's device or another layout type is refused")
   func refusals() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let deviceid = try device(client)
     let gone = Deviceid4(high: deviceid.high, low: deviceid.low + 1)
@@ -51,7 +51,7 @@ import Testing
 
   @Test("NFS4ERR_TOOSMALL reports a size with which the request succeeds")
   func tooSmall() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let deviceid = try device(client)
     let reply = server.reply(
@@ -114,7 +114,7 @@ import Testing
 
   @Test("only the requested notifications are promised")
   func notifications() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let deviceid = try device(client)
     for (asked, given) in [
@@ -145,7 +145,7 @@ import Testing
 
   @Test("the device ID changes when the set of data servers changes")
   func generations() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server, address: [10, 0, 0, 9])
     let first = try device(client)
     #expect(try device(client) == first)

@@ -24,7 +24,7 @@ import Testing
   @Test("LAYOUTCOMMIT of a read layout fails with BADIOMODE and changes nothing")
   func held() throws {
     let server = TestServer()
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let layout = try client.layout(file, try client.open(file).stateid).stateid
@@ -38,7 +38,7 @@ import Testing
   @Test("a stateid other than the client's layout for the file fails with BADLAYOUT")
   func notHeld() throws {
     let server = TestServer()
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let (client, other) = (try TestClient(server), try TestClient(server, "other"))
     let (file, another) = (server.tree.add("file"), server.tree.add("another"))
     let open = try client.open(file).stateid
@@ -54,7 +54,7 @@ import Testing
   @Test("each kind of invalid argument fails with its own status")
   func malformed() throws {
     let server = TestServer()
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let layout = try client.layout(file, try client.open(file).stateid).stateid
@@ -82,14 +82,12 @@ import Testing
     let disk = TestDisk()
     let before = TestServer(past: TestPast(store: disk.commit))
     try TestClient(before).open(before.tree.add("file"))
-    let history = ReclaimHistory(
-      records: disk.records, leaseSeconds: TestServer.leaseSeconds, seenChanges: .max)
-    let server = TestServer(past: TestPast(history: history, store: disk.commit))
+    let server = disk.startServer()
     let file = server.tree.add("file")
     let client = try TestClient(server)
     let previous = Stateid4(seqid: 1, other: StateidOther(high: 1, low: 1))
     #expect(commit(client, arguments(previous, reclaim: true), file) == .NFS4ERR_RECLAIM_BAD)
-    try client.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
+    try client.completeReclaim()
     #expect(commit(client, arguments(previous, reclaim: true), file) == .NFS4ERR_NO_GRACE)
   }
 }

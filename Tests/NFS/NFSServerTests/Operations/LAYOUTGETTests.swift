@@ -23,8 +23,7 @@ import Testing
     let file = server.tree.add("file")
     let stateid = try client.open(file).stateid
     #expect(get(client, .test(stateid), file) == .NFS4ERR_BADLAYOUT)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     server.sessions.withTable { _ = $0.connectionClosed(peer.connection) }
     _ = server.operations.withState {
       $0.setReachable(false, clientid: peer.clientid, now: server.now)
@@ -36,8 +35,7 @@ import Testing
   func unavailable() throws {
     let server = TestServer { $0.minFileBytes = 7 }
     let client = try TestClient(server)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let (file, small) = (server.tree.add("file"), server.tree.add("small", content: [1, 2]))
     let directory = server.tree.add("dir", .NF4DIR)
     let stateid = try client.open(file).stateid
@@ -55,8 +53,7 @@ import Testing
   @Test("each kind of invalid request fails with its own status")
   func malformed() throws {
     let client = try TestClient(server)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let file = server.tree.add("file")
     let stateid = try client.open(file).stateid
     let cases: [(LAYOUTGET4args, Nfsstat4)] = [
@@ -80,8 +77,7 @@ import Testing
   @Test("a recently changed, empty or inaccessible file gets BADLAYOUT")
   func notNow() throws {
     let client = try TestClient(server)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let file = server.tree.add("file")
     let stateid = try client.open(file).stateid
     server.tree.change(file) { $0.isSettled = false }
@@ -119,8 +115,7 @@ import Testing
   @Test("a client has one layout stateid per file, and each LAYOUTGET increments its seqid")
   func seqids() throws {
     let client = try TestClient(server)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let file = server.tree.add("file")
     let first = try client.layout(file, try client.open(file).stateid).stateid
     #expect(first.seqid == 1)
@@ -139,8 +134,7 @@ import Testing
   @Test("LAYOUTGET after OPEN in one COMPOUND can use the current stateid")
   func withOpen() throws {
     let client = try TestClient(server)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     server.tree.add("file")
     var results = try client.compound {
       $0.append(PUTROOTFH.self, Void4())
@@ -157,8 +151,7 @@ import Testing
   @Test("a delegation stateid is sufficient for LAYOUTGET")
   func delegation() throws {
     let client = try TestClient(server)
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let file = server.tree.add("file")
     let delegation = try #require(try client.open(file).delegationStateid)
     #expect(throws: Never.self) { try client.layout(file, delegation) }
@@ -282,7 +275,7 @@ import Testing
 
   @Test("with one data server, a client that drops its layout twice reads at the MDS")
   func forgottenAlone() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let stateid = try client.open(file).stateid
@@ -296,8 +289,7 @@ import Testing
 
   @Test("a LAYOUTGET that detects a change is refused but still issues the recalls in order")
   func changeIsTold() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server, back: false)
     let file = server.tree.add("file")
     let stateid = try client.open(file).stateid

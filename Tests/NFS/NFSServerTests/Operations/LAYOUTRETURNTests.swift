@@ -22,7 +22,7 @@ extension LAYOUTRETURN4args {
 
   /// Returns a client that holds a layout for a file.
   private func holder() throws -> (TestClient, MemoryTree.Object, held: Stateid4) {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     return (client, file, try client.layout(file, try client.open(file).stateid).stateid)
@@ -36,7 +36,7 @@ extension LAYOUTRETURN4args {
 
   @Test("a layout that the client does not hold cannot be returned")
   func refusals() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let client = try TestClient(server)
     let other = try TestClient(server, "other")
     let (file, another) = (server.tree.add("file"), server.tree.add("another"))
@@ -97,8 +97,7 @@ extension LAYOUTRETURN4args {
 
   @Test("returning a layout revokes its grants, and the next layout has a new stateid")
   func grants() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let open = try client.open(file).stateid
@@ -117,7 +116,7 @@ extension LAYOUTRETURN4args {
 
   @Test("LAYOUTRETURN4_ALL returns all of the client's layouts and no others")
   func all() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     let (client, other) = (try TestClient(server), try TestClient(server, "other"))
     let files = (0..<3).map { server.tree.add("file\($0)") }
     for file in files { try client.layout(file, try client.open(file).stateid) }

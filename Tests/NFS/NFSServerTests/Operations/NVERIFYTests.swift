@@ -19,7 +19,7 @@ import Testing
     let client = try TestClient(server)
     let file = server.tree.add("file")
     for (size, expected) in [(8, Nfsstat4.NFS4_OK), (7, .NFS4ERR_SAME)] {
-      let arguments = NVERIFY4args(objAttributes: sizeAttribute(UInt64(size)))
+      let arguments = NVERIFY4args(objAttributes: Fattr4(.size(UInt64(size))))
       #expect(status { try client.run(NVERIFY.self, arguments, on: file) } == expected)
     }
   }

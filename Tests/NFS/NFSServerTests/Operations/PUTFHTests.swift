@@ -33,7 +33,7 @@ import Testing
       LOCKU.self,
       LOCKU4args(locktype: .WRITE_LT, seqid: 0, lockStateid: lock, offset: 0, length: .max),
       on: file)
-    try client.run(CLOSE.self, CLOSE4args(seqid: 0, openStateid: open), on: file)
+    try client.close(file, open)
     try TestClient(server, "other", address: [10, 0, 0, 2]).open(file, access: 3)
   }
 }

@@ -30,8 +30,7 @@ import Testing
   func badStateids() throws {
     let client = try TestClient(server)
     let other = try TestClient(server, "other")
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    try server.addPeer()
     let (file, another) = (server.tree.add("file"), server.tree.add("another"))
     let open = try client.open(file).stateid
     let layout = try client.layout(file, open).stateid

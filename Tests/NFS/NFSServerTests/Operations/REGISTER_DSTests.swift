@@ -148,8 +148,7 @@ import XDR
 
   @Test("the MDS reports each data server's registration time and state")
   func loads() throws {
-    let peer = try TestClient(server, "peer")
-    try peer.register(9)
+    let peer = try server.addPeer()
     let idle = try TestClient(server, "idle")
     try idle.register(10)
     let since = server.now
@@ -173,7 +172,7 @@ import XDR
 
   @Test("a data server is drained when its current process dies, not an earlier one")
   func restarted() throws {
-    try TestClient(server, "peer").register(9)
+    try server.addPeer()
     func isDraining(afterDeathOf boot: UInt64) -> Bool? {
       server.operations.withState { state in
         _ = state.memberIsGone(MemberID(7), boot: boot, now: server.now)

@@ -2,13 +2,6 @@ import NFSv4
 import NIOCore
 import Testing
 
-/// Returns an attribute list that contains only the given size.
-func sizeAttribute(_ size: UInt64) -> Fattr4 {
-  var attributes = FileAttributes()
-  attributes.size = size
-  return Fattr4(attributes)
-}
-
 /// Attribute lists that VERIFY and NVERIFY cannot compare, with the expected errors.
 let incomparable: [(Fattr4, Nfsstat4)] = [
   (Fattr4(attrmask: Bitmap4(attributes: [FATTR4.TIME_MODIFY_SET])), .NFS4ERR_INVAL),
@@ -38,7 +31,7 @@ let incomparable: [(Fattr4, Nfsstat4)] = [
     let client = try TestClient(server)
     let file = server.tree.add("file")
     for (size, expected) in [(7, Nfsstat4.NFS4_OK), (8, .NFS4ERR_NOT_SAME)] {
-      let arguments = VERIFY4args(objAttributes: sizeAttribute(UInt64(size)))
+      let arguments = VERIFY4args(objAttributes: Fattr4(.size(UInt64(size))))
       #expect(status { try client.run(VERIFY.self, arguments, on: file) } == expected)
     }
   }

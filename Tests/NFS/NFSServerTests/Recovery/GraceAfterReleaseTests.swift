@@ -21,9 +21,7 @@ import Testing
   private let reclaim = OpenClaim4.previous(.OPEN_DELEGATE_NONE)
 
   private func start() -> (server: TestServer, file: MemoryTree.Object) {
-    let history = ReclaimHistory(
-      records: disk.records, leaseSeconds: TestServer.leaseSeconds, seenChanges: .max)
-    let server = TestServer(past: TestPast(history: history, store: disk.commit))
+    let server = disk.startServer()
     return (server, server.tree.add("file", mode: 0o666))
   }
 

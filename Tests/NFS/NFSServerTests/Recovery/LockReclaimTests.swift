@@ -10,9 +10,7 @@ import VFS
 
   /// Starts a server with the same recovery records and the same file.
   private func start() -> (server: TestServer, file: MemoryTree.Object) {
-    let history = ReclaimHistory(
-      records: disk.records, leaseSeconds: TestServer.leaseSeconds, seenChanges: .max)
-    let server = TestServer(past: TestPast(history: history, store: disk.commit))
+    let server = disk.startServer()
     return (server, server.tree.add("file", mode: 0o666))
   }
 
@@ -23,10 +21,6 @@ import VFS
     let client = try TestClient(server, name)
     let claim = OpenClaim4.previous(.OPEN_DELEGATE_NONE)
     return (client, try client.open(file, access: access, claim: claim).stateid)
-  }
-
-  private func complete(_ client: TestClient) throws {
-    try client.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
   }
 
   @Test("a client reclaims its lock, and other clients cannot take it")
@@ -40,7 +34,7 @@ import VFS
     let (client, open) = try reopened("holder", same, at: server)
     let stateid = try client.lock(same, under: open, at: 10, count: 10, reclaim: true)
     #expect(try #require(server.tree[same]).locks.count == 1)
-    for client in [client, other] { try complete(client) }
+    for client in [client, other] { try client.completeReclaim() }
     let theirs = try other.open(same, access: 3).stateid
     #expect(status { try other.lock(same, under: theirs, at: 19, count: 1) } == .NFS4ERR_DENIED)
     try client.unlock(same, stateid)
@@ -134,7 +128,7 @@ import VFS
     let stranger = try TestClient(server, "stranger")
     #expect(
       status { try stranger.lock(same, under: open, reclaim: true) } == .NFS4ERR_NO_GRACE)
-    try complete(done)
+    try done.completeReclaim()
     #expect(status { try done.lock(same, under: finished, reclaim: true) } == .NFS4ERR_NO_GRACE)
     server.pass(.seconds(89))
     #expect(status { try late.lock(same, under: open, .READ_LT, reclaim: true) } == .NFS4_OK)

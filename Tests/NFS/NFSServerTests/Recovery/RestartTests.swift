@@ -11,15 +11,8 @@ import Testing
   private func start(
     seenChanges: UInt64 = .max, isLost: Bool = false
   ) -> (server: TestServer, file: MemoryTree.Object) {
-    let history = ReclaimHistory(
-      records: disk.records, leaseSeconds: TestServer.leaseSeconds, seenChanges: seenChanges,
-      isLost: isLost)
-    let server = TestServer(past: TestPast(history: history, store: disk.commit))
+    let server = disk.startServer(seenChanges: seenChanges, isLost: isLost)
     return (server, server.tree.add("file"))
-  }
-
-  private func complete(_ client: TestClient) throws {
-    try client.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
   }
 
   private func opened(
@@ -60,7 +53,7 @@ import Testing
     #expect(status { _ = try TestClient(server, uid: 1) } == .NFS4ERR_CLID_INUSE)
     let again = try TestClient(server)
     #expect(opened(again, same, claim: .previous(.OPEN_DELEGATE_NONE)) == .NFS4_OK)
-    try complete(again)
+    try again.completeReclaim()
     #expect(throws: Never.self) { _ = try TestClient(server, "another", uid: 1) }
 
     // A client that does not return within the grace period loses its owner ID.
@@ -87,7 +80,7 @@ import Testing
     #expect(throws: Never.self) {
       try client.run(READ.self, READ4args(stateid: held.stateid, offset: 0, count: 9), on: same)
     }
-    try complete(client)
+    try client.completeReclaim()
     #expect(status { _ = try want(.OPEN_DELEGATE_READ) } == .NFS4ERR_NO_GRACE)
   }
 
@@ -123,7 +116,7 @@ import Testing
     try again.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: true), on: same)
     #expect(try again.flags() == .RESTART_RECLAIM_NEEDED)
     #expect(try TestClient(server, "stranger").flags() == [])
-    try complete(again)
+    try again.completeReclaim()
     #expect(try again.flags() == [])
   }
 
@@ -139,7 +132,7 @@ import Testing
     }
     look()
     #expect(disk.records.count == 2)
-    try client.run(CLOSE.self, CLOSE4args(seqid: 0, openStateid: open.stateid), on: file)
+    try client.close(file, open.stateid)
     look()
     #expect(disk.records.map(\.key.ownerid) == [Array("stays".utf8)])
     try client.open(file)
@@ -166,10 +159,10 @@ import Testing
     let (server, same) = start()
     #expect(opened(try TestClient(server, "other"), same, claim: claim) == .NFS4ERR_NO_GRACE)
     let later = try TestClient(server)
-    try complete(later)
+    try later.completeReclaim()
     #expect(opened(later, same, claim: claim) == .NFS4ERR_NO_GRACE)
     #expect(
-      status { try complete(later) } == .NFS4ERR_COMPLETE_ALREADY)
+      status { try later.completeReclaim() } == .NFS4ERR_COMPLETE_ALREADY)
   }
 
   @Test("RECLAIM_COMPLETE for one file system does not end the right to reclaim")
@@ -194,7 +187,7 @@ import Testing
     let open = try client.open(same, claim: .previous(.OPEN_DELEGATE_READ))
     guard case .read(let held) = open.delegation else { throw Nfsstat4.NFS4ERR_RECLAIM_BAD }
     #expect(held.recall)
-    try complete(client)
+    try client.completeReclaim()
     #expect(!server.operations.recovery.isGraceOver)
     #expect(status { try client.lock(same, under: open.stateid, .WRITE_LT) } == .NFS4ERR_GRACE)
     #expect(status { try client.lock(same, under: open.stateid, .READ_LT) } == .NFS4_OK)
@@ -222,7 +215,7 @@ import Testing
     // Another owner of the same client reclaims the same delegation.
     let second = try client.open(same, owner: "second", access: 1, claim: claim).delegation
     #expect(second == .write(held))
-    try complete(client)
+    try client.completeReclaim()
     return (server, same, client, held)
   }
 
@@ -271,7 +264,7 @@ import Testing
     try TestClient(before).open(file)
     let (server, same) = start()
     let other = try TestClient(server, "other")
-    try complete(other)
+    try other.completeReclaim()
     #expect(try other.open(same).delegationStateid != nil)
     #expect(opened(other, same, deny: 2, claim: .fh) == .NFS4ERR_GRACE)
     let read = READ4args(stateid: .anonymous, offset: 0, count: 100)
@@ -284,7 +277,7 @@ import Testing
     try TestClient(before).open(file, deny: 1)
     let (server, same) = start()
     let other = try TestClient(server, "other")
-    try complete(other)
+    try other.completeReclaim()
     #expect(opened(other, same, claim: .fh) == .NFS4ERR_GRACE)
     for stateid in [Stateid4.anonymous, .readBypass] {
       let read = READ4args(stateid: stateid, offset: 0, count: 100)
@@ -292,7 +285,7 @@ import Testing
     }
     let client = try TestClient(server)
     #expect(opened(client, same, deny: 1, claim: .previous(.OPEN_DELEGATE_NONE)) == .NFS4_OK)
-    try complete(client)
+    try client.completeReclaim()
     #expect(opened(other, same, claim: .fh) == .NFS4ERR_SHARE_DENIED)
   }
 
@@ -306,13 +299,13 @@ import Testing
 
     let (server, same) = start()
     let peer = try TestClient(server, "peer", address: [10, 0, 0, 2])
-    try complete(peer)
+    try peer.completeReclaim()
     try peer.register(2)
     let client = try TestClient(server)
     let opened = try client.open(same, claim: .previous(.OPEN_DELEGATE_NONE))
     #expect(status { try client.layout(same, opened.stateid) } == .NFS4ERR_BADLAYOUT)
     let back = try TestClient(server, "denier")
-    try complete(back)
+    try back.completeReclaim()
     let routed = try client.layout(same, opened.stateid).routed()
     #expect(throws: Never.self) { try peer.proxyOpen(routed, opened.stateid, for: client) }
   }
@@ -357,7 +350,7 @@ import Testing
     let other = try TestClient(before, "other")
     let held = try other.open(file)
     #expect(disk.records.map(\.key.ownerid) == [other.owner.ownerid])
-    try other.run(CLOSE.self, CLOSE4args(seqid: 0, openStateid: held.stateid), on: file)
+    try other.close(file, held.stateid)
 
     let (server, same) = start()
     let claim = OpenClaim4.previous(.OPEN_DELEGATE_NONE)
@@ -374,7 +367,7 @@ import Testing
     let claim = OpenClaim4.previous(.OPEN_DELEGATE_NONE)
     let first = try TestClient(between, "one")
     #expect(opened(first, same, claim: claim) == .NFS4_OK)
-    try complete(first)
+    try first.completeReclaim()
     let (server, again) = start()
     for name in ["one", "two"] {
       #expect(opened(try TestClient(server, name), again, claim: claim) == .NFS4_OK)
@@ -403,7 +396,7 @@ import Testing
     let stranger = try TestClient(server, "stranger")
     #expect(opened(stranger, same, deny: 2, claim: .fh) == .NFS4ERR_GRACE)
     server.pass(.seconds(90))
-    try complete(stranger)
+    try stranger.completeReclaim()
     #expect(opened(stranger, same, deny: 2, claim: .fh) == .NFS4_OK)
   }
 

@@ -103,6 +103,10 @@ final class TestClient: BlockingClient {
 
   // MARK: Common setup
 
+  func completeReclaim() throws {
+    try run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
+  }
+
   @discardableResult
   func open(
     _ object: MemoryTree.Object, owner: String = "owner", access: UInt32 = 1, deny: UInt32 = 0,
@@ -144,6 +148,16 @@ final class TestClient: BlockingClient {
       PROXY_OPEN4args(
         fh: routed, stateid: stateid, access: access, client: reader.owner,
         cred: parms.credential.xdr, from: .tcp("10.0.0.1.3.232")))
+  }
+}
+
+extension TestServer {
+  /// Connects a client named "peer" and registers it as a data server at 10.0.0.9.
+  @discardableResult
+  func addPeer(uid: UInt32 = 1000, address: HostAddress = [10, 0, 0, 1]) throws -> TestClient {
+    let peer = try TestClient(self, "peer", uid: uid, address: address)
+    try peer.register(9)
+    return peer
   }
 }
 

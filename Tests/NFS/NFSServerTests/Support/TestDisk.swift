@@ -22,4 +22,12 @@ final class TestDisk: Sendable {
       return true
     }
   }
+
+  /// Starts a server that recovers from these records and stores its own here.
+  func startServer(seenChanges: UInt64 = .max, isLost: Bool = false) -> TestServer {
+    let history = ReclaimHistory(
+      records: records, leaseSeconds: TestServer.leaseSeconds, seenChanges: seenChanges,
+      isLost: isLost)
+    return TestServer(past: TestPast(history: history, store: commit))
+  }
 }
