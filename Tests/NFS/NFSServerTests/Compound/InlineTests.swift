@@ -5,9 +5,16 @@ import ONCRPC
 import Testing
 
 @Suite struct InlineTests {
+  private let server = TestServer()
+  private let client: TestClient
+
+  init() throws {
+    client = try TestClient(server)
+  }
+
   /// Returns whether a whole COMPOUND, on one object or none, can run inline on an event loop.
-  private static func isDoneAtOnce(
-    _ server: TestServer, _ client: TestClient, _ object: MemoryTree.Object?,
+  private func isDoneAtOnce(
+    _ client: TestClient, _ object: MemoryTree.Object?,
     readsLarge: Bool = false, _ build: (inout CompoundBuilder) -> Void
   ) throws -> Bool {
     let request = client.request { builder in
@@ -23,47 +30,43 @@ import Testing
 
   @Test("operations that only read memory run inline, and those that change state do not")
   func kinds() throws {
-    let server = TestServer()
-    let client = try TestClient(server)
     let file = server.tree.add("f", content: Array("content".utf8))
     let open = try client.open(file)
     let read = READ4args(stateid: open.stateid, offset: 0, count: 4096)
-    #expect(try Self.isDoneAtOnce(server, client, file) { $0.append(READ.self, read) })
+    #expect(try isDoneAtOnce(client, file) { $0.append(READ.self, read) })
     #expect(
-      try Self.isDoneAtOnce(server, client, file) {
+      try isDoneAtOnce(client, file) {
         $0.append(GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.SIZE])))
       })
     #expect(
-      try Self.isDoneAtOnce(server, client, MemoryTree.rootObject) {
+      try isDoneAtOnce(client, MemoryTree.rootObject) {
         $0.append(LOOKUP.self, LOOKUP4args(objname: Array("f".utf8)))
       })
     server.tree.add("unused")
     server.tree.change(MemoryTree.rootObject) { $0.mode = 0o777 }
     #expect(
-      try !Self.isDoneAtOnce(server, client, MemoryTree.rootObject) {
+      try !isDoneAtOnce(client, MemoryTree.rootObject) {
         $0.append(REMOVE.self, REMOVE4args(target: Array("unused".utf8)))
       })
   }
 
   @Test("a READ under a delegation, and the COMPOUND that returns it, run inline")
   func delegated() throws {
-    let server = TestServer()
     try server.addPeer()
-    let client = try TestClient(server)
     let file = server.tree.add("f")
     let open = try client.open(file, access: 1 | OPEN4.extendedShareAccessBits)
     let delegation = try #require(open.delegationStateid)
     let read = READ4args(stateid: delegation, offset: 0, count: 4096)
     for uid: UInt32 in [1000, 7] {
       client.caller.principal = sys(uid)
-      #expect(try Self.isDoneAtOnce(server, client, file) { $0.append(READ.self, read) })
+      #expect(try isDoneAtOnce(client, file) { $0.append(READ.self, read) })
     }
     let layout = LayoutreturnFile4(
       offset: 0, length: .max, stateid: try client.layout(file, delegation).stateid,
       body: ByteBuffer())
     var times = FileAttributes()
     times.timeDelegAccess = Nfstime4(seconds: 1, nseconds: 0)
-    let isDone = try Self.isDoneAtOnce(server, client, file) {
+    let isDone = try isDoneAtOnce(client, file) {
       $0.append(
         LAYOUTRETURN.self,
         LAYOUTRETURN4args(
@@ -77,24 +80,20 @@ import Testing
 
   @Test("an operation that would block has no effect inline, and runs on a worker thread")
   func blocked() throws {
-    let server = TestServer()
-    let client = try TestClient(server)
     let file = server.tree.add("f", content: Array("content".utf8))
     let open = try client.open(file)
     server.tree.isAtHand.store(false, ordering: .relaxed)
     let read = READ4args(stateid: open.stateid, offset: 0, count: 4096)
-    #expect(try !Self.isDoneAtOnce(server, client, file) { $0.append(READ.self, read) })
+    #expect(try !isDoneAtOnce(client, file) { $0.append(READ.self, read) })
     #expect(try client.run(READ.self, read, on: file).data.map(\.readableBytes) == [7])
   }
 
   @Test("a large READ runs inline only if large inline reads are allowed")
   func large() throws {
-    let server = TestServer()
-    let client = try TestClient(server)
     let file = server.tree.add("f", content: Array(repeating: 7, count: 300_000))
     let read = READ4args(stateid: try client.open(file).stateid, offset: 0, count: 256 << 10)
     for readsLarge in [false, true] {
-      let isDone = try Self.isDoneAtOnce(server, client, file, readsLarge: readsLarge) {
+      let isDone = try isDoneAtOnce(client, file, readsLarge: readsLarge) {
         $0.append(READ.self, read)
       }
       #expect(isDone == readsLarge)
@@ -103,8 +102,6 @@ import Testing
 
   @Test("a large READ of a cached file with uncached data completes on a worker thread")
   func largeFromDisk() throws {
-    let server = TestServer()
-    let client = try TestClient(server)
     let content = (0..<300_000).map { UInt8(truncatingIfNeeded: $0 % 251) }
     let file = server.tree.add("f", content: content)
     let read = READ4args(stateid: try client.open(file).stateid, offset: 5, count: 256 << 10)
@@ -126,9 +123,7 @@ import Testing
 
   @Test("PROXY_OPEN runs inline, except a data server's first and those for uncached files")
   func proxyOpen() throws {
-    let server = TestServer()
     let peer = try server.addPeer(uid: 0)
-    let client = try TestClient(server)
     let file = server.tree.add("f", content: Array("content".utf8))
     let open = try client.open(file)
     let question = PROXY_OPEN4args(
@@ -136,7 +131,7 @@ import Testing
       client: client.owner, cred: AuthsysParms(uid: 1000, gid: 1000).credential.xdr,
       from: .tcp("10.0.0.1.3.232"))
     let isDone = {
-      try Self.isDoneAtOnce(server, peer, nil) { $0.append(PROXY_OPEN.self, question) }
+      try isDoneAtOnce(peer, nil) { $0.append(PROXY_OPEN.self, question) }
     }
     // The first grant must write a recovery record for the data server.
     #expect(try !isDone())
@@ -147,11 +142,9 @@ import Testing
 
   @Test("a large READ is passed to a worker thread by default")
   func largeRead() throws {
-    let server = TestServer()
-    let client = try TestClient(server)
     let file = server.tree.add("f", content: Array("content".utf8))
     let open = try client.open(file)
     let read = READ4args(stateid: open.stateid, offset: 0, count: 1 << 20)
-    #expect(try !Self.isDoneAtOnce(server, client, file) { $0.append(READ.self, read) })
+    #expect(try !isDoneAtOnce(client, file) { $0.append(READ.self, read) })
   }
 }

@@ -4,6 +4,13 @@ import Testing
 
 @Suite struct GETATTRTests {
   private let server = TestServer()
+  private let client: TestClient
+  private let file: MemoryTree.Object
+
+  init() throws {
+    client = try TestClient(server)
+    file = server.tree.add("file")
+  }
 
   private func attributes(
     _ client: TestClient, _ mask: Bitmap4, _ object: MemoryTree.Object
@@ -14,8 +21,6 @@ import Testing
 
   @Test("requesting a write-only attribute fails with NFS4ERR_INVAL")
   func writeOnly() throws {
-    let client = try TestClient(server)
-    let file = server.tree.add("file")
     let mask = Bitmap4(attributes: [FATTR4.TIME_MODIFY_SET])
     #expect(status { _ = try attributes(client, mask, file) } == .NFS4ERR_INVAL)
     #expect(
@@ -25,8 +30,6 @@ import Testing
 
   @Test("unsupported attributes are omitted, and server-wide attributes are included")
   func local() throws {
-    let client = try TestClient(server)
-    let file = server.tree.add("file")
     let all = try attributes(
       client,
       Bitmap4(attributes: [
@@ -49,8 +52,6 @@ import Testing
 
   @Test("attributes of minor version 2 are unsupported in minor version 1")
   func minorVersions() throws {
-    let client = try TestClient(server)
-    let file = server.tree.add("file")
     let late = FATTR4.CHANGE_ATTR_TYPE
     let mask = Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS, late])
     for (minorversion, isKnown) in [(UInt32(2), true), (1, false)] {
@@ -71,8 +72,7 @@ import Testing
 
   @Test("a delegation's holder sees the delegated version until it returns the delegation")
   func delegated() throws {
-    let (client, other) = (try TestClient(server), try TestClient(server, "other"))
-    let file = server.tree.add("file")
+    let other = try TestClient(server, "other")
     let mask = Bitmap4(attributes: [FATTR4.CHANGE])
     let before = try attributes(client, mask, file).change
     let held = try #require(try client.open(file).delegationStateid)
@@ -86,8 +86,6 @@ import Testing
 
   @Test("a client that returns a lost delegation gets no change attribute in that request")
   func lostDelegation() throws {
-    let client = try TestClient(server)
-    let file = server.tree.add("file")
     let held = try #require(try client.open(file).delegationStateid)
     let mask = Bitmap4(attributes: [FATTR4.CHANGE, FATTR4.SIZE])
     func attributesAtReturn() throws -> FileAttributes {
@@ -107,8 +105,6 @@ import Testing
 
   @Test("GETATTR of a removed object fails with NFS4ERR_STALE")
   func stale() throws {
-    let client = try TestClient(server)
-    let file = server.tree.add("file")
     server.tree.remove(file)
     #expect(status { _ = try attributes(client, Bitmap4(2), file) } == .NFS4ERR_STALE)
   }
