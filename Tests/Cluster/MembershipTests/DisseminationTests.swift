@@ -9,8 +9,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
 @Suite struct DisseminationTests {
   @Test("a broadcast reaches 95% of 64 members in 300 ms; idle gossip is below 1 kB/s")
   func figures() {
-    let cluster = VirtualCluster(64, seed: 1)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(64, seed: 1)
     cluster.run(for: .seconds(5))
     let before = cluster.nodes.map { $0.sentBytes + $0.receivedBytes }
     cluster.run(for: .seconds(10))
@@ -36,8 +35,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
 
   @Test("a broadcast is delivered once to every other member", arguments: [0, 0.2])
   func once(loss: Double) {
-    let cluster = VirtualCluster(16, seed: 2)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(16, seed: 2)
     cluster.run(for: .seconds(2))
     cluster.loss = loss
     for number: UInt8 in 0..<20 {
@@ -71,8 +69,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
 
   @Test("only probes are sent once all rumors have spread")
   func quiet() {
-    let cluster = VirtualCluster(8, seed: 3)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(8, seed: 3)
     cluster.call(0) { $0.broadcast([1], now: cluster.now, random: &$1) }
     cluster.run(for: .seconds(5))
     let before = cluster.nodes.map(\.sentDatagrams).reduce(0, +)
@@ -95,8 +92,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
   func fullQueue() {
     var settings = SwimSettings.lan
     settings.broadcastLimit = 10
-    let cluster = VirtualCluster(2, seed: 5, settings: settings)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(2, seed: 5, settings: settings)
     for number: UInt8 in 0..<30 {
       cluster.call(0) { $0.broadcast([number], now: cluster.now, random: &$1) }
     }
@@ -110,8 +106,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
 
   @Test("one member's broadcast flood is rate-limited, and others get through")
   func flood() {
-    let cluster = VirtualCluster(4, seed: 6)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(4, seed: 6)
     cluster.run(for: .seconds(1))
     for number in 0..<1000 {
       cluster.call(0) {
@@ -127,8 +122,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
 
   @Test("the newest load wins, small changes wait for a probe, and large ones do not")
   func loads() {
-    let cluster = VirtualCluster(12, seed: 7)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(12, seed: 7)
     cluster.run(for: .seconds(3))
     func known(_ index: Int) -> [UInt64] {
       cluster.nodes.indices.filter { $0 != index }.compactMap {
@@ -155,8 +149,7 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
     "a higher download rate is gossiped sooner, to preempt a report of slowness",
     arguments: [true, false])
   func receiving(isMore: Bool) {
-    let cluster = VirtualCluster(12, seed: 7)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(12, seed: 7)
     cluster.run(for: .seconds(4))
     for rate: UInt64 in [isMore ? 1 << 20 : 1 << 25, 1 << 23] {
       let load = MemberLoad(receivedBytesPerSecond: rate)

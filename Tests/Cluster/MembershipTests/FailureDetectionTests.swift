@@ -8,8 +8,7 @@ import Testing
     "every member detects a crash within the documented time",
     arguments: [(3, 11), (8, 12), (24, 13)] as [(Int, UInt64)])
   func crash(count: Int, seed: UInt64) throws {
-    let cluster = VirtualCluster(count, seed: seed)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(count, seed: seed)
     cluster.run(for: .seconds(5))
     let victim = count - 1
     cluster.nodes[victim].isUp = false
@@ -27,8 +26,7 @@ import Testing
 
   @Test("a crash is also detected in a cluster of two")
   func pair() {
-    let cluster = VirtualCluster(2, seed: 21)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(2, seed: 21)
     cluster.nodes[1].isUp = false
     #expect(cluster.run(atMost: .seconds(10)) { $0.nodes[0].swim.memberCount == 0 })
     #expect(
@@ -39,8 +37,7 @@ import Testing
 
   @Test("indirect probes keep a member alive across a one-way link failure")
   func oneWayCut() {
-    let cluster = VirtualCluster(6, seed: 22)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 22)
     cluster.isCut = { $0 == 0 && $1 == 1 }
     cluster.run(for: .seconds(60))
     #expect(cluster.nodes[0].swim.statistics.probesSavedByOthers > 5)
@@ -50,8 +47,7 @@ import Testing
 
   @Test("a member that one other cannot reach is not declared dead")
   func cutBothWays() {
-    let cluster = VirtualCluster(6, seed: 23)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 23)
     cluster.isCut = { ($0, $1) == (0, 1) || ($0, $1) == (1, 0) }
     cluster.run(for: .seconds(60))
     #expect(cluster.count(isFailed) == 0)
@@ -59,8 +55,7 @@ import Testing
 
   @Test("20% packet loss causes no false failures", arguments: [31, 32, 33] as [UInt64])
   func loss(seed: UInt64) {
-    let cluster = VirtualCluster(12, seed: seed)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(12, seed: seed)
     cluster.loss = 0.2
     cluster.run(for: .seconds(60))
     #expect(cluster.count(isFailed) == 0, "seed \(seed)")
@@ -70,8 +65,7 @@ import Testing
     "ten minutes of CPU delays of up to two seconds cause no false failures",
     arguments: scaled([41], full: [41, 42, 43, 44]) as [UInt64])
   func busy(seed: UInt64) {
-    let cluster = VirtualCluster(8, seed: seed)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(8, seed: seed)
     for _ in 0..<1200 {
       for index in cluster.nodes.indices
       where cluster.nodes[index].busyUntil <= cluster.now
@@ -88,8 +82,7 @@ import Testing
 
   @Test("a process that was suspended declares no live member dead")
   func stopped() {
-    let cluster = VirtualCluster(5, seed: 24)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(5, seed: 24)
     cluster.run(for: .seconds(5))
     cluster.nodes[0].busyUntil = cluster.now + .seconds(90)
     cluster.nodes[0].events = []
@@ -105,8 +98,7 @@ import Testing
 
   @Test("a clock that jumps an hour forward or stops has no effect")
   func clockJump() {
-    let cluster = VirtualCluster(4, seed: 25)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(4, seed: 25)
     cluster.run(for: .seconds(5))
     for index in cluster.nodes.indices { cluster.nodes[index].events = [] }
     cluster.jump(by: .seconds(3600))
@@ -119,8 +111,7 @@ import Testing
 
   @Test("a member that gets no replies raises its local health score")
   func localHealth() {
-    let cluster = VirtualCluster(6, seed: 26)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 26)
     cluster.run(for: .seconds(5))
     #expect(cluster.nodes[0].swim.localHealth == 0)
     cluster.isCut = { $1 == 0 && $0 != 0 }

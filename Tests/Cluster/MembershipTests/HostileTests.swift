@@ -64,8 +64,7 @@ private func datagram(
 
   @Test("10,000 random datagrams are counted and have no effect")
   func noise() {
-    let cluster = VirtualCluster(3, seed: 2)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(3, seed: 2)
     cluster.run(for: .seconds(3))
     var random = SplitMix64(seed: 2)
     var swim = cluster.nodes[0].swim
@@ -85,8 +84,7 @@ private func datagram(
 
   @Test("false claims of death or suspicion are refuted, and no member is declared dead")
   func liar() {
-    let cluster = VirtualCluster(6, seed: 3)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 3)
     cluster.run(for: .seconds(3))
     for round: UInt64 in 1...20 {
       for index in 0..<5 {
@@ -106,8 +104,7 @@ private func datagram(
 
   @Test("a death claim without prior suspicion only starts a suspicion, even if repeated")
   func calledDead() {
-    let cluster = VirtualCluster(6, seed: 4)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 4)
     cluster.run(for: .seconds(3))
     let suspect = EncodedRumor.suspect(cluster.id(2), incarnation: 1, from: cluster.id(5))
     let dead = EncodedRumor.dead(cluster.id(2), incarnation: 1, from: cluster.id(5))
@@ -125,8 +122,7 @@ private func datagram(
     "an implausibly high incarnation is rejected, so every claim can be refuted",
     arguments: [false, true])
   func incarnations(isKnown: Bool) {
-    let cluster = VirtualCluster(4, seed: 5)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(4, seed: 5)
     cluster.run(for: .seconds(3))
     // Test both with and without an earlier refutation.
     if isKnown {
@@ -155,8 +151,7 @@ private func datagram(
   func phantoms() {
     var settings = SwimSettings.lan
     settings.memberLimit = 20
-    let cluster = VirtualCluster(3, seed: 6, settings: settings)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(3, seed: 6, settings: settings)
     for index in 100..<400 {
       let rumor = EncodedRumor.alive(record(index), incarnation: 1)
       cluster.inject(datagram(of: 2, rumor), into: 0, from: 2)
@@ -172,8 +167,7 @@ private func datagram(
 
   @Test("replies to a flooding source are rate-limited")
   func flood() {
-    let cluster = VirtualCluster(3, seed: 7)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(3, seed: 7)
     cluster.run(for: .seconds(3))
     let heads: [SwimHead] = [
       .ping(sequence: 1, target: cluster.id(0), MemberLoad()), .join, .syncOffer(root: 1),
@@ -195,8 +189,7 @@ private func datagram(
 
   @Test("unsolicited acks and nacks have no effect")
   func unasked() {
-    let cluster = VirtualCluster(4, seed: 8)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(4, seed: 8)
     cluster.run(for: .seconds(3))
     cluster.nodes[1].isUp = false
     for sequence: UInt32 in 0..<500 {
@@ -209,8 +202,7 @@ private func datagram(
 
   @Test("broadcasts from unknown members or previous boots are not delivered")
   func strangers() {
-    let cluster = VirtualCluster(3, seed: 9)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(3, seed: 9)
     cluster.run(for: .seconds(2))
     let stranger = EncodedRumor.payload(
       origin: MemberID(99), bootTag: 1, sequence: 1, [1])

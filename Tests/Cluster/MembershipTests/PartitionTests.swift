@@ -6,8 +6,7 @@ import Testing
     "both sides of a partition declare each other dead, then merge and agree",
     arguments: [1, 2] as [UInt64])
   func heals(seed: UInt64) {
-    let cluster = VirtualCluster(12, seed: seed)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(12, seed: seed)
     cluster.run(for: .seconds(3))
     cluster.isCut = { ($0 < 4) != ($1 < 4) }
     #expect(
@@ -28,8 +27,7 @@ import Testing
   @Test("an isolated member causes no false failures when it reconnects")
   func alone() {
     for seed in 1...10 as ClosedRange<UInt64> {
-      let cluster = VirtualCluster(5, seed: seed)
-      #expect(cluster.joinAll())
+      let cluster = VirtualCluster.joined(5, seed: seed)
       cluster.run(for: .seconds(3))
       cluster.isCut = { ($0 == 4) != ($1 == 4) }
       #expect(cluster.run(atMost: .seconds(120)) { $0.nodes[4].swim.memberCount == 0 })
@@ -47,8 +45,7 @@ import Testing
     settings.probeInterval = .seconds(10)
     settings.syncInterval = .seconds(60)
     settings.reviveInterval = .seconds(30)
-    let cluster = VirtualCluster(4, seed: 3, settings: settings)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(4, seed: 3, settings: settings)
     cluster.isCut = { ($0 < 2) != ($1 < 2) }
     cluster.run(for: .seconds(3600))
     #expect(cluster.nodes.allSatisfy { $0.swim.memberCount == 1 })
@@ -58,8 +55,7 @@ import Testing
 
   @Test("what one side learned during the partition reaches the other by anti-entropy")
   func learned() {
-    let cluster = VirtualCluster(8, seed: 4)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(8, seed: 4)
     cluster.run(for: .seconds(3))
     cluster.isCut = { ($0 < 4) != ($1 < 4) }
     cluster.call(6) { $0.leave(now: cluster.now, random: &$1) }
@@ -75,8 +71,7 @@ import Testing
 
   @Test("a member that misses all rumors learns the member list by anti-entropy")
   func noNews() {
-    let cluster = VirtualCluster(40, seed: 5)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(40, seed: 5)
     cluster.run(for: .seconds(3))
     var deaf = true
     cluster.isCut = { $1 == 7 && deaf && $0 != 7 }
@@ -94,8 +89,7 @@ import Testing
   func agreeing() {
     var settings = SwimSettings.lan
     settings.probeInterval = .seconds(1000)
-    let cluster = VirtualCluster(10, seed: 6, settings: settings)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(10, seed: 6, settings: settings)
     cluster.run(for: .seconds(20))
     let before = cluster.nodes.map(\.sentBytes).reduce(0, +)
     let datagrams = cluster.nodes.map(\.sentDatagrams).reduce(0, +)

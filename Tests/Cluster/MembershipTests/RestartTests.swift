@@ -10,8 +10,7 @@ private func isConflict(_ event: SwimDirective) -> Bool {
     "a restarted member promptly replaces its old record, whichever boot is higher",
     arguments: [1, 0xffff_ffff_ffff_ffff] as [UInt64])
   func restart(boot: UInt64) throws {
-    let cluster = VirtualCluster(8, seed: 1)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(8, seed: 1)
     cluster.run(for: .seconds(3))
     for index in cluster.nodes.indices { cluster.nodes[index].events = [] }
     cluster.restart(3, boot: boot)
@@ -36,8 +35,7 @@ private func isConflict(_ event: SwimDirective) -> Bool {
 
   @Test("the only seed restarts without seeds of its own, and is found by the others")
   func seedRestarts() {
-    let cluster = VirtualCluster(6, seed: 2)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 2)
     cluster.run(for: .seconds(3))
     cluster.restart(0, boot: 99)
     #expect(cluster.run(atMost: .seconds(10)) { $0.isComplete })
@@ -86,8 +84,7 @@ private func isConflict(_ event: SwimDirective) -> Bool {
 
   @Test("two processes with one ID are reported by them and others, with a rate limit")
   func conflict() {
-    let cluster = VirtualCluster(5, seed: 5)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(5, seed: 5)
     var twin = record(5)
     twin.id = cluster.id(2)
     cluster.add(twin)
@@ -107,8 +104,7 @@ private func isConflict(_ event: SwimDirective) -> Bool {
 
   @Test("a flapping member causes no unbounded growth")
   func flapping() {
-    let cluster = VirtualCluster(4, seed: 6)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(4, seed: 6)
     for round in 0..<40 {
       cluster.restart(3, boot: UInt64(round) + 1000)
       cluster.join(3, 0)
@@ -126,8 +122,7 @@ private func isConflict(_ event: SwimDirective) -> Bool {
 
   @Test("a changed record is spread, an equal one is not")
   func update() {
-    let cluster = VirtualCluster(6, seed: 7)
-    #expect(cluster.joinAll())
+    let cluster = VirtualCluster.joined(6, seed: 7)
     cluster.run(for: .seconds(3))
     let changed = {
       var changed = record(2)

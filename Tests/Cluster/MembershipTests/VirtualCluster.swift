@@ -1,6 +1,7 @@
 import GossipCipher
 import Membership
 import Support
+import Testing
 
 /// Many ``Swim`` instances on a virtual network and clock. The same seed produces the same run.
 final class VirtualCluster {
@@ -89,6 +90,13 @@ final class VirtualCluster {
   func joinAll(within limit: Duration = .seconds(60)) -> Bool {
     for index in nodes.indices.dropFirst() { join(index, 0) }
     return run(atMost: limit) { $0.isComplete }
+  }
+
+  /// Returns a cluster in which all nodes have joined. The test fails if they cannot.
+  static func joined(_ count: Int, seed: UInt64, settings: SwimSettings = .lan) -> VirtualCluster {
+    let cluster = VirtualCluster(count, seed: seed, settings: settings)
+    #expect(cluster.joinAll())
+    return cluster
   }
 
   /// Whether every running node knows exactly the other running nodes.
