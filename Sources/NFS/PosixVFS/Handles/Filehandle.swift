@@ -147,14 +147,9 @@ struct FileIdentity: Hashable, Sendable {
   /// goes unnoticed. On overlayfs, a digest of the object's origin replaces it.
   var birthSeconds: Int64
   var birthNanoseconds: UInt32
+}
 
-  init(mountID: UInt32, inode: UInt64, birthSeconds: Int64, birthNanoseconds: UInt32) {
-    self.mountID = mountID
-    self.inode = inode
-    self.birthSeconds = birthSeconds
-    self.birthNanoseconds = birthNanoseconds
-  }
-
+extension FileIdentity {
   init(_ status: FileStatus, mountID: UInt32) {
     self.init(
       mountID: mountID, inode: status.ino, birthSeconds: status.btime.seconds,
