@@ -1,4 +1,5 @@
 import Coherence
+import NFSClient
 import NFSServer
 import NFSState
 import NFSv4
@@ -113,33 +114,26 @@ final class CoherenceClient: CoherenceParty {
 
   private func reclaim(_ cached: [UInt64: Delegation]) {
     guard let (file, isDelegated) = mustReclaim.min(by: { $0.key < $1.key }) else {
-      return session.call(
-        { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
+      return session.completeReclaim()
     }
     mustReclaim[file] = nil
     let object = CoherenceTree.Object(id: file)
     let access: UInt32 = file == writable ? 3 : 1
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: object.handle))
-        builder.append(
-          OPEN.self,
-          Self.opening(
-            access,
-            .previous(isDelegated && access == 1 ? .OPEN_DELEGATE_READ : .OPEN_DELEGATE_NONE)))
-      },
-      { [weak self] results in
-        guard let self, var results else { return }
-        if (try? results.next(PUTFH.self)) != nil, let open = try? results.next(OPEN.self) {
-          self.opens[file] = open.stateid
-          if case .read(let read) = open.delegation {
-            // The cached blocks stay valid, because the delegation was reclaimed.
-            self.delegations[file] = Delegation(
-              stateid: read.stateid, blocks: cached[file]?.blocks ?? [:])
-          }
+    let arguments = Self.opening(
+      access,
+      .previous(isDelegated && access == 1 ? .OPEN_DELEGATE_READ : .OPEN_DELEGATE_NONE))
+    session.call(OPEN.self, arguments, on: object.handle) { [weak self] results in
+      guard let self, var results else { return }
+      if (try? results.next(PUTFH.self)) != nil, let open = try? results.next(OPEN.self) {
+        self.opens[file] = open.stateid
+        if case .read(let read) = open.delegation {
+          // The cached blocks stay valid, because the delegation was reclaimed.
+          self.delegations[file] = Delegation(
+            stateid: read.stateid, blocks: cached[file]?.blocks ?? [:])
         }
-        self.reclaim(cached)
-      })
+      }
+      self.reclaim(cached)
+    }
   }
 
   func stateRevoked() {
@@ -164,11 +158,8 @@ final class CoherenceClient: CoherenceParty {
         return .NFS4ERR_BAD_STATEID
       }
       delegations[file] = nil
-      session.call(
-        { builder in
-          builder.append(PUTFH.self, PUTFH4args(object: recalled.file))
-          builder.append(DELEGRETURN.self, DELEGRETURN4args(delegStateid: recalled.stateid))
-        }, { _ in })
+      session.perform(
+        DELEGRETURN.self, DELEGRETURN4args(delegStateid: recalled.stateid), on: recalled.file)
       return .NFS4_OK
     case .queryWriter, .notifyLock, .forgetDevices, .announceDirectories,
       .revokeGrants:
@@ -183,9 +174,7 @@ final class CoherenceClient: CoherenceParty {
   // MARK: Opening
 
   private static func opening(_ access: UInt32, _ claim: OpenClaim4 = .fh) -> OPEN4args {
-    OPEN4args(
-      seqid: 0, shareAccess: access, shareDeny: 0, owner: StateOwner4(clientid: 0, owner: [1]),
-      openhow: .nocreate, claim: claim)
+    OPEN4args(claim, access: access, owner: StateOwner4(clientid: 0, owner: [1]))
   }
 
   private func trusted(_ file: UInt64) -> Delegation? {
@@ -203,7 +192,9 @@ final class CoherenceClient: CoherenceParty {
       { builder in
         builder.append(PUTFH.self, PUTFH4args(object: file.handle))
         builder.append(OPEN.self, Self.opening(writing ? 3 : 1))
-        if !writing { builder.append(LAYOUTGET.self, Self.wholeFile(.current)) }
+        if !writing {
+          builder.append(LAYOUTGET.self, LAYOUTGET4args(reading: .current, minlength: 0))
+        }
       },
       { [weak self] results in
         guard let self, var results else { return completion(nil) }
@@ -225,12 +216,6 @@ final class CoherenceClient: CoherenceParty {
       })
   }
 
-  private static func wholeFile(_ stateid: Stateid4) -> LAYOUTGET4args {
-    LAYOUTGET4args(
-      signalLayoutAvail: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ,
-      offset: 0, length: .max, minlength: 0, stateid: stateid, maxcount: 4096)
-  }
-
   private func keep(_ layout: LAYOUTGET4resok, _ file: UInt64) {
     guard let body = layout.layout.first?.content.body, let files = try? NfsvFileLayout4(xdr: body),
       let handle = files.fhList.first
@@ -249,11 +234,8 @@ final class CoherenceClient: CoherenceParty {
 
   private func close(_ file: CoherenceTree.Object, _ completion: @escaping () -> Void) {
     guard let stateid = opens.removeValue(forKey: file.id) else { return completion() }
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: file.handle))
-        builder.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: stateid))
-      }, { _ in completion() })
+    let arguments = CLOSE4args(seqid: 0, openStateid: stateid)
+    session.perform(CLOSE.self, arguments, on: file.handle) { _ in completion() }
   }
 
   // MARK: Reading
@@ -295,20 +277,12 @@ final class CoherenceClient: CoherenceParty {
     guard layouts[file.id] == nil, world.chance(1, in: 2) else {
       return readNow(file, stateid, index, completion)
     }
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: file.handle))
-        builder.append(LAYOUTGET.self, Self.wholeFile(stateid))
-      },
-      { [weak self] results in
-        guard let self else { return }
-        if var results, (try? results.next(PUTFH.self)) != nil,
-          let layout = try? results.next(LAYOUTGET.self)
-        {
-          self.keep(layout, file.id)
-        }
-        self.readNow(file, stateid, index, completion)
-      })
+    let arguments = LAYOUTGET4args(reading: stateid, minlength: 0)
+    session.perform(LAYOUTGET.self, arguments, on: file.handle) { [weak self] layout in
+      guard let self else { return }
+      if let layout { self.keep(layout, file.id) }
+      self.readNow(file, stateid, index, completion)
+    }
   }
 
   private func readNow(
@@ -385,24 +359,16 @@ final class CoherenceClient: CoherenceParty {
     _ finish: @escaping (ByteBuffer) -> Void, _ giveUp: @escaping () -> Void
   ) {
     let offset = UInt64(index) * UInt64(CoherenceTree.blockBytes)
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: file.handle))
-        builder.append(
-          READ.self,
-          READ4args(
-            stateid: Stateid4(seqid: 0, other: stateid.other), offset: offset,
-            count: UInt32(CoherenceTree.blockBytes)))
-      },
-      { [weak self] results in
-        guard var results, (try? results.next(PUTFH.self)) != nil,
-          let read = try? results.next(READ.self)
-        else {
-          self?.opens[file.id] = nil
-          return giveUp()
-        }
-        finish(read.data.first ?? ByteBuffer())
-      })
+    let arguments = READ4args(
+      stateid: Stateid4(seqid: 0, other: stateid.other), offset: offset,
+      count: UInt32(CoherenceTree.blockBytes))
+    session.perform(READ.self, arguments, on: file.handle) { [weak self] read in
+      guard let read else {
+        self?.opens[file.id] = nil
+        return giveUp()
+      }
+      finish(read.data.first ?? ByteBuffer())
+    }
   }
 
   private func check(
@@ -443,24 +409,18 @@ final class CoherenceClient: CoherenceParty {
     // The client keeps its own delegation but drops its cached blocks.
     delegations[file.id]?.blocks = [:]
     let offset = UInt64.random(in: 0..<3, using: &world.random) * UInt64(CoherenceTree.blockBytes)
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: file.handle))
-        builder.append(
-          WRITE.self,
-          WRITE4args(
-            stateid: stateid, offset: offset, stable: .FILE_SYNC4,
-            data: ByteBuffer(integer: UInt64(0))))
-      },
-      { [weak self] results in
-        guard let self else { return }
-        guard results?.status == .NFS4ERR_DELAY || results?.status == .NFS4ERR_GRACE else {
-          return self.writeBlocks(file, stateid, left: left - 1, completion)
-        }
-        self.world.post(after: self.world.duration(5...400), on: self.host) { [weak self] in
-          self?.writeBlocks(file, stateid, left: left, completion)
-        }
-      })
+    let arguments = WRITE4args(
+      stateid: stateid, offset: offset, stable: .FILE_SYNC4,
+      data: ByteBuffer(integer: UInt64(0)))
+    session.call(WRITE.self, arguments, on: file.handle) { [weak self] results in
+      guard let self else { return }
+      guard results?.status == .NFS4ERR_DELAY || results?.status == .NFS4ERR_GRACE else {
+        return self.writeBlocks(file, stateid, left: left - 1, completion)
+      }
+      self.world.post(after: self.world.duration(5...400), on: self.host) { [weak self] in
+        self?.writeBlocks(file, stateid, left: left, completion)
+      }
+    }
   }
 
   /// Changes the size of a file, or only its mode.
@@ -474,19 +434,13 @@ final class CoherenceClient: CoherenceParty {
       attributes.size = nil
       attributes.mode = 0o644
     }
-    let wanted = Fattr4(attributes)
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: file.handle))
-        builder.append(
-          SETATTR.self, SETATTR4args(stateid: .anonymous, objAttributes: wanted))
-      },
-      { [weak self] results in
-        guard let self, let status = results?.status else { return completion() }
-        guard status == .NFS4ERR_DELAY || status == .NFS4ERR_GRACE else { return completion() }
-        self.world.post(after: self.world.duration(50...800), on: self.host) { [weak self] in
-          self?.setAttributes(of: file, completion)
-        }
-      })
+    let arguments = SETATTR4args(stateid: .anonymous, objAttributes: Fattr4(attributes))
+    session.call(SETATTR.self, arguments, on: file.handle) { [weak self] results in
+      guard let self, let status = results?.status else { return completion() }
+      guard status == .NFS4ERR_DELAY || status == .NFS4ERR_GRACE else { return completion() }
+      self.world.post(after: self.world.duration(50...800), on: self.host) { [weak self] in
+        self?.setAttributes(of: file, completion)
+      }
+    }
   }
 }

@@ -130,8 +130,7 @@ final class CoherencePeer: CoherenceParty {
     world.post(after: world.duration(0...4000), on: host) { [weak self] in
       guard let self, self.session.clientid == clientid else { return }
       self.grants.dropRetainedGrants()
-      self.session.call(
-        { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
+      self.session.completeReclaim()
     }
     return true
   }
@@ -179,12 +178,8 @@ final class CoherencePeer: CoherenceParty {
       return .NFS4_OK
     case .recallDelegation(let delegation):
       if flaw != .ignoresRevocations { grants.recall(delegation.file) }
-      session.call(
-        { builder in
-          builder.append(PUTFH.self, PUTFH4args(object: delegation.file))
-          builder.append(
-            DELEGRETURN.self, DELEGRETURN4args(delegStateid: delegation.stateid))
-        }, { _ in })
+      session.perform(
+        DELEGRETURN.self, DELEGRETURN4args(delegStateid: delegation.stateid), on: delegation.file)
       return .NFS4_OK
     case .recallLayout: return .NFS4ERR_NOMATCHING_LAYOUT
     case .queryWriter, .notifyLock, .forgetDevices, .announceDirectories:

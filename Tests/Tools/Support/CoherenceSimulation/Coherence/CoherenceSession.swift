@@ -186,6 +186,34 @@ final class CoherenceSession {
     submit(Request(build, completion))
   }
 
+  /// Sends PUTFH and one operation.
+  /// - Parameter completion: called with nil if either fails or the session is lost.
+  func perform<Op: NfsOperation>(
+    _ operation: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4,
+    _ completion: @escaping (Op.Resok?) -> Void = { _ in }
+  ) {
+    call(operation, arguments, on: handle) { results in
+      guard var results, (try? results.next(PUTFH.self)) != nil else { return completion(nil) }
+      completion(try? results.next(operation))
+    }
+  }
+
+  /// Sends PUTFH and one operation, and leaves their results undecoded.
+  func call<Op: NfsOperation>(
+    _ operation: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4,
+    _ completion: @escaping Completion
+  ) {
+    call(
+      { builder in
+        builder.append(PUTFH.self, PUTFH4args(object: handle))
+        builder.append(operation, arguments)
+      }, completion)
+  }
+
+  func completeReclaim() {
+    call({ $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
+  }
+
   private func submit(_ request: Request) {
     guard let call = machine.begin(request) else { return machine.waiting.append(request) }
     request.bytes = call.encode(request.build)

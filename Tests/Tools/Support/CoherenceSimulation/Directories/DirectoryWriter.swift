@@ -39,30 +39,19 @@ final class DirectoryWriter: CoherenceParty {
   }
 
   func sessionReplaced() {
-    guard let file = opened?.file else { return completeReclaim() }
+    guard let file = opened?.file else { return session.completeReclaim() }
     let arguments = OPEN4args(
-      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_WRITE, shareDeny: 0,
-      owner: StateOwner4(clientid: 0, owner: [1]), openhow: .nocreate,
-      claim: .previous(.OPEN_DELEGATE_NONE))
-    session.call(
-      { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: file))
-        builder.append(OPEN.self, arguments)
-      },
-      { [self] results in
-        guard var results else { return }
-        if (try? results.next(PUTFH.self)) != nil, let open = try? results.next(OPEN.self),
-          opened?.file == file
-        {
-          opened = (file, open.stateid)
-        }
-        completeReclaim()
-      })
-  }
-
-  private func completeReclaim() {
-    session.call(
-      { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
+      .previous(.OPEN_DELEGATE_NONE), access: OPEN4.SHARE_ACCESS_WRITE,
+      owner: StateOwner4(clientid: 0, owner: [1]))
+    session.call(OPEN.self, arguments, on: file) { [self] results in
+      guard var results else { return }
+      if (try? results.next(PUTFH.self)) != nil, let open = try? results.next(OPEN.self),
+        opened?.file == file
+      {
+        opened = (file, open.stateid)
+      }
+      session.completeReclaim()
+    }
   }
 
   func stateRevoked() {}
