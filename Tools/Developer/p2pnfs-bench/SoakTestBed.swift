@@ -71,11 +71,12 @@ final class SoakTestBed: Sendable {
     for tenth in 0..<SoakPlan.tenths {
       last = try await measure(tenth, longLived)
       guard tenth == 1 else { continue }
-      verdicts = zip(Self.roles, try await settle(last)).map {
+      let settled = try await settle(last)
+      verdicts = zip(Self.roles, settled).map {
         SoakVerdict(
           role: $0, isShort: plan.isShort, second: $1,
           laterFiles: plan.totalFiles / SoakPlan.tenths * (SoakPlan.tenths - 2),
-          cachedFiles: Self.cacheBytes / SoakPlan.fileBytes)
+          cachedFiles: settled[1].peakTables["held_versions"] ?? 0)
       }
     }
     var checks = totals(last[0].end)

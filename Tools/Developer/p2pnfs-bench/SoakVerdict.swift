@@ -92,7 +92,7 @@ struct SoakVerdict: Sendable {
   let second: SoakTenth
   /// The number of files that are first read after the second tenth.
   let laterFiles: Int
-  /// The number of files that fit in a peer's cache.
+  /// The number of files in a peer's full caches, on disk and in memory.
   let cachedFiles: Int
 
   private static func allowed(_ count: Int, slack: Int = Self.slack.descriptors) -> Int {
