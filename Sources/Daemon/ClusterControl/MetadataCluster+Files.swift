@@ -196,7 +196,7 @@ extension MetadataCluster {
     let explainer = MountExplainer(service: service, usesKerberos: usesKerberos)
     if target.type == .NF4DIR {
       return explainer.choice(
-        ofDirectory: target, at: path, client: client, place: Self.words(location.locality))
+        ofDirectory: target, at: path, client: client, place: location.locality.words)
     }
     let found = try find(target, at: real)
     let limit = distanceLimit(of: client, restriction)
@@ -219,7 +219,7 @@ extension MetadataCluster {
       (order[$0.id] ?? .max, $0.name, $0.id) < (order[$1.id] ?? .max, $1.name, $1.id)
     }
     var document = ChoiceDocument(
-      path: path, client: "\(client)", place: Self.words(location.locality), choice: "mds",
+      path: path, client: "\(client)", place: location.locality.words, choice: "mds",
       reason: "no peer is registered")
     document.candidates = sorted.map { server in
       let distance = Ranking.distance(from: location, to: server.candidate)
@@ -233,7 +233,7 @@ extension MetadataCluster {
       if excluded == nil, let distance, distance > location.maxDistance { excluded = limit }
       return ChoiceDocument.Candidate(
         name: server.name, address: server.addressText,
-        distance: distance.map(Self.words) ?? "-",
+        distance: distance?.words ?? "-",
         excluded: excluded,
         queueSeconds: server.queueSeconds, isOverloaded: server.isOverloaded,
         heldBlocks: held[server.member] ?? 0)
@@ -305,7 +305,7 @@ extension MetadataCluster {
         + ", so it is not sent to another host for \(seconds) more seconds"
     }
     return "placement.max_distance limits the client to the "
-      + Self.words(service.operations.policy.maxDistance)
+      + service.operations.policy.maxDistance.words
   }
 
   /// Returns why a peer cannot be chosen for a client; nil if it can.
@@ -338,9 +338,11 @@ extension MetadataCluster {
       + (overloaded > 0 ? ", \(overloaded) of them overloaded" : "")
       + "; each client keeps its own choice among them"
   }
+}
 
-  private static func words(_ distance: Distance) -> String {
-    switch distance {
+extension Distance {
+  fileprivate var words: String {
+    switch self {
     case .sameAddress: "same address"
     case .sameNode: "same node"
     case .sameRack: "same rack"
@@ -348,9 +350,11 @@ extension MetadataCluster {
     case .elsewhere: "elsewhere"
     }
   }
+}
 
-  private static func words(_ locality: Locality) -> String {
-    let known = [("zone", locality.zone), ("rack", locality.rack), ("node", locality.node)]
+extension Locality {
+  fileprivate var words: String {
+    let known = [("zone", zone), ("rack", rack), ("node", node)]
       .compactMap { name, value in value.map { "\(name) \($0)" } }
     return known.isEmpty
       ? "unknown; add its address to 'localities'" : known.joined(separator: ", ")
