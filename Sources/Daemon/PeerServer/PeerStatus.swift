@@ -143,7 +143,9 @@ struct PeerStatus: AdminSource {
       ready.reason(after: client.state.withLock { $0.registeredAt })
         .map { .unhealthy(reason: "starting: \($0)") } ?? .healthy
     case .draining: .unhealthy(reason: "draining: clients are directed to other nodes")
-    case .off: .unhealthy(reason: "not serving: drained persistently, or 'serve: false' is set")
+    case .off:
+      .unhealthy(
+        reason: "not serving: drained persistently (run 'p2pnfs undrain'), or 'serve: false'")
     case .unregistered:
       .unhealthy(reason: "not registered with the metadata server \(settings.mdsText)")
     }

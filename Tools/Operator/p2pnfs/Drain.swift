@@ -51,7 +51,8 @@ struct Drain: AsyncParsableCommand {
     }
     guard wait else {
       return try options.printState(
-        .draining, "draining; to wait for it, run: p2pnfs drain --wait --admin \(node.node)")
+        persistent ? .off : .draining,
+        "draining; to wait for it, run: p2pnfs drain --wait --admin \(node.node)")
     }
     while true {
       let detail = try await node.status().detail

@@ -114,7 +114,7 @@ struct JobOptions: ParsableArguments {
 
   /// The state of a node after an action.
   enum NodeState: String {
-    case draining, drained, registering, serving
+    case draining, drained, off, registering, serving
   }
 
   private func show(_ text: String) {
