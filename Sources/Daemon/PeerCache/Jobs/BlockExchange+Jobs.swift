@@ -12,13 +12,15 @@ extension BlockExchange {
     case good(bytes: Int)
     /// The block failed verification and was evicted.
     case corrupt
+    /// The peer has not registered since its start, so it lacks the MDS's key.
+    case unverifiable
   }
 
   /// Reads a block from the disk cache and verifies it against the MDS's manifest. Blocks on disk
   /// I/O.
   func verify(_ key: BlockKey) -> Finding {
     guard store.contains(key) else { return .absent }
-    guard let verifier = state.withLock({ $0.verifier }) else { return .absent }
+    guard let verifier = state.withLock({ $0.verifier }) else { return .unverifiable }
     let corruptCount = store.corruptCount
     guard let block = store.read(key) else {
       // The block may also have been evicted just now.

@@ -262,6 +262,9 @@ package struct JobWorker: Sendable {
       if Task.isCancelled { break }
       // Verify one block at a time, so that client reads are not delayed.
       let finding = try? await threads.runIfActive { exchange.verify(key) }
+      guard finding != .unverifiable else {
+        return Outcome(failure: "this peer lacks the MDS's key; run 'p2pnfs undrain' first")
+      }
       if finding == .corrupt { outcome.blocksCorrupt += 1 }
       if case .good(let bytes) = finding { done(bytes) }
     }
