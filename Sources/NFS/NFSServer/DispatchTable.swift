@@ -196,6 +196,7 @@ extension MetadataOperations {
   /// pseudo file system. An operation that also uses the saved filehandle must be listed here.
   public func queue(for work: Work) -> UInt64 {
     let current = UInt64(work.context.current?.exportID ?? 0)
+    let saved = UInt64(work.context.saved?.exportID ?? 0)
     var decoder = work.run.decoder
     guard let number = try? decoder.uint32() else { return current }
     switch NfsOpnum4(rawValue: number) {
@@ -208,8 +209,12 @@ extension MetadataOperations {
     case .OP_PROXY_REOPEN:
       let file = try? PROXY_REOPEN4args(from: &decoder).entries.first?.key.handle
       return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
-    case .OP_COPY, .OP_CLONE, .OP_LINK, .OP_RENAME:
-      return exportQueue(between: work.context.saved?.exportID ?? 0, UInt32(current))
+    case .OP_CLONE, .OP_LINK, .OP_RENAME:
+      // Two exports get a queue of their own, because either of them may hang.
+      return saved == current ? current : saved << 32 | current
+    case .OP_COPY, .OP_COMMIT:
+      // A copy, and the COMMIT that Linux appends to it, would keep other calls from the threads.
+      return saved << 32 | current
     default:
       return current
     }

@@ -191,8 +191,8 @@ extension WorkingClients {
       try await cluster.onHost("head -c 150000000 /dev/urandom > \(outside)/file")
       let before = try await client.guest.operationCounts()["COPY"] ?? 0
       try await client.check("cp \(inside)/file \(inside)/copy", within: .seconds(60))
-      // A COPY is limited to 64 MiB, so this file needs three.
-      #expect(try await client.guest.operationCounts()["COPY"] == before + 3)
+      // A COPY is limited to 64 MiB, so this file needs three, or more on a slow disk.
+      #expect(try await client.guest.operationCounts()["COPY", default: 0] >= before + 3)
       let same = "cmp \(outside)/file \(outside)/copy && rm -r \(outside) && echo same"
       #expect(try await cluster.onHost(same) == "same\n")
     }

@@ -1,10 +1,11 @@
 import NFSv4
+import Support
 
 extension MetadataOperations {
   /// COPY (RFC 7862 §15.2) from the saved filehandle to the current one.
   ///
-  /// Every copy is consecutive and synchronous. After `maxCopyBytes` the reply reports a short
-  /// copy, and the client requests the rest (§15.2.3).
+  /// Every copy is consecutive and synchronous. After `maxCopyBytes` or two seconds the reply
+  /// reports a short copy, and the client requests the rest (§15.2.3).
   /// - Throws: NFS4ERR_OFFLOAD_DENIED for a source on another server, so that the client copies the
   ///   data itself. After NFS4ERR_NOTSUPP a stock client would never send COPY again. …
   func copy(_ arguments: COPY4args, _ context: inout Context) throws(Nfsstat4) -> COPY4resok {
@@ -26,9 +27,11 @@ extension MetadataOperations {
     defer { barrier.endChange(of: changed) }
     let verifier = serverState.writeVerifier
     let count = min(wanted, policy.maxCopyBytes)
+    // A longer call would make a slow export look unresponsive.
+    let end = now() + .seconds(2)
     var done: UInt64 = 0
     do throws(Nfsstat4) {
-      while done < count {
+      while done < count, done == 0 || now() < end {
         let copied = try capabilities.copying.copy(
           from: pair.source.file, at: arguments.srcOffset + done, to: pair.target.file,
           at: arguments.dstOffset + done, count: count - done)

@@ -46,7 +46,7 @@ import Testing
     #expect(seen == [1, 7, 0, 7])
   }
 
-  @Test("an operation on files of two exports runs on a separate queue")
+  @Test("copies run on a separate queue for each pair of exports")
   func pairs() throws {
     let copy = COPY4args(
       srcStateid: .anonymous, dstStateid: .anonymous, srcOffset: 0, dstOffset: 0, count: 0,
@@ -60,6 +60,6 @@ import Testing
       $0.append(PUTFH.self, PUTFH4args(object: second.handle))
       $0.append(COPY.self, copy)
     }
-    #expect(seen == [1, 7, 0x1_0000_0007])
+    #expect(seen == [1, 0x1_0000_0001, 7, 0x1_0000_0007])
   }
 }
