@@ -107,6 +107,12 @@ extension ServiceTests {
         try await why().contains("\(client) reads /large from \(client):2049")
       }
       #expect(try await why().contains("same address"))
+      let writer = open(cluster.exportPath + "/large", O_WRONLY | O_CLOEXEC)
+      // During the file's first two seconds, the reason is its age.
+      try await waitUntil("why names the writer") {
+        try await why().contains("a program on the server has it open for writing")
+      }
+      close(writer)
 
       try await cluster.peer.command("drain", "--persistent", "--token-file", cluster.tokenFile)
       let ready = try await atPeer("status --ready")
