@@ -38,8 +38,8 @@ public struct Policy: Hashable, Sendable {
     /// `originSlots` have no effect.
     public let originSlotsPerMember = Field(
       "origin_slots_per_member", default: 3, in: 1...256, isMDSOnly: true)
-    /// The MDS's traffic to other hosts, in MB/s, up to which it serves the only reader of a large
-    /// file itself. 0 switches that off. See ``LoneReaders``.
+    /// The MDS itself serves a large file's only reader while it sends at most this many MB/s to
+    /// other hosts. 0 disables direct reads. See ``LoneReaders``.
     public let directLoad = Field("direct_load", default: 10.0, in: 0...10_000, isMDSOnly: true)
   }
 

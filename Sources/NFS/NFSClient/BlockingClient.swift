@@ -29,8 +29,8 @@ extension BlockingClient {
     }
   }
 
-  /// Runs a COMPOUND that looks up the names, from the root if there is no directory. It continues
-  /// with the operations of `build`, whose results `read` decodes.
+  /// Runs a COMPOUND that looks up `names` from `directory`, or from the root if it is nil. It
+  /// continues with the operations of `build`, whose results `read` decodes.
   /// - Throws: if an operation or the transport fails.
   public func walk<Value>(
     _ names: [Substring], from directory: NfsFh4?, then build: (inout CompoundBuilder) -> Void,

@@ -1,7 +1,7 @@
 import NFSv4
 
 extension OPEN4args {
-  /// Creates the arguments of an OPEN of an existing file that denies nothing to others.
+  /// Creates the arguments to open an existing file with OPEN4_SHARE_DENY_NONE.
   public init(_ claim: OpenClaim4, access: UInt32 = OPEN4.SHARE_ACCESS_READ, owner: StateOwner4) {
     self.init(
       seqid: 0, shareAccess: access, shareDeny: OPEN4.SHARE_DENY_NONE, owner: owner,

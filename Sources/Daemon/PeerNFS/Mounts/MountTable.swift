@@ -165,7 +165,7 @@ struct MountTable: Sendable {
 
   private mutating func save(_ open: MountOpen) { apply(.open(open.key, open)) }
 
-  /// Checks what holds for a key between two calls, in constant time.
+  /// Asserts the table's invariants for `key` in constant time. They hold between operations.
   func assertInvariants(of key: Key) {
     assert(keys.count <= opens.count, "a stateid has outlived its open")
     assert(pins.count <= pinCount && pinCount <= opens.count, "the pins are miscounted")

@@ -10,7 +10,8 @@ package struct GrantKey: Hashable, Sendable {
   package var client: Clientid4
   /// The stateid of the READ without its seqid, which stock clients set to 0.
   package var stateid: StateidOther
-  /// The filehandle as the client presents it. That of a layout starts with a routing cookie.
+  /// The filehandle as the client presents it. A filehandle from a layout starts with a routing
+  /// cookie.
   package var handle: NfsFh4
   /// The cookie of the peer's registration, if the client has mounted the peer and so presents the
   /// MDS's filehandle; nil if it has a layout.

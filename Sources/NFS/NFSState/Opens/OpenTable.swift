@@ -164,7 +164,7 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
       isIdle: isIdle && access & OPEN4.SHARE_ACCESS_WRITE != 0, openFile: openFile, opener: opener)
     opens[stateid.other] = open
     openByKey[OpenKey(clientid: owner.clientid, owner: owner.owner, file: file)] = stateid.other
-    assert(openByKey.count == opens.count, "an owner has one open of a file")
+    assert(openByKey.count == opens.count, "an owner has at most one open of each file")
     index.files.update(file) {
       assert(!$0.opens.shares.conflicts(access: access, deny: deny), "opens do not conflict")
       $0.opens.ids.insert(stateid.other)
@@ -277,7 +277,7 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     guard let open = opens.removeValue(forKey: other) else { return false }
     index.events.closed.append(open.openFile)
     openByKey[OpenKey(clientid: open.clientid, owner: open.owner, file: open.file)] = nil
-    assert(openByKey.count == opens.count, "a key ends with its open")
+    assert(openByKey.count == opens.count, "removing an open also removes its key")
     index.files.update(open.file) {
       assert($0.opens.ids.contains(other), "a file lists all its opens")
       $0.opens.ids.remove(other)
