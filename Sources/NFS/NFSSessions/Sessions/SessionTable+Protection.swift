@@ -30,7 +30,9 @@ extension SessionTable {
   /// client IDs or those of NFS clients, and NFS clients cannot use those of members. A client ID
   /// is bound to one transport security mode, so that its cached replies, callbacks and grants
   /// never reach a connection with a different mode. It is bound to its relay in the same way.
-  func isForeign(_ target: Target, to caller: Caller) -> Bool {
+  ///
+  /// Every call is checked, so the records are read in place, which needs `mutating`.
+  mutating func isForeign(_ target: Target, to caller: Caller) -> Bool {
     switch target {
     case .owner(let owner):
       if let named = owner.namedMember, named != caller.member { return true }
@@ -38,12 +40,13 @@ extension SessionTable {
         $0.map { isForeign(.client($0), to: caller) } ?? false
       }
     case .client(let clientid):
-      guard let index = clients.index(forKey: clientid) else { return false }
-      return clients.values[index].member != caller.member
-        || clients.values[index].transport != caller.transport
-        || clients.values[index].relay?.member != caller.relay?.member
+      return clients.change(clientid) {
+        $0.member != caller.member || $0.transport != caller.transport
+          || $0.relay?.member != caller.relay?.member
+      } ?? false
     case .session(let sessionid):
-      return clientid(of: sessionid).map { isForeign(.client($0), to: caller) } ?? false
+      guard let clientid = sessions.change(sessionid, { $0.clientid }) else { return false }
+      return isForeign(.client(clientid), to: caller)
     }
   }
 
