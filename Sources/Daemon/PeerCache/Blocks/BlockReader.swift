@@ -56,6 +56,7 @@ package final class BlockReader: Sendable {
         windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes),
         isRemote: file.isRemote)
     }
+    guard !advice.prefetch.isEmpty else { return advice }
     advice.prefetch.removeAll { memory.contains(BlockKey(version: file.version, index: $0)) }
     return advice
   }

@@ -53,6 +53,7 @@ package final class DataServer: RPCService {
   let grants: GrantStore
   let broker: GrantBroker
   package let reader: ObjectReader
+  let control: ControlLoop
   let counters: PeerCounters
   package let fallbacks: Fallbacks<ReadFallback>
   let limits = Limits()
@@ -68,6 +69,7 @@ package final class DataServer: RPCService {
     self.mounts = mounts
     sessions = mounts.sessions
     reader = mounts.reader
+    control = mounts.reader.control
     self.grants = grants
     self.broker = broker
     self.members = members
@@ -77,8 +79,6 @@ package final class DataServer: RPCService {
       "refused a READ, so the client reads from the MDS; the troubleshooting guide has the reasons",
       logger: logger)
   }
-
-  var control: ControlLoop { reader.control }
 
   /// Updates `PeerCounters.backlogBytes` for the clients of the current event loop.
   package func measureBacklog() {
@@ -281,8 +281,8 @@ package final class DataServer: RPCService {
 
   /// Runs a call's remaining operations, until it has a reply or has to wait.
   private func advance(_ call: inout Call) {
+    if call.run.remainingOperations > 0 { control.recordActivity() }
     while call.run.remainingOperations > 0 {
-      control.recordActivity()
       let mark = call.run.mark
       var detour: Detour?
       call.run.step { opnum, run, encoder throws(OperationFailure) in
