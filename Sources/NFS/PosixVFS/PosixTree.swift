@@ -31,6 +31,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     var forcesChecking = false
     var bootID = MountProbe.bootID
     var hostName = localHostName
+    var watchedDirectoryLimit = min(4096, InodeWatch.userLimit / 16)
     /// The maximum number of cached objects. Each holds a descriptor.
     public var cachedObjectLimit = 4096
     /// The maximum number of unfinished directory listings that stay open.
@@ -183,7 +184,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       budget: options.descriptors)
     removedFiles = RemovedFiles(procFD: procFD, cache: cache, index: index, logger: logger)
     host = HostFiles(procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles)
-    changes = ChangeTracker(host: host, options: options)
+    changes = ChangeTracker(host: host, options: options, problems: problems)
     let storage = StableStorage(host: host)
     self.store = store
     visibility = Visibility(host: host, key: key)
@@ -203,7 +204,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       problems: problems)
     silentChanges = SilentChanges(
       host: host, registry: registry, generations: fileSystemGenerations, storage: storage,
-      closes: changes.closes, problems: problems)
+      closes: changes.closes, names: changes.names, problems: problems)
     scanner = ExportScanner(host: host, cache: cache, codec: codec, mountTracker: mountTracker)
     let indexResolver = IndexResolver(
       host: host, cache: cache, index: index, mountTracker: mountTracker)

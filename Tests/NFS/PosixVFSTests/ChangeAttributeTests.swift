@@ -52,11 +52,11 @@ import Testing
       #expect(try now()[1] > last[1])
       #expect(fixture.status("f").st_mtim.tv_sec == 5 && fixture.status("f").st_mtim.tv_nsec == 7)
     }
-    // The change attribute is persistent, so a restarted server reports the same value.
+    // A restarted server reports the same value for a file, and a higher one for a directory.
     last = try now()
     let later = try fixture.writable()
     #expect(try later.change(of: try later.walk("f")) == last[1])
-    #expect(try later.change(of: try later.root()) == last[0])
+    #expect(try later.change(of: try later.root()) > last[0])
   }
 
   @Test(

@@ -191,8 +191,8 @@ import VFS
         bytes("g"), in: a, to: bytes("h"), in: b, expecting: .anything, replacing: .anything,
         for: rootCaller)
       let (afterA, afterB) = (try tree.change(of: a), try tree.change(of: b))
-      #expect(change.source == ChangeInfo4(atomic: false, before: beforeA, after: afterA))
-      #expect(change.target == ChangeInfo4(atomic: false, before: beforeB, after: afterB))
+      #expect(change.source == ChangeInfo4(atomic: true, before: beforeA, after: afterA))
+      #expect(change.target == ChangeInfo4(atomic: true, before: beforeB, after: afterB))
       #expect(change.source.after > beforeA && change.target.after > beforeB)
       #expect(try tree.names(a).isEmpty)
       #expect(try tree.walk("b/h").handle == handle)

@@ -801,10 +801,3 @@ extension OriginFailure {
     }
   }
 }
-
-extension Problem.Kind {
-  static let directoriesUnwatched = Problem.Kind(
-    "directories_unwatched",
-    summary: "a directory cannot be watched, so peers see changes on the server up to 30 s late",
-    remedy: "raise fs.inotify.max_user_watches and fs.inotify.max_user_instances on the MDS's host")
-}

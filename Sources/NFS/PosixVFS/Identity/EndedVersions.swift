@@ -1,10 +1,12 @@
 import NFSv4
 import Synchronization
 
-/// The versions of one file system's regular files that have ended without a new ctime.
+/// The versions of one file system's regular files, or of its directories, that have ended without
+/// a new ctime.
 ///
 /// The change attribute of such a file is increased by a count, which never falls. That needs no
-/// write access, and programs see no new timestamp. ``FileSystemGenerations`` stores the counts.
+/// write access, and programs see no new timestamp. ``FileSystemGenerations`` stores those of
+/// regular files.
 final class EndedVersions: Sendable {
   struct Table: Codable, Hashable {
     /// The maximum numbers of single versions and of periods. Beyond them, entries are combined
@@ -44,8 +46,8 @@ final class EndedVersions: Sendable {
       return status.change >= losses.lowerBound && status.btime.change <= losses.upperBound
     }
 
-    mutating func end(inode: UInt64, ctime: Changeid4) {
-      files[Version(inode: inode, ctime: ctime), default: 0] &+= 1
+    mutating func end(inode: UInt64, ctime: Changeid4, count: UInt64 = 1) {
+      files[Version(inode: inode, ctime: ctime), default: 0] &+= count
       guard files.count > Self.fileLimit else { return }
       let ctimes = files.keys.map(\.ctime)
       end((ctimes.min() ?? ctime)...(ctimes.max() ?? ctime), count: files.values.max() ?? 1)
@@ -63,6 +65,7 @@ final class EndedVersions: Sendable {
     }
   }
 
+  private let type: NfsFtype4
   private let state: Mutex<(table: Table, isStored: Bool)>
   /// Lets the usual lookup skip the lock.
   private let isEmpty: Atomic<Bool>
@@ -70,7 +73,8 @@ final class EndedVersions: Sendable {
   /// When this process began to use the table, in the format of a change attribute.
   let loadedAt = HostClock.change()
 
-  init(_ table: Table, isStored: Bool) {
+  init(_ table: Table, isStored: Bool, type: NfsFtype4 = .NF4REG) {
+    self.type = type
     state = Mutex((table, isStored))
     isEmpty = Atomic(table.size == 0)
   }
@@ -82,7 +86,7 @@ final class EndedVersions: Sendable {
 
   /// Returns what is added to an object's change attribute.
   func count(of status: FileStatus) -> UInt64 {
-    guard !isEmpty.load(ordering: .acquiring), status.type == .NF4REG else { return 0 }
+    guard !isEmpty.load(ordering: .acquiring), status.type == type else { return 0 }
     return state.withLock { $0.table.count(inode: status.ino, ctime: status.change) }
   }
 

@@ -21,6 +21,10 @@ final class FileSystemGeneration: Sendable {
   let mayReuseHandles: Bool
   let evidence: MountEvidence
   let ended: EndedVersions
+  /// The versions of directories that ``NameWatch`` has ended; nil if it cannot watch them. They
+  /// are not stored, and a crash loses pending events. Each run therefore gives a higher
+  /// change attribute to the directories that have changed during the generation.
+  let directories: EndedVersions?
   private let offset: UInt64
   private let image: Mutex<ImageFile?>
   private let isOverwrittenFlag: Atomic<Bool>
@@ -29,8 +33,11 @@ final class FileSystemGeneration: Sendable {
   ///   point.
   fileprivate init(
     number: UInt64, offset: UInt64, fixedEpoch: UInt64?, _ evidence: MountEvidence,
-    image: ImageFile?, isOverwritten: Bool, ended: EndedVersions
+    image: ImageFile?, isOverwritten: Bool, ended: EndedVersions, type: FileSystemType
   ) {
+    directories =
+      type.reportsAllNames
+      ? EndedVersions(EndedVersions.Table(), isStored: false, type: .NF4DIR) : nil
     self.ended = ended
     self.number = number
     self.offset = offset
@@ -51,10 +58,17 @@ final class FileSystemGeneration: Sendable {
     ctime &+ offset &+ (isOverwritten ? 1 : 0)
   }
 
-  /// The same for an object that may be a regular file, whose version can end without a new ctime.
+  /// The same for an object whose version can end without a new ctime.
   func changeAttribute(_ ctime: Changeid4, of status: FileStatus) -> Changeid4 {
-    changeAttribute(ctime) &+ ended.count(of: status)
+    guard status.isDirectory, let directories, renewsDirectories(changedAt: ctime) else {
+      return changeAttribute(ctime) &+ ended.count(of: status)
+    }
+    let run = max(directories.loadedAt, number) - number
+    return changeAttribute(ctime) &+ run &+ directories.count(of: status)
   }
+
+  /// Whether a ctime lies within the generation, with a second of tolerance for a coarse clock.
+  func renewsDirectories(changedAt ctime: Changeid4) -> Bool { ctime &+ 1 << 30 >= number }
 
   /// Updates `isOverwritten`. Blocks on the disk.
   /// - Returns: the image's path if it has been overwritten.
@@ -164,7 +178,7 @@ final class FileSystemGenerations: Sendable {
         generation = FileSystemGeneration(
           number: record.number, offset: max(record.number, notBefore),
           fixedEpoch: fixedEpoch, record.evidence, image: image,
-          isOverwritten: record.isOverwritten == true, ended: ended)
+          isOverwritten: record.isOverwritten == true, ended: ended, type: probe.type)
         state.mounted[device] = Mounted(generation: generation)
         if !before.records.contains(where: { $0.number == record.number }) {
           logger.notice(

@@ -46,6 +46,14 @@ enum FileSystemType: String, Sendable {
   /// Whether an open object's attributes are in this machine's memory.
   var isLocal: Bool { hasStableBirthTimes || self == .tmpfs }
 
+  /// Whether only this kernel is known to change its directories, so that inotify misses no name.
+  var reportsAllNames: Bool {
+    switch self {
+    case .ext4, .xfs, .btrfs, .f2fs, .zfs, .tmpfs, .ramfs, .overlay: true
+    default: false
+    }
+  }
+
   /// Whether its pages are never written back.
   var isInMemory: Bool { self == .tmpfs || self == .ramfs }
 

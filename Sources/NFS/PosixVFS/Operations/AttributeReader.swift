@@ -58,7 +58,7 @@ final class AttributeReader: Sendable {
       attributes.filehandle = object.handle
       // The directory also lists nested exports, which a reload can add or remove.
       if let reloaded = node?.directory.reloaded, reloaded > change {
-        attributes.change = file.mount.generation.changeAttribute(reloaded)
+        attributes.change = file.mount.generation.changeAttribute(reloaded, of: status)
       }
       if mask.contains(bit: FATTR4.ACL), file.mount.hasACLs {
         attributes.acl = try acl(of: file.descriptor, status, file.mount)

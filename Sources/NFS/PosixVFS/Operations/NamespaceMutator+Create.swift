@@ -54,7 +54,7 @@ extension NamespaceMutator {
       let made: Descriptor
       let change: ChangeInfo4
       do throws(Nfsstat4) {
-        (made, change) = try changes.changing(parent.descriptor, parent.mount) {
+        (made, change) = try changes.changing([.create(name)], in: parent) {
           () throws(Nfsstat4) in
           try makeFile(name, parent, new, verifier, as: identity)
         }
@@ -329,7 +329,7 @@ extension NamespaceMutator {
       attributes, supported: parent.mount.supportedAttributes, type: node.type,
       isNew: true)
     guard !registry.isCovered(name, in: directory) else { throw .NFS4ERR_EXIST }
-    let (made, change) = try changes.changing(parent.descriptor, parent.mount) {
+    let (made, change) = try changes.changing([.create(name)], in: parent) {
       () throws(Nfsstat4) in
       try make(node, name, parent, new, as: identity)
     }

@@ -42,7 +42,7 @@ struct NamespaceMutator: NamespaceMutation {
     }
     guard !registry.isCovered(name, in: directory) else { throw .NFS4ERR_EXIST }
     let above = try host.status(of: parent.descriptor)
-    let change = try changes.changing(parent.descriptor, parent.mount) { () throws(Nfsstat4) in
+    let change = try changes.changing([.create(name)], in: parent) { () throws(Nfsstat4) in
       try changes.changing(file.descriptor, file.mount) { () throws(Nfsstat4) in
         try attemptNaming(as: identity) { () throws(Errno) in
           try host.callers.checkCreatingName(in: above, for: identity)
@@ -81,7 +81,7 @@ struct NamespaceMutator: NamespaceMutation {
       entry = found
     }
     releaseIfClosed(&entry, in: parent)
-    let change = try changes.changing(parent.descriptor, parent.mount) { () throws(Nfsstat4) in
+    let change = try changes.changing([.remove(name)], in: parent) { () throws(Nfsstat4) in
       try changingIfAny(entry?.descriptor, parent.mount) { () throws(Nfsstat4) in
         try unlinking(entry, from: parent, [above]) { () throws(Nfsstat4) in
           try attemptNaming(as: identity, taken: .NFS4ERR_NOTEMPTY) { () throws(Errno) in
@@ -135,35 +135,33 @@ struct NamespaceMutator: NamespaceMutation {
     if let indexed { record(newName, in: to, of: indexed) }
     defer { if !isMoved, let indexed { forgetLocation(newName, in: to, of: indexed) } }
     let isMismatch = replaced.map { $0.isDirectory != source.status.isDirectory } ?? false
-    var ofTarget: ChangeInfo4?
-    let ofSource = try changes.changing(from.descriptor, from.mount) { () throws(Nfsstat4) in
-      ofTarget = try changes.changing(to.descriptor, to.mount) { () throws(Nfsstat4) in
-        try changes.changing(source.descriptor, from.mount) { () throws(Nfsstat4) in
-          try changingIfAny(target?.descriptor, to.mount) { () throws(Nfsstat4) in
-            try unlinking(target, from: to, [above.from, above.to]) { () throws(Nfsstat4) in
-              try attemptNaming(
-                as: identity, mismatch: isMismatch ? .NFS4ERR_EXIST : .NFS4ERR_DELAY
-              ) { () throws(Errno) in
-                try host.callers.checkRemoving(source.status, in: above.from, for: identity)
-                if from.identity != to.identity {
-                  try host.callers.checkMoving(source.status, for: identity)
-                }
-                try host.callers.checkCreatingName(in: above.to, for: identity)
-                if let replaced {
-                  try host.callers.checkRemoving(replaced, in: above.to, for: identity)
-                }
-                try expect(name, in: from, toBe: source.status)
-                try expect(newName, in: to, toBe: replaced)
-                if let target, target.status.isDirectory {
-                  removedFiles.removeHiddenDirectory(in: target.descriptor)
-                }
-                try Linux.rename(name, in: from.descriptor, to: newName, in: to.descriptor)
+    let result = try moving(source.status, from: (name, from), to: (newName, to)) {
+      () throws(Nfsstat4) in
+      try changes.changing(source.descriptor, from.mount) { () throws(Nfsstat4) in
+        try changingIfAny(target?.descriptor, to.mount) { () throws(Nfsstat4) in
+          try unlinking(target, from: to, [above.from, above.to]) { () throws(Nfsstat4) in
+            try attemptNaming(
+              as: identity, mismatch: isMismatch ? .NFS4ERR_EXIST : .NFS4ERR_DELAY
+            ) { () throws(Errno) in
+              try host.callers.checkRemoving(source.status, in: above.from, for: identity)
+              if from.identity != to.identity {
+                try host.callers.checkMoving(source.status, for: identity)
               }
+              try host.callers.checkCreatingName(in: above.to, for: identity)
+              if let replaced {
+                try host.callers.checkRemoving(replaced, in: above.to, for: identity)
+              }
+              try expect(name, in: from, toBe: source.status)
+              try expect(newName, in: to, toBe: replaced)
+              if let target, target.status.isDirectory {
+                removedFiles.removeHiddenDirectory(in: target.descriptor)
+              }
+              try Linux.rename(name, in: from.descriptor, to: newName, in: to.descriptor)
             }
           }
         }
-      }.change
-    }.change
+      }.result
+    }
     isMoved = true
     events.permissionsChanged(
       of: source.status,
@@ -182,7 +180,30 @@ struct NamespaceMutator: NamespaceMutation {
       at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export)
     try storage.synchronize(to, .NF4DIR)
     if from.identity != to.identity { try storage.synchronize(from, .NF4DIR) }
-    return RenameResult(source: ofSource, target: ofTarget ?? ofSource)
+    return result
+  }
+
+  /// Runs a rename as a change of its one or two directories.
+  func moving(
+    _ object: FileStatus, from: (name: [UInt8], parent: PosixObject.File),
+    to: (name: [UInt8], parent: PosixObject.File), _ body: () throws(Nfsstat4) -> Void
+  ) throws(Nfsstat4) -> RenameResult {
+    func arriving(_ steps: [NameWatch.Step]) throws(Nfsstat4) -> ChangeInfo4 {
+      var change = try changes.changing(steps, in: to.parent, body).change
+      // inotify merges equal consecutive events. Only a move to the same name causes such a pair.
+      if change.atomic, (try? expect(to.name, in: to.parent, toBe: object)) == nil {
+        change.atomic = false
+      }
+      return change
+    }
+    guard from.parent.identity != to.parent.identity else {
+      let change = try arriving([.move(from: from.name), .move(to: to.name)])
+      return RenameResult(source: change, target: change)
+    }
+    let (target, source) = try changes.changing([.move(from: from.name)], in: from.parent) {
+      () throws(Nfsstat4) in try arriving([.move(to: to.name)])
+    }
+    return RenameResult(source: source, target: target)
   }
 
   /// Closes the descriptors of a file on NFS that is about to lose its name, unless it is open. The

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import NFSv4
+import Telemetry
 import VFS
 
 /// Ensures that every modification produces a new change attribute (RFC 8881 §5.8.1.4).
@@ -17,12 +18,14 @@ final class ChangeTracker: Sendable {
   private let options: PosixTree.Options
   let inFlight = ChangesInFlight()
   let closes = CloseWatch()
+  let names: NameWatch
   private let timeFloor = TimeFloor()
   private let settling = SettlingClock()
 
-  init(host: HostFiles, options: PosixTree.Options) {
+  init(host: HostFiles, options: PosixTree.Options, problems: ProblemTracker) {
     self.host = host
     self.options = options
+    names = NameWatch(limit: options.watchedDirectoryLimit, problems: problems)
     settling.record(options.now(), uptime: HostClock.uptime)
   }
 
@@ -33,6 +36,12 @@ final class ChangeTracker: Sendable {
 
   /// The change attribute of an object whose status was just read.
   func change(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
+    names.check(status, mount)
+    return lastKnownChange(status, mount)
+  }
+
+  /// The same without a check for pending events.
+  private func lastKnownChange(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
     mount.generation.changeAttribute(changeTime(status, mount), of: status)
   }
 
@@ -69,6 +78,7 @@ final class ChangeTracker: Sendable {
       guard latest != reported, readings < Self.readingLimit else { break }
       reported = latest
     }
+    names.check(status, mount)
     return (status, reported)
   }
 
@@ -92,7 +102,7 @@ final class ChangeTracker: Sendable {
   /// Runs a modification of an object. Afterwards the object has a change attribute that no client
   /// saw before the modification was complete.
   ///
-  /// - Returns: the result, and the change attributes before and after. They are never marked
+  /// - Returns: the result, and the change attributes before and after. They are not marked
   ///   atomic, because local processes may make changes in between.
   func changing<R>(
     _ descriptor: Descriptor, _ mount: FileSystemMount,
@@ -104,33 +114,60 @@ final class ChangeTracker: Sendable {
         atomic: false, before: RemoteMount.transientChange(), after: RemoteMount.transientChange())
       return (try body(), change)
     }
-    let key = InodeKey(try host.status(of: descriptor))
+    let done = try changing(InodeKey(try host.status(of: descriptor)), descriptor, mount, body)
+    return (done.result, done.change)
+  }
+
+  /// The same for a change of the names in a directory, which is marked atomic if `steps` were the
+  /// only changes. See ``NameWatch``.
+  func changing<R>(
+    _ steps: [NameWatch.Step], in directory: PosixObject.File, _ body: () throws(Nfsstat4) -> R
+  ) throws(Nfsstat4) -> (result: R, change: ChangeInfo4) {
+    let mount = directory.mount
+    guard mount.remote == nil else { return try changing(directory.descriptor, mount, body) }
+    let first = try host.status(of: directory.descriptor)
+    let claim = names.begin(steps, in: directory, first)
+    do throws(Nfsstat4) {
+      var (result, change, last) = try changing(InodeKey(first), directory.descriptor, mount, body)
+      if change.after <= change.before { last = nil }
+      if let claim { change.atomic = names.end(claim, in: directory, at: last) }
+      return (result, change)
+    } catch {
+      if let claim { _ = names.end(claim, in: directory, at: nil) }
+      throw error
+    }
+  }
+
+  /// - Returns: also the status from which the new change attribute was computed.
+  private func changing<R>(
+    _ key: InodeKey, _ descriptor: Descriptor, _ mount: FileSystemMount,
+    _ body: () throws(Nfsstat4) -> R
+  ) throws(Nfsstat4) -> (result: R, change: ChangeInfo4, status: FileStatus?) {
     inFlight.begin(key)
     let before: Changeid4
     let result: R
     do throws(Nfsstat4) {
-      before = change(try host.status(of: descriptor), mount)
+      before = lastKnownChange(try host.status(of: descriptor), mount)
       result = try body()
     } catch {
       _ = inFlight.end(key, at: 0, isForced: true)
       throw error
     }
-    let after = complete(key, descriptor, mount) ?? before
-    return (result, ChangeInfo4(atomic: false, before: before, after: after))
+    let status = complete(key, descriptor, mount)
+    let after = status.map { lastKnownChange($0, mount) } ?? before
+    return (result, ChangeInfo4(atomic: false, before: before, after: after), status)
   }
 
-  /// - Returns: the new change attribute; nil if the object's status can no longer be read.
+  /// - Returns: a status with a new change attribute; nil if it can no longer be read.
   private func complete(
     _ key: InodeKey, _ descriptor: Descriptor, _ mount: FileSystemMount
-  ) -> Changeid4? {
+  ) -> FileStatus? {
     var isForced = mount.timeGrain == .unusable
     var started: ContinuousClock.Instant?
     while true {
       guard let status = try? Linux.status(of: descriptor) else { break }
       let change = status.change(mount.timeGrain)
-      guard let highest = inFlight.end(key, at: change, isForced: isForced) else {
-        return mount.generation.changeAttribute(inFlight.seen(change, key), of: status)
-      }
+      guard let highest = inFlight.end(key, at: change, isForced: isForced) else { return status }
       do throws(Errno) {
         // The clock was set back and too many files have changed since, so waiting is pointless.
         if highest &- change > 1 << 30 { throw Errno(ETIME) }

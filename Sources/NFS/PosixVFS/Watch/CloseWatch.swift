@@ -29,9 +29,7 @@ final class CloseWatch: Sendable {
   private let state = Mutex(State())
 
   /// The maximum number of watches: a quarter of those that the server's user may have.
-  private static var limit: Int {
-    (MountProbe.line(at: "/proc/sys/fs/inotify/max_user_watches").flatMap { Int($0) } ?? 8192) / 4
-  }
+  private static var limit: Int { InodeWatch.userLimit / 4 }
 
   var count: Int { state.withLock { $0.entries.count } }
 

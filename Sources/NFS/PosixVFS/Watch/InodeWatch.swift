@@ -11,6 +11,18 @@ public final class InodeWatch: Sendable {
     case changesInDirectories
     /// The close of a file that was open for writing, under any of its names.
     case closesOfWriters
+    /// Changes to the names in directories, and to attributes.
+    case names
+  }
+
+  /// An event as inotify(7) reports it.
+  struct Event {
+    fileprivate let mask: UInt32
+    /// The entry that it concerns; empty for the watched object. Valid only within `readEvents`.
+    let name: Slice<UnsafeMutableRawBufferPointer>
+
+    /// Whether the event has any of these bits.
+    func has(_ bits: Int32) -> Bool { mask & UInt32(bits) != 0 }
   }
 
   /// Keeps one object watched until it is released.
@@ -62,18 +74,28 @@ public final class InodeWatch: Sendable {
     IN_MOVED_FROM, IN_MOVED_TO,
   ].reduce(UInt32(0)) { $0 | UInt32($1) }
   /// The events that change the directory itself, beside the entry that they name.
-  private static let namingEvents = UInt32(IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO)
+  private static let namingEvents = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO
   /// The size of `struct inotify_event` without its name.
   private static let headerBytes = 16
   /// The pause between notifications. A longer one makes a busy writer cheaper, and lets peers see
   /// its changes later.
   private static let pauseMicroseconds: UInt32 = 20_000
 
+  /// The number of watches that the server's user may have, in all its programs.
+  static var userLimit: Int {
+    MountProbe.line(at: "/proc/sys/fs/inotify/max_user_watches").flatMap { Int($0) } ?? 8192
+  }
+
   private let table = Mutex(Table())
   private let events: UInt32
 
   public init(for purpose: Purpose) {
-    events = purpose == .closesOfWriters ? UInt32(IN_CLOSE_WRITE) : Self.changeEvents
+    events =
+      switch purpose {
+      case .changesInDirectories: Self.changeEvents
+      case .closesOfWriters: UInt32(IN_CLOSE_WRITE)
+      case .names: UInt32(Self.namingEvents | IN_ATTRIB)
+      }
   }
 
   deinit { table.withLock { $0.source?.cancel() } }
@@ -92,9 +114,12 @@ public final class InodeWatch: Sendable {
   /// - Returns: nil if the object is on a network file system, on FUSE or in an image.
   /// - Throws: ``Refusal`` if inotify fails, as at `fs.inotify.max_user_watches`.
   public func add(_ object: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
-    guard case .file(let file) = object.backing, file.mount.reportsChanges,
-      !file.mount.type.isImage
-    else { return nil }
+    guard case .file(let file) = object.backing else { return nil }
+    return try add(file, token: token)
+  }
+
+  func add(_ file: PosixObject.File, token: UInt64) throws(Refusal) -> Watch? {
+    guard file.mount.reportsChanges, !file.mount.type.isImage else { return nil }
     // Hold the lock, because the kernel may return a watch that another thread is removing.
     let (number, code) = table.withLock { table -> (Int32, Int32) in
       if table.instance == nil {
@@ -127,33 +152,40 @@ public final class InodeWatch: Sendable {
   /// in those events. An empty name stands for the object itself. If the kernel has dropped
   /// events, it returns all tokens, without names.
   public func takeChanged() -> [UInt64: Set<[UInt8]>] {
-    guard let instance = table.withLock({ $0.instance }) else { return [:] }
-    var names: [Int32: Set<[UInt8]>] = [:]
-    var buffer = [UInt8](repeating: 0, count: 64 << 10)
-    buffer.withUnsafeMutableBytes { bytes in
-      // The limit keeps a fast writer from occupying the caller. The rest waits for the next call.
+    var names: [UInt64: Set<[UInt8]>] = [:]
+    let isComplete = readEvents { token, event in
+      names[token, default: []].insert(Array(event.name))
+      if event.has(Self.namingEvents) { names[token]?.insert([]) }
+    }
+    if isComplete { return names }
+    return table.withLock { Dictionary($0.tokens.values.joined().map { ($0, []) }) { $1 } }
+  }
+
+  /// Passes the pending events to `body` in order, once for each token of their object.
+  /// - Returns: false if events were dropped, or arrive faster than they can be read.
+  func readEvents(_ body: (UInt64, Event) -> Void) -> Bool {
+    guard let instance = table.withLock({ $0.instance }) else { return true }
+    return withUnsafeTemporaryAllocation(byteCount: 64 << 10, alignment: 4) { bytes in
+      var isComplete = true
+      // The limit keeps a fast writer from occupying the caller.
       for _ in 0..<128 {
         let count = read(instance.number, bytes.baseAddress, bytes.count)
-        guard count > 0 else { return }
+        guard count > 0 else { return isComplete && errno == EAGAIN }
         var offset = 0
         while offset + Self.headerBytes <= count {
           let number = bytes.loadUnaligned(fromByteOffset: offset, as: Int32.self)
           let nameBytes = bytes.loadUnaligned(fromByteOffset: offset + 12, as: UInt32.self)
-          let name = bytes[(offset + Self.headerBytes)...].prefix(Int(nameBytes)).prefix { $0 != 0 }
-          names[number, default: []].insert(Array(name))
-          let mask = bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt32.self)
-          if mask & Self.namingEvents != 0 { names[number]?.insert([]) }
+          let event = Event(
+            mask: bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt32.self),
+            name: bytes[(offset + Self.headerBytes)...].prefix(Int(nameBytes)).prefix { $0 != 0 })
+          if event.has(IN_Q_OVERFLOW) { isComplete = false }
+          for token in table.withLock({ $0.tokens[number] }) ?? [] { body(token, event) }
           offset += Self.headerBytes + Int(nameBytes)
         }
+        // Any further event would have fitted, so the queue was empty.
+        if count < bytes.count / 2 { return isComplete }
       }
-    }
-    return table.withLock { [names] table in
-      // IN_Q_OVERFLOW has the watch descriptor -1.
-      let changed =
-        names[-1] == nil
-        ? names.flatMap { number, names in (table.tokens[number] ?? []).map { ($0, names) } }
-        : table.tokens.values.joined().map { ($0, []) }
-      return Dictionary(changed) { $0.union($1) }
+      return false
     }
   }
 }

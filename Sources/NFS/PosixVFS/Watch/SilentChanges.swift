@@ -40,19 +40,21 @@ public final class SilentChanges: Sendable {
   private let generations: FileSystemGenerations
   private let storage: StableStorage
   private let closes: CloseWatch
+  private let names: NameWatch
   private let problems: ProblemTracker
   /// The value of `StableStorage.lossCount` at the last tick.
   private let knownLosses = Atomic<UInt32>(0)
 
   init(
     host: HostFiles, registry: ExportRegistry, generations: FileSystemGenerations,
-    storage: StableStorage, closes: CloseWatch, problems: ProblemTracker
+    storage: StableStorage, closes: CloseWatch, names: NameWatch, problems: ProblemTracker
   ) {
     self.host = host
     self.registry = registry
     self.generations = generations
     self.storage = storage
     self.closes = closes
+    self.names = names
     self.problems = problems
   }
 
@@ -149,6 +151,7 @@ public final class SilentChanges: Sendable {
   /// - Returns: whether many versions may have ended since the last call.
   public func tick() -> Bool {
     closes.readEvents()
+    names.expire()
     let losses = storage.lossCount
     let hasNewLoss = knownLosses.exchange(losses, ordering: .relaxed) != losses
     var hasNewPeriod = false
@@ -221,6 +224,7 @@ public final class SilentChanges: Sendable {
   var tableSizes: [TableSize] {
     [
       TableSize("file_watches", closes.count),
+      TableSize("name_watches", names.count),
       TableSize("ended_versions", generations.endedVersionCount),
     ]
   }
