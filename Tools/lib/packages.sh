@@ -9,7 +9,7 @@ work_packages=(fio gcc git libc6-dev make rsync sqlite3)
 script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(strace tshark)
 failover_packages=(etcd-client etcd-server keepalived)
-filer_packages=(attr e2fsprogs nfs-kernel-server python3)
+filer_packages=(attr cachefilesd e2fsprogs nfs-kernel-server python3)
 kerberos_packages=(krb5-admin-server krb5-kdc krb5-user nfs-common)
 browser_packages=(chromium)
 

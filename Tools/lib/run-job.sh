@@ -1,7 +1,8 @@
 #!/bin/bash
-# run-job.sh JOB: runs a job of `Tools/bench jobs` in the tree of the workload "everyday".
+# run-job.sh JOB [NAME]: runs a job of `Tools/bench jobs` in the tree of the workload "everyday".
 #
 # A job prints the same on every file system, and its time in microseconds to standard error.
+# NAME distinguishes what it writes from the results of other runs.
 set -euo pipefail
 shopt -s nullglob
 
@@ -22,7 +23,13 @@ print(total)
 print((time.monotonic() - start) * 1e6, file=sys.stderr)"
 }
 
-target=../home/$1.$SRANDOM
+neighbours() {
+  for n in {1..20}; do : >"new$n"; stat -c %s {1..100}; done | cksum
+}
+append() { for n in {1..100}; do echo "$n" >>log; done; }
+readback() { for n in {1..100}; do echo "$n" >"$n"; echo "$(<"$n")"; done; }
+
+target=../home/$1.${2:-$SRANDOM}
 case $1 in
   import) cd python; timed source "$LOCAL/import" ;;
   # The checksum is of the pages that dd has left in the client's cache.
@@ -37,10 +44,29 @@ case $1 in
   preads) python_loop 500 'os.pread(file, 16384, random.randrange(128 << 20))' \
     'file = os.open("preads", os.O_RDONLY)' ;;
   heads) python_loop 32 'b"".join(map(open(f"heads/{n:02}", "rb", 0).read, [4096] * 16))' ;;
+  neighbours | append | readback) cd "$target"; timed "$1" ;;
+  remove) cd "$target"; timed rm -r tree ;;
+  # For each argument JOB.NAME, the server creates and prints the directory that the job expects.
+  prepare)
+    umask 0
+    cd ../home
+    for target in "${@:2}"; do
+      case ${target%%.*} in
+        neighbours | append | readback | remove) mkdir -v "$target" ;;&
+        neighbours) echo text | tee "$target"/{1..100} >/dev/null ;;
+        remove)
+          mkdir -p "$target"/tree/src/{1..25}
+          echo text | tee "$target"/tree/src/{1..25}/{1..20} >/dev/null ;;
+      esac
+    done ;;
   # The server checks and removes what the jobs have written.
   verify)
     for copy in ../home/write.*; do cmp large "$copy" >&2; done
     for copy in ../home/{extract,clone}.*; do diff -rq -x .git source "$copy" >&2; done
+    for copy in ../home/neighbours.*; do cat "$copy"/new{1..20}; done
+    for copy in ../home/append.*; do seq 100 | cmp - "$copy/log" >&2; done
+    for copy in ../home/readback.*; do [ "$(cat "$copy"/{1..100})" = "$(seq 100)" ]; done
+    for copy in ../home/remove.*; do rmdir "$copy"; done
     rm -rf ../home/*
     sync -f . ;;
   *) echo "There is no job '$1'." >&2; exit 2 ;;

@@ -60,6 +60,11 @@ extension ProcessTests {
       #expect(live[1].peer?["askedBytes"] == 500_000)
       #expect(live[1].peer?["fetchedBytes"] == 500_000)
 
+      let control = try Self.runs(
+        ["--command", "cksum *; sync", "--directory", folder + "/tree", "--modes", "fscache"]
+          + ["--stages", "warm"], in: folder)
+      #expect(control.map(\.filesRead) == [5, 0], "the kernel's server, cold and with FS-Cache")
+
       let replayed = try Self.runs(
         ["--replay", folder + "/trace", "--clients", "2", "--modes", "plain"], in: folder)
       for name in ["OPEN", "READ", "READDIR", "CLOSE"] {

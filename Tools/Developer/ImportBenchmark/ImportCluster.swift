@@ -5,6 +5,10 @@ import NFSv4
 
 /// How clients access the files.
 public enum ImportMode: String, CaseIterable, Codable, Sendable {
+  /// The ``KernelServer``, without p2pnfs.
+  case kernel
+  /// The same, with FS-Cache on the clients.
+  case fscache
   /// The MDS alone, with `layouts: none`.
   case plain
   /// Peers serve READs.
@@ -16,6 +20,10 @@ public enum ImportMode: String, CaseIterable, Codable, Sendable {
 
   /// Whether clients loop-mount an image.
   public var isImage: Bool { self == .squashfs || self == .erofs }
+  /// Whether p2pnfs serves the files.
+  public var hasMDS: Bool { self != .kernel && self != .fscache }
+  /// Whether a node keeps anything between mounts.
+  var hasCache: Bool { self != .kernel && self != .plain }
 }
 
 /// One machine for the MDS, and nodes whose client and peer share an address.
@@ -50,7 +58,8 @@ public struct ImportCluster: Sendable {
       ? try await Wiretap(on: cluster.mds.node) { [originLog] in originLog.observe($0) } : nil
   }
 
-  /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons.
+  /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons. In a mode
+  /// without an MDS, the caller runs the server on ``origin``.
   /// - Parameters:
   ///   - root: the directory to export.
   ///   - options: those of the workload, which decide how it is exported.
@@ -64,7 +73,7 @@ public struct ImportCluster: Sendable {
     client: @escaping @Sendable (Int) async throws -> Duration,
     report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
-    try await serving(root, mode, options: options) { mds, peers in
+    func measureStages(at mds: Daemon?, peers: [Daemon]) async throws {
       for stage in stages {
         originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
         defer { originLink?.setRoundTrip(.zero) }
@@ -73,6 +82,8 @@ public struct ImportCluster: Sendable {
         try await report(run, calls)
       }
     }
+    guard mode.hasMDS else { return try await measureStages(at: nil, peers: []) }
+    try await serving(root, mode, options: options, measureStages)
   }
 
   /// Selects the `p2pnfsd` for later starts: that of another build, or nil for this build's.
@@ -115,7 +126,7 @@ public struct ImportCluster: Sendable {
   }
 
   private func measure(
-    _ run: inout ImportRun, at mds: Daemon, peers: [Daemon],
+    _ run: inout ImportRun, at mds: Daemon?, peers: [Daemon],
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
     let indices =
@@ -132,7 +143,7 @@ public struct ImportCluster: Sendable {
     let nodeCounters = try await node.counters()
     try originLog.take()
     let counters = try await origin.counters()
-    let cpuSeconds = try mds.cpuSeconds()
+    let cpuSeconds = try mds?.cpuSeconds() ?? 0
     let peerCPUSeconds = try peer?.cpuSeconds() ?? 0
     run.seconds = try await withThrowingTaskGroup(of: Duration.self) { group in
       for index in indices { group.addTask { try await client(index) } }
@@ -147,12 +158,12 @@ public struct ImportCluster: Sendable {
       if originLog.segmentCount == count { break }
     }
     let share = 1 / Double(indices.count)
-    run.cpuSeconds = (try mds.cpuSeconds() - cpuSeconds) * share
+    run.cpuSeconds = try mds.map { (try $0.cpuSeconds() - cpuSeconds) * share }
     let bytes = try await origin.counters() - counters
     run.sentBytes = Int(bytes.sentBytes) / indices.count
     run.receivedBytes = Int(bytes.receivedBytes) / indices.count
     run.drawnBytes = Int((try await node.counters() - nodeCounters).receivedBytes)
-    run.peakBytes = try mds.residentBytes(atPeak: true)
+    run.peakBytes = try mds?.residentBytes(atPeak: true)
     run.peerPeakBytes = try peer?.residentBytes(atPeak: true)
     let traffic = try originLog.take()
     run.datagrams = Double(traffic.datagramCount) * share
@@ -181,8 +192,9 @@ public struct ImportCluster: Sendable {
 
   /// Returns a daemon's own count of the calls on its member connections, by procedure.
   private static func memberCalls(
-    of daemon: Daemon, directions: Set<Substring> = ["sent", "received"]
+    of daemon: Daemon?, directions: Set<Substring> = ["sent", "received"]
   ) async throws -> [String: Double] {
+    guard let daemon else { return [:] }
     let metrics = String(decoding: try await daemon.get("/metrics"), as: UTF8.self)
     var counts: [String: Double] = [:]
     for match in metrics.matches(of: #/p2pnfs_member_calls_(\w+)_total\{procedure="(\w+)"\} (\S+)/#)
@@ -193,8 +205,7 @@ public struct ImportCluster: Sendable {
   }
 
   private static func requestCount(of peer: Daemon?) async throws -> Int {
-    guard let peer else { return 0 }
-    return Int(try await memberCalls(of: peer, directions: ["sent"]).values.reduce(0, +))
+    Int(try await memberCalls(of: peer, directions: ["sent"]).values.reduce(0, +))
   }
 
   /// Kills the daemons and deletes their state and caches.

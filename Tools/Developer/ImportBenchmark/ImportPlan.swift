@@ -36,8 +36,10 @@ public struct ImportPlan: Sendable {
   ) async throws -> ImportReport {
     try await Network.temporary { network in
       let cluster = try await ImportCluster(on: network, nodeCount: nodeCount)
-      let images = modes.filter(\.isImage).map(\.rawValue)
-      let guests = try await Self.boot(on: cluster.nodes, images: images)
+      var modules = modes.filter(\.isImage).map(\.rawValue)
+      if modes.contains(.fscache) { modules.append("cachefiles") }
+      let guests = try await Self.boot(on: cluster.nodes, modules: modules)
+      for guest in guests where modes.contains(.fscache) { try await guest.startFSCache() }
       let release = try await guests[0].check("uname -r").trimmingCharacters(in: .newlines)
       var report = ImportReport(client: "Linux \(release)", roundTrip: roundTrip)
       for (number, workload) in workloads.enumerated() {
@@ -54,7 +56,8 @@ public struct ImportPlan: Sendable {
             for series in stages.split(separator: .together).map(Array.init)
               + (stages.contains(.together) ? [[.together]] : [])
             {
-              try await measure(workload, mode, series, on: cluster, clients, progress) {
+              let kernel = try await measure(workload, mode, series, on: cluster, clients, progress)
+              {
                 run, calls in
                 var run = run
                 run.writes = writes
@@ -62,6 +65,7 @@ public struct ImportPlan: Sendable {
                 report.runs.append(run)
                 try await observer(run, calls, cluster.origin)
               }
+              if let kernel { report.kernelServer = kernel }
             }
           } catch let error as LabError {
             report.failures.append("\(workload.name), \(mode): \(error)")
@@ -77,11 +81,13 @@ public struct ImportPlan: Sendable {
   }
 
   /// Runs a workload on the server to learn its output, and then measures its stages in one mode.
+  /// - Returns: the release of the kernel's server, if the mode has one.
+  @discardableResult
   private func measure(
     _ original: ImportWorkload, _ mode: ImportMode, _ stages: [ImportRun.Stage],
     on cluster: ImportCluster, _ clients: [Client], _ progress: ProgressLine,
     report: (ImportRun, [ObservedCall]) async throws -> Void
-  ) async throws {
+  ) async throws -> String? {
     let origin = cluster.origin
     let ticker = Task { [start = ContinuousClock.now] in
       while (try? await Task.sleep(for: .seconds(progress.isTerminal ? 1 : 30))) != nil {
@@ -96,27 +102,38 @@ public struct ImportPlan: Sendable {
       original.options.contains(.fresh) ? try await original.prepared(on: origin) : reference
     let root = mode.isImage ? try await workload.makeImage(mode, on: origin) : workload.exported
     defer { if mode.isImage { try? FileManager.default.removeItem(atPath: root) } }
+    let kernel =
+      mode.hasMDS
+      ? nil
+      : try await KernelServer(
+        on: origin, exporting: root, isWritable: workload.options.contains(.writable))
+    let server = kernel?.guest.address ?? origin.address
     try await cluster.measure(
       stages.filter { $0.applies(to: mode) }, of: workload.name, mode, root: root,
       options: workload.options, roundTrip: roundTrip,
-      client: { try await run(workload, mode, in: clients[$0], from: origin, expected) },
+      client: { try await run(workload, mode, in: clients[$0], from: server, expected) },
       report: { run, calls in
         try await report(run, calls)
-        if run.stage == .first { try await disturb(workload, with: clients[0], on: origin) }
+        if run.stage == .first { try await disturb(workload, with: clients[0], on: origin, kernel) }
         guard run.stage == stages.last(where: { $0.applies(to: mode) }), workload.companion != nil,
           stages.contains(.first)
         else { return }
         try await clients[0].guest.check(
           "rm /tmp/ready; until busybox umount /mnt/companion; do sleep 0.1; done")
       })
+    await kernel?.stop()
+    return kernel?.release
   }
 
   /// Does what happens to a workload between its first node and the further ones.
-  private func disturb(_ workload: ImportWorkload, with client: Client, on origin: Node)
+  private func disturb(
+    _ workload: ImportWorkload, with client: Client, on origin: Node, _ kernel: KernelServer?
+  )
     async throws
   {
     if workload.options.contains(.touched) {
       try await origin.run(["find", workload.root, "-exec", "touch", "-ah", "{}", "+"])
+      try await kernel?.guest.check("find \(KernelServer.directory) -exec touch -ah {} +")
       try await Task.sleep(for: Cluster.settlingTime * 2)
     }
     guard let command = workload.companion else { return }
@@ -124,7 +141,8 @@ public struct ImportPlan: Sendable {
     companion.command = command
     let guest = client.guest
     let directory = "/mnt/companion"
-    try await guest.mount(origin.address, path: ImportCluster.exportPath, at: directory)
+    try await guest.mount(
+      kernel?.guest.address ?? origin.address, path: ImportCluster.exportPath, at: directory)
     _ = try guest.start(companion.script(in: directory, local: client.local), as: Self.user)
     try await guest.check("until [ -e /tmp/ready ]; do sleep 0.1; done")
   }
@@ -148,12 +166,12 @@ public struct ImportPlan: Sendable {
   }
 
   /// Boots a guest on each node, in parallel.
-  static func boot(on nodes: [Node], images: [String] = []) async throws -> [Guest] {
+  static func boot(on nodes: [Node], modules: [String] = []) async throws -> [Guest] {
     let boots = nodes.map { node in
       Task {
         try await Guest.boot(
           "client" + node.name, on: node, userland: .whole, sharesNodeAddress: true, memoryMiB: 768,
-          modules: images.isEmpty ? [] : ["loop"] + images)
+          modules: modules.isEmpty ? [] : ["loop"] + modules)
       }
     }
     var guests: [Guest] = []
@@ -164,16 +182,17 @@ public struct ImportPlan: Sendable {
   /// Mounts, runs the command, unmounts and checks the output.
   /// - Returns: the time from the start of the mount to the end of the command.
   private func run(
-    _ workload: ImportWorkload, _ mode: ImportMode, in client: Client, from origin: Node,
+    _ workload: ImportWorkload, _ mode: ImportMode, in client: Client, from server: String,
     _ expected: String
   ) async throws -> Duration {
     let (guest, local) = client
     let access = workload.options.contains(.writable) ? "rw" : "ro"
     let start = ContinuousClock.now
     try await guest.mount(
-      isDirect && mode == .metadata ? guest.node.address : origin.address,
+      isDirect && mode == .metadata ? guest.node.address : server,
       path: ImportCluster.exportPath,
-      options: "vers=4.2,\(access)" + (mountOptions.map { "," + $0 } ?? ""))
+      options: "vers=4.2,\(access)" + (mode == .fscache ? ",fsc" : "")
+        + (mountOptions.map { "," + $0 } ?? ""))
     let script =
       mode.isImage
       ? "mkdir -p /mnt/image && mount -t \(mode) -o loop,ro /mnt/nfs/image /mnt/image && "
@@ -198,6 +217,7 @@ public struct ImportPlan: Sendable {
     guard mode != .metadata || mounts.contains(",addr=\(guest.node.address)") else {
       throw LabError("the client was not referred to its peer: \(mounts)")
     }
+    if mode == .fscache { try await guest.checkFSCache() }
     return time
   }
 }

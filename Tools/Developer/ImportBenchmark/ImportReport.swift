@@ -23,8 +23,8 @@ public struct ImportRun: Codable, Sendable {
       switch self {
       case .first, .cold, .together: true
       case .again: mode == .layouts
-      case .warm: mode != .plain
-      case .distant: !mode.isImage
+      case .warm: mode.hasCache
+      case .distant: mode.hasMDS && !mode.isImage
       }
     }
   }
@@ -46,7 +46,8 @@ public struct ImportRun: Codable, Sendable {
   public var operations: [String: Double] = [:]
   /// The gossip datagrams to and from the MDS.
   public var datagrams = 0.0
-  public var cpuSeconds = 0.0
+  /// The CPU time of the MDS, or nil with the kernel's server.
+  public var cpuSeconds: Double?
   /// The bytes on the MDS's link, including headers.
   public var sentBytes = 0
   public var receivedBytes = 0
@@ -58,7 +59,7 @@ public struct ImportRun: Codable, Sendable {
   /// several nodes run, this is the last one's.
   public var drawnBytes = 0
   /// The peak resident memory of the MDS and of the node's peer, since they started.
-  public var peakBytes = 0
+  public var peakBytes: Int?
   public var peerPeakBytes: Int?
   /// What the workload's log and results cost with plain NFS. The other figures include it.
   public var writes: Cost?
@@ -78,7 +79,7 @@ public struct ImportRun: Codable, Sendable {
 
   /// One line of progress.
   public var summary: String {
-    "\(workload), \(mode), \(stage): \(Int(rpcs.rounded())) RPCs at the MDS, "
+    "\(workload), \(mode), \(stage): \(Int(rpcs.rounded())) RPCs at the server, "
       + Quantity.latency(seconds)
   }
 }
@@ -95,6 +96,8 @@ public struct ImportReport: Encodable, Sendable {
 
   /// The kind of client that ran.
   public var client: String
+  /// The operating system and release of the ``KernelServer``, if it ran.
+  public var kernelServer: String?
   public var roundTripSeconds: Double
   public var runs: [ImportRun] = [] {
     didSet { ratios = runs.compactMap(compare) }
@@ -112,18 +115,20 @@ public struct ImportReport: Encodable, Sendable {
     runs.reduce(into: []) { if $0.last != $1.workload { $0.append($1.workload) } }
   }
 
-  /// Returns the plain NFS run to compare a run with.
-  private func baseline(of run: ImportRun) -> ImportRun? {
+  /// Returns the run in a mode without caches to compare a run with.
+  private func baseline(of run: ImportRun, in mode: ImportMode = .plain) -> ImportRun? {
     let stage = run.stage == .again || run.stage == .warm ? .cold : run.stage
-    return runs.first { $0.workload == run.workload && $0.mode == .plain && $0.stage == stage }
+    return runs.first { $0.workload == run.workload && $0.mode == mode && $0.stage == stage }
   }
 
   private func compare(_ run: ImportRun) -> Ratios? {
-    guard run.mode != .plain, let plain = baseline(of: run) else { return nil }
+    guard run.mode != .plain, let plain = baseline(of: run), let cpu = run.cpuSeconds,
+      let plainCPU = plain.cpuSeconds
+    else { return nil }
     return Ratios(
       workload: run.workload, mode: run.mode, stage: run.stage,
       rpcs: run.cost.rpcs / plain.cost.rpcs, bytes: run.cost.bytes / plain.cost.bytes,
-      cpu: run.cpuSeconds / plain.cpuSeconds, time: run.seconds / plain.seconds)
+      cpu: cpu / plainCPU, time: run.seconds / plain.seconds)
   }
 
   /// Formats the costs and the RPCs by operation, as two tables per workload, and then a summary.
@@ -133,7 +138,21 @@ public struct ImportReport: Encodable, Sendable {
       let files = runs.first { $0.mode == .plain }.map { ", \($0.filesRead) files read" } ?? ""
       let heading = ["", "\(workload) (\(client)\(files)): cost per node, and ratio to plain NFS"]
       return heading + costs(runs) + [""] + operations(runs)
-    } + summary + failures.map { "FAILED: " + $0 }
+    } + summary + control + failures.map { "FAILED: " + $0 }
+  }
+
+  /// One row for each run that the kernel's server has made too.
+  private var control: [String] {
+    guard let kernelServer else { return [] }
+    let rows = runs.compactMap { run -> [String]? in
+      guard run.mode != .kernel, let kernel = baseline(of: run, in: .kernel) else { return nil }
+      return [
+        "\(run.workload), \(run.mode), \(run.stage)", Quantity.ratio(run.rpcs / kernel.rpcs),
+        Quantity.ratio(Double(run.sentBytes) / Double(kernel.sentBytes)),
+      ]
+    }
+    return ["", KernelServer.note(on: kernelServer)]
+      + TextTable.lines([["Ratios to the kernel's server", "RPCs", "bytes sent"]] + rows)
   }
 
   /// One row for each workload in the mode `metadata`.
@@ -145,7 +164,7 @@ public struct ImportReport: Encodable, Sendable {
       let first = runs.first { $0.stage == .first }.flatMap(compare)
       let ratios = [further.rpcs, further.bytes, further.time, first?.bytes, first?.cpu]
       let sizes = [
-        cold.drawnBytes, baseline(of: cold)?.readBytes, runs.map(\.peakBytes).max(),
+        cold.drawnBytes, baseline(of: cold)?.readBytes, runs.compactMap(\.peakBytes).max(),
         runs.compactMap(\.peerPeakBytes).max(),
       ]
       return [workload] + ratios.map { $0.map(Quantity.ratio) ?? "" }
@@ -162,19 +181,23 @@ public struct ImportReport: Encodable, Sendable {
 
   private func costs(_ runs: [ImportRun]) -> [String] {
     let rows = runs.map { run -> [String] in
-      func ratio(_ value: KeyPath<ImportRun, Double>) -> String {
-        baseline(of: run).map { Quantity.ratio(run[keyPath: value] / $0[keyPath: value]) } ?? ""
+      func ratio(_ value: (ImportRun) -> Double?) -> String {
+        guard let own = value(run), let plain = baseline(of: run).flatMap(value) else { return "" }
+        return Quantity.ratio(own / plain)
       }
       let amplification = run.peer?.amplification.map { Text.fixed($0, digits: 2) } ?? ""
       return [
         "\(run.mode), \(run.stage)", "\(Int(run.rpcs.rounded()))", ratio(\.rpcs),
-        Quantity.latency(run.cpuSeconds), ratio(\.cpuSeconds), Quantity.bytes(run.sentBytes),
-        Quantity.latency(run.seconds), ratio(\.seconds), run.peerRequests.map { "\($0)" } ?? "",
+        run.cpuSeconds.map(Quantity.latency) ?? "", ratio(\.cpuSeconds),
+        Quantity.bytes(run.sentBytes),
+        Quantity.latency(run.seconds), run.mode.hasMDS ? ratio(\.seconds) : "",
+        run.peerRequests.map { "\($0)" } ?? "",
         run.peerCPUSeconds.map(Quantity.latency) ?? "", amplification,
       ]
     }
     let header = [
-      "", "MDS RPCs", "", "MDS CPU", "", "MDS sent", "time", "", "peer's requests", "peer's CPU",
+      "", "server RPCs", "", "MDS CPU", "", "server sent", "time", "", "peer's requests",
+      "peer's CPU",
       "fetched/asked",
     ]
     return TextTable.lines([header] + rows)
@@ -186,7 +209,9 @@ public struct ImportReport: Encodable, Sendable {
       $0.merge($1.operations, uniquingKeysWith: +)
     }
     func cell(_ count: Double?) -> String { count.map { "\(Int($0.rounded()))" } ?? "" }
-    var rows = [["RPCs at the MDS"] + runs.map(\.mode.rawValue), [""] + runs.map(\.stage.rawValue)]
+    var rows = [
+      ["RPCs at the server"] + runs.map(\.mode.rawValue), [""] + runs.map(\.stage.rawValue),
+    ]
     for (name, _) in totals.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {
       rows.append([name] + runs.map { cell($0.operations[name]) })
     }

@@ -3,7 +3,7 @@ import Lab
 
 /// Runs the jobs of Tools/lib/run-job.sh in stock Linux clients, and verifies their results.
 public struct JobsTestBed: Sendable {
-  /// One job in one stage. CPU times and bytes are sums over all nodes.
+  /// One job in one stage. CPU times, bytes and requests are sums over all nodes.
   public struct Run: Encodable, Sendable {
     public var job: String
     /// The mode, after the word "other" if another build ran.
@@ -16,10 +16,22 @@ public struct JobsTestBed: Sendable {
     public var peerCPUSeconds = 0.0
     public var mdsSentBytes = 0.0
     public var clientReceivedBytes = 0.0
+    /// The clients' NFS requests after the mount. They include those of the unmount, which returns
+    /// the delegations.
+    public var requests = 0.0
+    /// The same requests, by the client's name for them.
+    public var operations: [String: Double] = [:]
+    /// The NFS requests that reached the MDS or the kernel's server in that time.
+    public var serverRequests = 0.0
+    /// The calls between the MDS and peers in that time. Some are periodic.
+    public var memberCalls = 0.0
   }
 
   /// The clients' operating system and its release.
   public let client: String
+  /// The operating system and release of the kernel's server, if there is one.
+  public var kernelServer: String? { kernel?.release }
+  private var kernel: KernelServer?
   private let cluster: ImportCluster
   private let workload: ImportWorkload
   private let roundTripMilliseconds: Double
@@ -33,7 +45,7 @@ public struct JobsTestBed: Sendable {
   /// - Throws: `LabError` if a machine cannot be set up or a job fails.
   public init(
     on network: Network, jobs names: [String], nodeCount: Int, roundTripMilliseconds: Double,
-    readAheadKiB: Int?
+    readAheadKiB: Int?, hasKernelServer: Bool
   ) async throws {
     self.roundTripMilliseconds = roundTripMilliseconds
     self.readAheadKiB = readAheadKiB
@@ -49,48 +61,102 @@ public struct JobsTestBed: Sendable {
     clients = try guests.map { guest in
       (guest, try original.local.map { try guest.put(copyOf: $0, as: "local") })
     }
-    for name in names { jobs.append((name, try await runOnServer(name))) }
+    if hasKernelServer {
+      kernel = try await KernelServer(
+        on: cluster.origin, exporting: workload.exported, isWritable: true)
+      if let local = workload.local {
+        try await kernel?.guest.mount(hostDirectory: local, at: "/run/local")
+      }
+    }
+    for name in names {
+      try await runOnServer("prepare \(name).server", .plain)
+      jobs.append((name, try await runOnServer(name + " server", .plain)))
+    }
     try await measure([.together], .plain, program: nil) { _ in }
     link?.setRoundTrip(.milliseconds(roundTripMilliseconds))
   }
 
-  /// Starts an MDS and empty peers, runs every job in the stages, and stops the daemons.
+  /// Runs every job in the stages, on the kernel's server or on a new MDS with empty peers.
   /// - Parameter program: the `p2pnfsd` of another build, or nil for this build's.
   /// - Throws: `LabError` if a daemon or a job fails, or a result is wrong.
   public func measure(
     _ stages: [ImportRun.Stage], _ mode: ImportMode, program: String?, report: (Run) -> Void
   ) async throws {
-    cluster.use(program: program)
-    try await cluster.serving(workload.exported, mode, options: workload.options) { mds, peers in
+    let stages = stages.filter { mode.hasCache || $0 == $0.withoutPeers }
+    let names = stages.flatMap { stage in clients(in: stage).map { "\(stage)-\($0.guest.name)" } }
+    let targets = jobs.flatMap { job in names.map { "\(job.name).\($0)" } }
+    if try await !runOnServer("prepare " + targets.joined(separator: " "), mode).isEmpty {
+      try await Task.sleep(for: Cluster.settlingTime)
+    }
+    func runJobs(at mds: Daemon?, peers: [Daemon]) async throws {
       for job in jobs {
-        for stage in stages where mode != .plain || stage == stage.withoutPeers {
+        for stage in stages {
           var run = Run(
             job: job.name, server: (program == nil ? "" : "other ") + mode.rawValue, stage: stage,
             roundTripMilliseconds: roundTripMilliseconds)
-          let active =
-            stage == .together ? clients : [clients[stage.withoutPeers == .first ? 0 : 1]]
-          func addCounters(times sign: Double) async throws {
-            run.mdsCPUSeconds += sign * (try mds.cpuSeconds())
-            for peer in peers { run.peerCPUSeconds += sign * (try peer.cpuSeconds()) }
-            run.mdsSentBytes += sign * Double(try await cluster.origin.counters().sentBytes)
-            for (guest, _) in active {
-              run.clientReceivedBytes += sign * Double(try await guest.counters().receivedBytes)
-            }
-          }
-          for (guest, _) in active { try await mount(on: guest, mode) }
-          try await addCounters(times: -1)
-          run.seconds = try await time(run, on: active, expecting: job.output)
-          try await addCounters(times: 1)
-          for (guest, _) in active { try await guest.unmount() }
+          try await measure(&run, mode, at: mds, peers: peers, expecting: job.output)
           report(run)
         }
       }
     }
-    _ = try await runOnServer("verify")
+    if mode.hasMDS {
+      cluster.use(program: program)
+      try await cluster.serving(workload.exported, mode, options: workload.options, runJobs)
+    } else {
+      try await runJobs(at: nil, peers: [])
+    }
+    try await runOnServer("verify", mode)
+  }
+
+  private func clients(in stage: ImportRun.Stage) -> [ImportPlan.Client] {
+    stage == .together ? clients : [clients[stage.withoutPeers == .first ? 0 : 1]]
+  }
+
+  /// Mounts, runs one job and unmounts.
+  private func measure(
+    _ run: inout Run, _ mode: ImportMode, at mds: Daemon?, peers: [Daemon], expecting output: String
+  ) async throws {
+    let active = clients(in: run.stage)
+    func addCounters(times sign: Double) async throws {
+      run.mdsCPUSeconds += sign * (try mds?.cpuSeconds() ?? 0)
+      for peer in peers { run.peerCPUSeconds += sign * (try peer.cpuSeconds()) }
+      run.mdsSentBytes += sign * Double(try await cluster.origin.counters().sentBytes)
+      for (guest, _) in active {
+        run.clientReceivedBytes += sign * Double(try await guest.counters().receivedBytes)
+        for (name, count) in try await guest.operationCounts() {
+          run.operations[name, default: 0] += sign * Double(count)
+        }
+      }
+    }
+    func addRequests(times sign: Double) async throws {
+      for (guest, _) in active {
+        let text = try await guest.check("busybox awk '/^rpc/ { printf $2 }' /proc/net/rpc/nfs")
+        guard let count = Double(text) else { throw LabError("not a count of requests: \(text)") }
+        run.requests += sign * count
+      }
+      for (name, value) in try await mds?.series() ?? [:] {
+        if name.contains("compounds_total") { run.serverRequests += sign * value }
+        if name.contains(/member_calls_\w+_total/) { run.memberCalls += sign * value }
+      }
+    }
+    for (guest, _) in active { try await mount(on: guest, mode) }
+    try await addRequests(times: -1)
+    try await addCounters(times: -1)
+    run.seconds = try await time(run, on: active, expecting: output)
+    try await addCounters(times: 1)
+    for (guest, _) in active {
+      try await guest.unmount()
+      // The volume outlives the mount while requests are in flight.
+      try await guest.check("while grep -q ^v4 /proc/fs/nfsfs/volumes; do sleep 0.1; done")
+    }
+    try await addRequests(times: 1)
+    if mds == nil { run.serverRequests = run.requests }
+    run.operations["unmount and others"] = run.requests - run.operations.values.reduce(0, +)
+    run.operations = run.operations.filter { $0.value != 0 }
   }
 
   private func mount(on guest: Guest, _ mode: ImportMode) async throws {
-    let server = cluster.origin.address
+    let server = (mode.hasMDS ? nil : kernel?.guest.address) ?? cluster.origin.address
     if mode == .metadata {
       try await guest.mountFromPeer(server, path: ImportCluster.exportPath, at: "/mnt/nfs")
     } else {
@@ -106,7 +172,9 @@ public struct JobsTestBed: Sendable {
     async throws -> Double
   {
     let started = try clients.map {
-      try $0.guest.start(script(run.job, in: "/mnt/nfs", local: $0.local), as: ImportPlan.user)
+      try $0.guest.start(
+        script("\(run.job) \(run.stage)-\($0.guest.name)", in: "/mnt/nfs", local: $0.local),
+        as: ImportPlan.user)
     }
     var seconds = 0.0
     for job in started {
@@ -124,8 +192,13 @@ public struct JobsTestBed: Sendable {
     return seconds
   }
 
-  private func runOnServer(_ job: String) async throws -> String {
-    try await cluster.origin.run(
+  @discardableResult
+  private func runOnServer(_ job: String, _ mode: ImportMode) async throws -> String {
+    if !mode.hasMDS, let kernel {
+      return try await kernel.guest.check(
+        script(job, in: KernelServer.directory, local: "/run/local"), within: ImportPlan.limit)
+    }
+    return try await cluster.origin.run(
       ["sh", "-c", script(job, in: workload.exported, local: workload.local)],
       within: ImportPlan.limit)
   }

@@ -65,7 +65,7 @@ struct DatasetCommand: AsyncParsableCommand {
     try check("epochs", epochs, 1...100)
     try check("megabytes", megabytes, 16...65_536)
     try check("fill", fill, 0.01...16)
-    guard !modes.contains(where: \.isImage) else {
+    guard modes.allSatisfy({ $0.hasMDS && !$0.isImage }) else {
       throw ValidationError("--modes: expected plain, layouts or metadata")
     }
   }

@@ -194,9 +194,7 @@ struct FilerCommand: AsyncParsableCommand {
   private func mountThroughKernelServer(_ bed: FilerTestBed) async throws -> Filer {
     let share = bed.shares[0]
     let proxy = try await Filer("proxy", on: bed.mds.node, modules: ["cachefiles"])
-    try await proxy.addDisk("cache")
-    try await proxy.guest.check(
-      "echo dir /mnt/cache > /tmp/cache.conf; cachefilesd -s -f /tmp/cache.conf")
+    try await proxy.guest.startFSCache()
     try await bed.filer.mount(
       share.source, on: proxy.guest, at: "/mnt/data", version: nfs, options: "hard,actimeo=3,fsc")
     try await proxy.export("data")

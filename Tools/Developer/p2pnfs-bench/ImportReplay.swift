@@ -120,7 +120,7 @@ extension ImportPlan {
       let cluster = try await ImportCluster(on: network, nodeCount: 1 + clientCount)
       let program = try Daemon.program("p2pnfs-bench")
       var report = ImportReport(client: "\(clientCount) replaying at once", roundTrip: roundTrip)
-      for mode in modes where !mode.isImage {
+      for mode in modes where mode.hasMDS && !mode.isImage {
         let command = [program, "replay", path, root, cluster.origin.address, mode.rawValue]
         do {
           try await cluster.measure(

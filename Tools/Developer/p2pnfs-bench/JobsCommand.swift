@@ -9,17 +9,20 @@ import Terminal
 struct JobsCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "jobs",
-    abstract: "Time everyday jobs in Linux clients, beside plain NFS and another build.",
+    abstract: "Time everyday jobs and count their requests, beside the kernel's server.",
     discussion: """
       Each job runs on a new mount as an ordinary user, and its result is verified. Tools/bench \
       also accepts --kernel 6.1, 6.12 or newest. docs/reference/benchmarks.md explains the results.
       """)
 
   @Option(parsing: .upToNextOption, help: "The jobs. There are also faults, preads and heads.")
-  var jobs = ["import", "read", "write", "extract", "clone", "du", "reopen"]
+  var jobs = [
+    "import", "read", "write", "extract", "clone", "du", "reopen", "neighbours", "remove", "append",
+    "readback",
+  ]
 
   @Option(parsing: .upToNextOption, help: "The modes to compare with this build's plain NFS.")
-  var modes: [ImportMode] = [.layouts, .metadata]
+  var modes: [ImportMode] = [.kernel, .layouts, .metadata]
 
   @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
   var stages: [ImportRun.Stage] = [.first, .cold, .warm, .together]
@@ -47,8 +50,9 @@ struct JobsCommand: AsyncParsableCommand {
     try check("rounds", rounds, 1...100)
     try check("read-ahead", readAhead ?? 0, 0...65_536)
     for value in roundTrips { try check("round-trips", value, 0...1000) }
-    guard !modes.contains(where: \.isImage), !stages.contains(.distant) else {
-      throw ValidationError("only 'import' has images and the stage distant")
+    guard !modes.contains(where: \.isImage), !modes.contains(.fscache), !stages.contains(.distant)
+    else {
+      throw ValidationError("only 'import' has images, fscache and the stage distant")
     }
     guard stages.contains(.first) || !stages.contains(.again) && !stages.contains(.cold),
       stages.contains(.cold) || !stages.contains(.warm)
@@ -75,10 +79,12 @@ struct JobsCommand: AsyncParsableCommand {
     progress.note("Starting clients with \(roundTrip) ms added to a round trip")
     let testBed = try await JobsTestBed(
       on: network, jobs: jobs, nodeCount: stages.contains(.together) ? nodes : 2,
-      roundTripMilliseconds: roundTrip, readAheadKiB: readAhead)
+      roundTripMilliseconds: roundTrip, readAheadKiB: readAhead,
+      hasKernelServer: modes.contains(.kernel))
+    report.kernelServer = testBed.kernelServer
     report.client = testBed.client
     var servers = ([.plain] + modes.filter { $0 != .plain }).map { ($0, String?.none) }
-    if let otherDaemon { servers += modes.map { ($0, otherDaemon) } }
+    if let otherDaemon { servers += modes.filter(\.hasMDS).map { ($0, otherDaemon) } }
     let inTurn = [.first, .again, .cold, .warm].filter(stages.contains)
     for round in 1...rounds {
       for series in [inTurn, [.together].filter(stages.contains)] where !series.isEmpty {

@@ -6,15 +6,19 @@ import Terminal
 /// The results of `Tools/bench jobs`.
 struct JobsReport: Encodable {
   var client = ""
+  var kernelServer: String?
   var readAheadKiB: Int?
   let hasSHAInstructions = (try? String(contentsOfFile: "/proc/cpuinfo", encoding: .utf8))?
     .split(whereSeparator: \.isWhitespace).contains { $0 == "sha_ni" || $0 == "sha2" }
   var runs: [JobsTestBed.Run] = []
 
-  /// A table of medians for each round-trip time.
+  /// Tables of median times and requests for each round-trip time.
   var lines: [String] {
     let header = [
       "", "seconds", "range", "over plain", "MDS CPU s", "peers' CPU s", "MDS MiB", "clients' MiB",
+    ]
+    let requestHeader = [
+      "NFS requests", "of clients", "over kernel", "at the server", "over kernel", "members' calls",
     ]
     var lines = [
       "\(client); read-ahead: \(readAheadKiB.map { "\($0) KiB" } ?? "the kernel's"); "
@@ -22,13 +26,31 @@ struct JobsReport: Encodable {
     ]
     for table in Self.groups(of: runs, by: \.roundTripMilliseconds) {
       lines += ["", "\(table[0].roundTripMilliseconds) ms added to a round trip to the MDS"]
-      lines += TextTable.lines([header] + Self.groups(of: table, by: \.job).flatMap(Self.rows))
+      let jobs = Self.groups(of: table, by: \.job)
+      lines += TextTable.lines([header] + jobs.flatMap(Self.rows))
+      lines += [""] + TextTable.lines([requestHeader] + jobs.flatMap(Self.requestRows))
     }
+    if let kernelServer { lines += ["", KernelServer.note(on: kernelServer)] }
     return lines
   }
 
-  private static func rows(ofJob runs: [JobsTestBed.Run]) -> [[String]] {
+  private static func requestRows(ofJob runs: [JobsTestBed.Run]) -> [[String]] {
     groups(of: runs) { "\($0.server) \($0.stage)" }.map { rounds in
+      func median(_ value: (JobsTestBed.Run) -> Double) -> Double {
+        Spread(rounds.map(value))?.median ?? 0
+      }
+      let run = rounds[0]
+      let kernel = runs.filter { $0.server == "kernel" && $0.stage == run.stage.withoutPeers }
+      let control = Spread(kernel.map(\.requests))?.median
+      let cells = [median(\.requests), median(\.serverRequests)].flatMap { count in
+        ["\(Int(count))", control.map { Text.fixed(count / $0, digits: 2) } ?? ""]
+      }
+      return ["\(run.job), \(run.server), \(run.stage)"] + cells + ["\(Int(median(\.memberCalls)))"]
+    }
+  }
+
+  private static func rows(ofJob runs: [JobsTestBed.Run]) -> [[String]] {
+    groups(of: runs.filter { $0.server != "kernel" }) { "\($0.server) \($0.stage)" }.map { rounds in
       func median(_ value: (JobsTestBed.Run) -> Double, over divisor: Double? = 1) -> String {
         guard let spread = Spread(rounds.map(value)), let divisor else { return "unknown" }
         return Text.fixed(spread.median / divisor, digits: 2)
