@@ -1,7 +1,7 @@
 # Selects the User-Mode Linux kernel that guests boot, and extracts programs from other Debian
 # suites. Needs common.sh.
 
-# use_kernel VERSION: points LAB_KERNEL at Linux 6.1, 6.12, or the newest that Debian has.
+# use_kernel VERSION: points LAB_KERNEL at Linux 5.10, 6.1, 6.12, or the newest that Debian has.
 #
 # The kernel, tlshd and their libraries are extracted from Debian's packages into
 # .build-kernels/VERSION, using this machine's Debian mirror. Nothing is installed.
@@ -9,18 +9,26 @@
 use_kernel() {
   local suite packages=(user-mode-linux)
   case $1 in
+    5.10) suite=bullseye ;;
     6.1) suite=bookworm ;;
     6.12) suite=trixie ;;
     newest) suite=sid ;;
-    *) die "Unknown kernel '$1': choose 6.1, 6.12 or newest." ;;
+    *) die "Unknown kernel '$1': choose 5.10, 6.1, 6.12 or newest." ;;
   esac
   if [[ $(linux.uml --version) == "$1".* ]]; then unset LAB_KERNEL; return; fi
   export LAB_KERNEL=$repository/.build-kernels/$1
-  # Linux 6.1 has no RPC-with-TLS.
-  [ "$suite" = bookworm ] || packages+=(ktls-utils)
+  # RPC-with-TLS needs Linux 6.5.
+  [[ $1 =~ ^(5\.10|6\.1)$ ]] || packages+=(ktls-utils)
   # The kernel contains the absolute path of its loader, so it stops working if the folder is moved.
   [ -e "$LAB_KERNEL/extracted" ] && "$LAB_KERNEL/usr/bin/linux.uml" --version &>/dev/null ||
     fetch_program "$suite" "$LAB_KERNEL" usr/bin/linux.uml "${packages[@]}"
+}
+
+# old_pc_kernel: prints a folder with Debian 11's Linux 5.10 for PCs, which QEMU can boot.
+old_pc_kernel() {
+  local root=$repository/.build-kernels/5.10-pc
+  [ -e "$root/extracted" ] || fetch_program bullseye "$root" '' linux-image-amd64
+  echo "$root"
 }
 
 # fetch_program SUITE ROOT PROGRAM PACKAGE...: extracts packages and their libraries from a Debian
@@ -45,7 +53,7 @@ fetch_program() {
   "${apt[@]}" update --error-on=any >&2 &&
     "${apt[@]}" install --download-only --no-install-recommends "${packages[@]}" >&2 ||
     die "${packages[0]} of Debian $suite cannot be downloaded from $mirror."
-  for prefix in "${packages[@]/%/_}" lib zlib; do
+  for prefix in "${packages[@]/%/_}" linux-image- lib zlib; do
     for package in "$root/apt/archives/$prefix"*.deb; do
       [ ! -e "$package" ] || dpkg-deb --extract "$package" "$root"
     done
@@ -55,6 +63,8 @@ fetch_program() {
   # the loader has to be named in the file and not on the command line.
   local loader
   loader=$(find "$root" -type f -name 'ld-linux*.so*' -print -quit)
-  patchelf --set-interpreter "$loader" --force-rpath --set-rpath "${loader%/*}" "$root/$program"
+  # Linux 5.10 runs with any later C library, and no longer starts once patchelf has changed it.
+  [ "$suite" = bullseye ] ||
+    patchelf --set-interpreter "$loader" --force-rpath --set-rpath "${loader%/*}" "$root/$program"
   touch "$root/extracted"
 }
