@@ -4,10 +4,14 @@ import NIOCore
 import NodeIdentity
 import Settings
 import Subprocess
+import Support
 
 /// The files, addresses and programs of the machine that is being set up.
 enum LocalHost {
   static let keyFile = "/etc/p2pnfs/key"
+  /// The copies in this directory outlast the package.
+  static let backupDirectory = "/var/backups/p2pnfs"
+  private static let backupLimit = 10
 
   /// Prints a line immediately, so that it precedes errors and the output of other programs.
   static func report(_ line: String) {
@@ -65,6 +69,59 @@ enum LocalHost {
     try PrivateFile.write(text, to: path)
     guard chmod(path, mode) == 0 else { throw SetupError.system("set the mode of", path) }
     report(line)
+    return true
+  }
+
+  /// Copies a file to `NAME.NUMBER` in `directory`, which keeps its first and its latest copies.
+  /// - Returns: the path of the copy; nil if the file does not exist.
+  @discardableResult
+  static func backUp(_ path: String, in directory: String = backupDirectory) throws -> String? {
+    guard exists(path) else { return nil }
+    try makeDirectory(directory, mode: 0o700)
+    let prefix = "\(path.split(separator: "/").last ?? "")."
+    let numbers = try names(in: directory).filter { $0.hasPrefix(prefix) }
+      .compactMap { Int($0.dropFirst(prefix.count)) }.sorted()
+    let copy = "\(directory)/\(prefix)\((numbers.last ?? 0) + 1)"
+    do throws(IOError) {
+      try WholeFile.replace(copy, with: WholeFile.read(path) ?? [])
+    } catch {
+      throw SetupError.system("copy \(path) to", copy, code: error.errnoCode)
+    }
+    for old in numbers.dropFirst().dropLast(backupLimit - 2) {
+      unlink("\(directory)/\(prefix)\(old)")
+    }
+    return copy
+  }
+
+  /// Atomically changes one of the site's files, after a backup. The file keeps its owner, mode and
+  /// security label, and unchanged lines keep their bytes even if they are not UTF-8.
+  /// - Returns: whether the file was changed.
+  @discardableResult
+  static func edit(
+    _ path: String, backups: String = backupDirectory, _ change: (String) throws -> String
+  ) async throws -> Bool {
+    let file = canonical(path)
+    guard let bytes = try WholeFile.read(file) else {
+      let text = try change("")
+      return try !text.isEmpty && write(text, to: file)
+    }
+    let newline = UInt8(ascii: "\n")
+    let originals = Dictionary(
+      bytes.split(separator: newline).map { (Array(String(decoding: $0, as: UTF8.self).utf8), $0) }
+    ) { first, _ in first }
+    let lines = Array(try change(String(decoding: bytes, as: UTF8.self)).utf8)
+      .split(separator: newline, omittingEmptySubsequences: false)
+    let result = Array(lines.map { originals[Array($0)] ?? $0 }.joined(separator: [newline]))
+    guard result != bytes, let copy = try backUp(path, in: backups) else { return false }
+    let temporary = file + ".p2pnfs"
+    defer { unlink(temporary) }
+    try WholeFile.replace(temporary, with: result)
+    // A file that is a mount point, as on some diskless nodes, can only be overwritten.
+    let script = #"cp -a --attributes-only "$1" "$0" && { mv "$0" "$1" 2>&- || cp "$0" "$1"; }"#
+    guard try await run("sh", ["-c", script, temporary, file]) else {
+      throw SetupError("cannot change \(path); its previous version is in \(copy)")
+    }
+    report("Changed \(path) (the previous version is in \(copy))")
     return true
   }
 
