@@ -32,6 +32,7 @@ public struct MetadataRole: Service {
   private let keys: KeyRing
   private let adminAccess: AdminAccess
   private let events: EventLog
+  private let problems: ProblemTracker
   private let logger: Logger
   private let onBeat: @Sendable () -> Void
   private let onReady: @Sendable (String) -> Void
@@ -48,7 +49,8 @@ public struct MetadataRole: Service {
   ///   - onReady: called once with a line that lists the server's addresses.
   public init(
     settings: MetadataServerSettings, live: LiveSettings? = nil, keys: KeyRing,
-    adminAccess: AdminAccess = AdminAccess(), events: EventLog = EventLog(), logger: Logger,
+    adminAccess: AdminAccess = AdminAccess(), events: EventLog = EventLog(),
+    problems: ProblemTracker? = nil, logger: Logger,
     onBeat: @escaping @Sendable () -> Void = {},
     onReady: @escaping @Sendable (String) -> Void
   ) {
@@ -57,6 +59,7 @@ public struct MetadataRole: Service {
     self.keys = keys
     self.adminAccess = adminAccess
     self.events = events
+    self.problems = problems ?? ProblemTracker(logger: logger)
     self.logger = logger
     self.onBeat = onBeat
     self.onReady = onReady
@@ -65,7 +68,7 @@ public struct MetadataRole: Service {
   /// Serves until graceful shutdown.
   /// - Throws: `StartError` if an address cannot be bound or an export cannot be served.
   public func run() async throws {
-    let problems = leadership?.problems ?? ProblemTracker(logger: logger)
+    let problems = leadership?.problems ?? problems
     let store: any StateStore =
       leadership?.store ?? DirectoryStateStore(directory: settings.stateDirectory)
     try StateFormat.check(directory: settings.stateDirectory)

@@ -32,6 +32,7 @@ public struct PeerRole: Service {
   private let keys: KeyRing
   private let adminAccess: AdminAccess
   private let events: EventLog
+  private let problems: ProblemTracker
   private let logger: Logger
   private let onListening: @Sendable () -> Void
   private let onReady: @Sendable (String) -> Void
@@ -57,7 +58,7 @@ public struct PeerRole: Service {
   public init(
     settings: PeerSettings, live: LiveSettings? = nil, keys: KeyRing,
     adminAccess: AdminAccess = AdminAccess(),
-    events: EventLog = EventLog(),
+    events: EventLog = EventLog(), problems: ProblemTracker? = nil,
     logger: Logger, onListening: @escaping @Sendable () -> Void = {},
     onReady: @escaping @Sendable (String) -> Void
   ) {
@@ -66,6 +67,7 @@ public struct PeerRole: Service {
     self.keys = keys
     self.adminAccess = adminAccess
     self.events = events
+    self.problems = problems ?? ProblemTracker(logger: logger)
     self.logger = logger
     self.onListening = onListening
     self.onReady = onReady
@@ -99,10 +101,6 @@ public struct PeerRole: Service {
     do {
       let settings = settings
       let logger = logger
-      let problems = ProblemTracker(logger: logger)
-      if let problem = LastConfiguration.problem {
-        problems.report(problem, for: .seconds(Int32.max))
-      }
       let credentials = NodeCredentials(problems: problems, logger: logger)
       try credentials.load(settings.tls.files, role: .peer)
       live.onReload(of: ["tls"]) { next, _ in try credentials.load(next.tls.files, role: .peer) }

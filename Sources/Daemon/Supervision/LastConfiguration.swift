@@ -1,3 +1,4 @@
+import Glibc
 public import Settings
 import Support
 import Synchronization
@@ -6,19 +7,31 @@ import Telemetry
 extension Problem.Kind {
   package static let configurationRejected = Self(
     "configuration_rejected",
-    summary: "the peer cannot use its configuration, and runs only because mounts depend on it",
-    remedy: "correct the configuration and restart the peer; after a reboot it would not start")
+    summary: "the daemon cannot use its configuration, and runs with an earlier one",
+    remedy: "correct the configuration and reload the daemon; restart it if this problem stays")
 }
 
-/// The configuration with which a peer last became ready, and copies of the files that it names.
-/// A peer whose mounts are waiting starts with it if it cannot start with the current one.
+/// The last configuration that worked, and copies in RAM of the files that it names.
+///
+/// An MDS starts with it if it cannot start with the current one, and so does a peer whose mounts
+/// are waiting. It consists of the file with which the daemon last became ready, and of the keys
+/// that reloads have applied since. Changes that need a restart have not been tried by a reload.
 public enum LastConfiguration {
   /// How long the current files may take to load while mounts wait.
   private static let timeLimit = Duration.seconds(5)
+  /// The unit of an MDS names a directory that outlasts a reboot, as its clients' mounts do.
+  private static let stateDirectory = getenv("P2PNFSD_LAST_CONFIGURATION").map {
+    String(cString: $0)
+  }
+  private static let directory = stateDirectory ?? RuntimeDirectory.path
+  private static let startedName = stateDirectory == nil ? "peer.yml" : "started.yml"
+  private static let reloadedName = "reloaded.yml"
 
   private struct State {
     /// The text of the configuration file, if this process has started with it.
     var text: [UInt8]?
+    /// The text that this process has last reloaded.
+    var reloaded: [UInt8]?
     var problem: Problem?
   }
 
@@ -29,7 +42,9 @@ public enum LastConfiguration {
 
   /// Whether a restart after a failure would use another configuration than this process.
   package static var hasAlternative: Bool {
-    guard problem == nil, let last = RuntimeDirectory.read("peer.yml") else { return false }
+    guard problem == nil, let last = RuntimeDirectory.read(startedName, in: directory) else {
+      return false
+    }
     return state.withLock { $0.text } != last
   }
 
@@ -40,13 +55,14 @@ public enum LastConfiguration {
     file: String, prepare: @escaping @Sendable (NodeSettings) throws -> Loaded
   ) throws -> Loaded {
     let current: @Sendable () throws -> Loaded = {
-      let text = try Settings.FileContents.configuration(file, limit: YAMLDocument.byteLimit)
+      let text = try text(of: file)
       state.withLock { $0.text = text }
       return try prepare(NodeSettings.read(text, file: file))
     }
-    guard RuntimeDirectory.hasWaitingMounts, let saved else { return try current() }
+    guard let saved, mayUse(saved, insteadOf: file) else { return try current() }
+    let isPeer = saved.role == .peer
     let reason: String
-    switch within(timeLimit, { Result(catching: current) }) {
+    switch isPeer ? within(timeLimit, { Result(catching: current) }) : Result(catching: current) {
     case .success(let loaded):
       guard state.withLock({ $0.text }) == RuntimeDirectory.read("failed.yml"),
         let failure = RuntimeDirectory.read("failure")
@@ -55,34 +71,75 @@ public enum LastConfiguration {
     case .failure(let error): reason = "\(error)"
     case nil: reason = "it or a file that it names does not respond; keep them on a local disk"
     }
-    guard let loaded = try? prepare(saved) else { return try current() }
-    state.withLock {
-      $0.problem = Problem(
-        .configurationRejected, subject: file, detail: reason.replacing("\n", with: "; "))
+    var copied = saved
+    copied.forEachFile { name, path in path = RuntimeDirectory.path.map { "\($0)/\(name)" } ?? path
     }
+    // A peer's original files may be on the mounts that wait for it.
+    guard let loaded = (isPeer ? nil : try? prepare(saved)) ?? (try? prepare(copied)) else {
+      return try current()
+    }
+    state.withLock { $0.problem = rejection(of: file, reason) }
     return loaded
   }
 
-  /// Records that the peer is ready.
+  package static func text(of file: String) throws -> [UInt8] {
+    try Settings.FileContents.configuration(file, limit: YAMLDocument.byteLimit)
+  }
+
+  package static func rejection(of file: String, _ reason: String) -> Problem {
+    Problem(.configurationRejected, subject: file, detail: reason.replacing("\n", with: "; "))
+  }
+
+  private static func mayUse(_ saved: NodeSettings, insteadOf file: String) -> Bool {
+    guard case .mds(let last) = saved else { return RuntimeDirectory.hasWaitingMounts }
+    guard let text = try? text(of: file) else { return false }
+    // A server that was to move its state, or to enter or leave an election, could otherwise
+    // serve from outdated state or at the same time as another.
+    if case .mds(let next) = try? NodeSettings.read(text, file: file) {
+      return next.stateDirectory == last.stateDirectory && next.failover == last.failover
+    }
+    let hasFailover = text.split(separator: UInt8(ascii: "\n")).contains { line in
+      line.drop { $0 == UInt8(ascii: " ") }.starts(with: "failover".utf8)
+    }
+    return hasFailover == (last.failover != nil)
+  }
+
+  /// Records that the daemon is ready.
   public static func save() {
     RuntimeDirectory.write(nil, to: "failure")
-    guard problem == nil, let text = state.withLock({ $0.text }),
-      let settings = try? NodeSettings.read(text, file: "peer.yml")
-    else { return }
-    RuntimeDirectory.write(text, to: "peer.yml")
+    let text = state.withLock { state -> [UInt8]? in
+      guard directory != nil, state.problem == nil, let text = state.text else { return nil }
+      RuntimeDirectory.write(text, to: startedName, in: directory)
+      RuntimeDirectory.write(state.reloaded, to: reloadedName, in: directory)
+      return state.reloaded ?? text
+    }
+    guard let text, let settings = try? NodeSettings.read(text, file: startedName) else { return }
     // The files may be on a mount that only this process can serve.
     within(timeLimit) { saveFiles(of: settings) }
   }
 
+  /// Records that a reload has applied a file.
+  /// - Parameter isComplete: whether none of its settings waits for a restart.
+  package static func save(reloaded text: [UInt8], isComplete: Bool) {
+    state.withLock { state in
+      state.reloaded = text
+      RuntimeDirectory.write(text, to: reloadedName, in: directory)
+      guard isComplete else { return }
+      state.text = text
+      state.problem = nil
+    }
+  }
+
   /// Copies the keys, tokens and certificates. Call it after a reload, which has verified them.
   public static func saveFiles(of current: NodeSettings) {
-    guard problem == nil, case .peer(var settings) = current else { return }
+    guard problem == nil else { return }
+    var settings = current
     settings.forEachFile { name, path in
       if let bytes = try? WholeFile.read(path) { RuntimeDirectory.write(bytes, to: name) }
     }
   }
 
-  /// Records that the peer has ended with an error. The next start tries the other configuration.
+  /// Records that the daemon has ended with an error. The next start tries the other configuration.
   public static func recordFailure(_ error: any Error) {
     let text = state.withLock { $0.text }
     RuntimeDirectory.write(text, to: "failed.yml")
@@ -90,17 +147,40 @@ public enum LastConfiguration {
   }
 
   private static var saved: NodeSettings? {
-    guard let directory = RuntimeDirectory.path,
-      case .peer(var settings) = try? NodeSettings.load(file: directory + "/peer.yml")
-    else { return nil }
-    settings.forEachFile { name, path in path = directory + "/" + name }
-    return .peer(settings)
+    guard let directory else { return nil }
+    let started = try? NodeSettings.load(file: directory + "/" + startedName)
+    switch (started, try? NodeSettings.load(file: directory + "/" + reloadedName)) {
+    case (.mds(var settings), .mds(let reloaded)):
+      settings.exports = reloaded.exports
+      settings.localities = reloaded.localities
+      settings.tls = reloaded.tls
+      settings.gossip.keyFile = reloaded.gossip.keyFile
+      return .mds(settings)
+    case (.peer(var settings), .peer(let reloaded)):
+      settings.tls = reloaded.tls
+      return .peer(settings)
+    default: return started
+    }
   }
 }
 
-extension PeerSettings {
-  /// Calls `body` with the key and the path of each file without which a peer does not start.
+extension NodeSettings {
+  /// Calls `body` with the key and the path of each file without which a daemon does not start.
   fileprivate mutating func forEachFile(_ body: (_ key: String, _ path: inout String) -> Void) {
+    switch self {
+    case .mds(var settings):
+      Self.forEachFile(&settings.gossip, &settings.admin, &settings.tls, body)
+      self = .mds(settings)
+    case .peer(var settings):
+      Self.forEachFile(&settings.gossip, &settings.admin, &settings.tls, body)
+      self = .peer(settings)
+    }
+  }
+
+  private static func forEachFile(
+    _ gossip: inout GossipSettings, _ admin: inout AdminSettings, _ tls: inout TLSSettings,
+    _ body: (_ key: String, _ path: inout String) -> Void
+  ) {
     func visit(_ key: String, _ path: inout String?) {
       guard var changed = path else { return }
       body(key, &changed)

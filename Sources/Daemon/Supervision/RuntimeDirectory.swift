@@ -6,7 +6,8 @@ import Support
 ///
 ///     mounts-ID             the journal of `MountStore`, while there are mounts
 ///     identity, serve-off   copies of the files in `cache.path`
-///     peer.yml, *_file      see `LastConfiguration`
+///     *.yml, *_file         see `LastConfiguration`; an MDS has these too
+///     reload                why the last reload has failed; empty if it has succeeded
 ///     address-NAME          see `LastAddresses`
 ///
 /// Any other file may be on one of those mounts or on a failed disk, where reading it never ends.
@@ -19,13 +20,13 @@ package enum RuntimeDirectory {
     path.flatMap { try? FileManager.default.contentsOfDirectory(atPath: $0) }?
     .contains { $0.hasPrefix("mounts-") } ?? false
 
-  package static func read(_ name: String) -> [UInt8]? {
+  package static func read(_ name: String, in path: String? = path) -> [UInt8]? {
     path.flatMap { try? WholeFile.read($0 + "/" + name) }
   }
 
   /// Replaces a file, or removes it if `bytes` is nil. `MountStore` reports a full directory.
-  package static func write(_ bytes: [UInt8]?, to name: String) {
-    guard let file = path.map({ $0 + "/" + name }), bytes != read(name) else { return }
+  package static func write(_ bytes: [UInt8]?, to name: String, in path: String? = path) {
+    guard let file = path.map({ $0 + "/" + name }), bytes != read(name, in: path) else { return }
     if let bytes { try? WholeFile.replace(file, with: bytes) } else { unlink(file) }
   }
 }

@@ -47,8 +47,8 @@ struct P2pnfsd: AsyncParsableCommand {
       for a restart. SIGUSR2 replaces a peer by the installed version, with a shorter pause than a \
       restart. SIGHUP reloads the configuration and the \
       cluster keys, and logs any changes that require a restart. If the configuration is invalid, \
-      the daemon prints one line per problem and exits with status 78, unless it is a peer whose \
-      mounts need its previous configuration. Any other failure exits with status 1.
+      the daemon prints one line per problem and exits with status 78, unless its systemd unit has \
+      kept an earlier one that mounts need. Any other failure exits with status 1.
       """,
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()))
 
@@ -157,9 +157,11 @@ struct P2pnfsd: AsyncParsableCommand {
     }
     let logger = Self.logger(settings)
     let live = LiveSettings(settings)
+    let problems = ProblemTracker(logger: logger)
     let reload = Reload(
-      file: config, admin: (adminAccess, settings.admin), settings: live, keys: keys, logger: logger
-    )
+      file: config, admin: (adminAccess, settings.admin), settings: live, keys: keys,
+      problems: problems, logger: logger)
+    reload.reportFallback()
     let hangUps = reload.onHangUp()
     defer { hangUps.cancel() }
     // A role that is still starting would miss a reload.
@@ -181,7 +183,7 @@ struct P2pnfsd: AsyncParsableCommand {
     }
     let onReady: @Sendable (String) -> Void = { line in
       started.yield(true)
-      if case .peer = settings { LastConfiguration.save() }
+      LastConfiguration.save()
       print(line)
       fflush(nil)
       let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"
@@ -196,17 +198,18 @@ struct P2pnfsd: AsyncParsableCommand {
           try FailoverRole(
             settings: settings, failover: failover,
             server: getenv(Self.serverVariable).map { String(cString: $0) } ?? Self.newServerID(),
-            live: live, keys: keys, adminAccess: adminAccess, events: events, logger: logger,
+            live: live, keys: keys, adminAccess: adminAccess, events: events, problems: problems,
+            logger: logger,
             onBeat: { Heartbeat.inherited?.beat() }, onReady: onReady)
         } else {
           MetadataRole(
             settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
-            logger: logger, onBeat: { ServiceManager.beat() }, onReady: onReady)
+            problems: problems, logger: logger, onBeat: { ServiceManager.beat() }, onReady: onReady)
         }
       case .peer(let settings):
         PeerRole(
           settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
-          logger: logger,
+          problems: problems, logger: logger,
           onListening: {
             started.yield(true)
             ServiceManager.waitForRegistration()

@@ -4,16 +4,18 @@ import Glibc
 import Logging
 import Settings
 import Supervision
+import Telemetry
 
 /// Reloads the configuration on SIGHUP. The cluster keys and the settings that can change at run
 /// time are applied immediately; other changes are logged as requiring a restart. If the
-/// configuration is invalid, nothing changes.
+/// configuration is invalid, nothing changes, and that is a problem until a reload succeeds.
 struct Reload: Sendable {
   let file: String
   /// The admin API keeps the file names with which it started.
   let admin: (access: AdminAccess, settings: AdminSettings)
   let settings: LiveSettings
   let keys: KeyRing
+  let problems: ProblemTracker
   let logger: Logger
 
   /// Reloads on every SIGHUP until the returned source is cancelled.
@@ -34,44 +36,54 @@ struct Reload: Sendable {
     }
   }
 
-  private func reloadAdminAccess() -> Bool {
+  private func run() {
+    var result = ""
     do {
-      try admin.access.load(admin.settings)
-      return true
+      try apply()
+      problems.resolve(.configurationRejected, subject: file)
+      reportFallback()
     } catch {
+      result = "\(error)\n"
       logger.warning(
-        "keeping the current admin tokens and certificate; fix their files and send SIGHUP again",
+        "cannot reload the configuration or a file that it names; fix it and reload again",
         metadata: ["problems": "\(error)"])
-      return false
+      problems.report(LastConfiguration.rejection(of: file, "\(error)"), for: .seconds(Int32.max))
+    }
+    // The unit's reload.sh waits for this file.
+    RuntimeDirectory.write(Array(result.utf8), to: "reload")
+  }
+
+  /// Lists a problem if the daemon has had to start with an earlier configuration.
+  func reportFallback() {
+    if let problem = LastConfiguration.problem {
+      problems.report(problem, for: .seconds(Int32.max))
     }
   }
 
-  private func run() {
-    do {
-      let current = try NodeSettings.load(file: file)
-      let isAdminValid = reloadAdminAccess()
-      if let keyFile = current.keyFile {
-        let read = try KeyFile.load(file: keyFile).keys
-        if keys.keys.isEmpty {
-          logger.warning("adding the first cluster key requires a restart")
-        } else if keys.replace(with: read) {
-          logger.notice("cluster keys reloaded", metadata: ["count": "\(read.count)"])
-        }
+  private func apply() throws {
+    let text = try LastConfiguration.text(of: file)
+    let current = try NodeSettings.read(text, file: file)
+    // An unusable token or certificate of the admin API does not hold up the other changes.
+    let adminResult = Result { try admin.access.load(admin.settings) }
+    if let keyFile = current.keyFile {
+      let read = try KeyFile.load(file: keyFile).keys
+      if keys.keys.isEmpty {
+        logger.warning("adding the first cluster key requires a restart")
+      } else if keys.replace(with: read) {
+        logger.notice("cluster keys reloaded", metadata: ["count": "\(read.count)"])
       }
-      let (adopted, waiting) = try settings.replace(with: current)
-      if isAdminValid { LastConfiguration.saveFiles(of: current) }
-      logger.notice(
-        "configuration reloaded",
-        metadata: adopted.isEmpty ? [:] : ["changed": "\(adopted.joined(separator: " "))"])
-      if !waiting.isEmpty {
-        logger.warning(
-          "some configuration changes require a restart",
-          metadata: ["keys": "\(waiting.joined(separator: " "))"])
-      }
-    } catch {
-      logger.warning(
-        "cannot reload the configuration, keeping the current one; fix it and send SIGHUP again",
-        metadata: ["problems": "\(error)"])
     }
+    let (adopted, waiting) = try settings.replace(with: current)
+    LastConfiguration.save(reloaded: text, isComplete: waiting.isEmpty)
+    logger.notice(
+      "configuration reloaded",
+      metadata: adopted.isEmpty ? [:] : ["changed": "\(adopted.joined(separator: " "))"])
+    if !waiting.isEmpty {
+      logger.warning(
+        "some configuration changes require a restart",
+        metadata: ["keys": "\(waiting.joined(separator: " "))"])
+    }
+    try adminResult.get()
+    LastConfiguration.saveFiles(of: current)
   }
 }

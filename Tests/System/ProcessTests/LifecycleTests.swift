@@ -116,6 +116,9 @@ extension ServiceTests {
           daemon.logTail.contains("cannot reload the configuration")
         }
         #expect(daemon.logTail.contains("\(cluster.keyFile):1:"))
+        try await eventually("\(daemon.name) lists the problem") {
+          try await daemon.status().problems.contains { $0.kind == "configuration_rejected" }
+        }
       }
       #expect(try await peer.peerDetail().registered)
       try await cluster.stranger.inside {

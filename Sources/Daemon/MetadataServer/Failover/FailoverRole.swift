@@ -57,12 +57,13 @@ public struct FailoverRole: Service {
   /// - Throws: if the TLS files for etcd are unusable.
   public init(
     settings: MetadataServerSettings, failover: FailoverSettings, server: String,
-    live: LiveSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog, logger: Logger,
+    live: LiveSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog,
+    problems: ProblemTracker? = nil, logger: Logger,
     onBeat: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
   ) throws {
     node = try FailoverNode(
       settings: failover, name: settings.locality.node ?? localHostName,
-      server: server, live: live, events: events, logger: logger)
+      server: server, live: live, events: events, problems: problems, logger: logger)
     self.settings = settings
     self.live = live
     self.keys = keys

@@ -90,6 +90,7 @@ package final class FailoverNode: Sendable {
 
   package init(
     settings: FailoverSettings, name: String, server: String, live: LiveSettings, events: EventLog,
+    problems: ProblemTracker? = nil,
     logger: Logger
   ) throws {
     self.settings = settings
@@ -99,7 +100,7 @@ package final class FailoverNode: Sendable {
     self.events = events
     self.logger = logger
     keys = ElectionKeys(settings)
-    tracker = ProblemTracker(logger: logger)
+    tracker = problems ?? ProblemTracker(logger: logger)
     client = try EtcdClient.make(settings)
   }
 
