@@ -213,8 +213,9 @@ struct PeerProcess {
     do {
       return try await listen(server, port: settings.listen.port)
     } catch let error as PeerListenError where error.isPortInUse {
+      let isReserved = settings.listen.port == MountPort.number && MountSocket.reservation != nil
       // An advertised port would still lead to the other server.
-      if settings.hasDefaultListen, settings.advertise.allSatisfy({ $0.port == nil }),
+      if settings.hasDefaultListen || isReserved, settings.advertise.allSatisfy({ $0.port == nil }),
         let fallback = try? await listen(server, port: MountPort.fallbackNumber)
       {
         logger.warning(

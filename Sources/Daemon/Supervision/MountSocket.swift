@@ -17,11 +17,19 @@ package enum MountSocket {
       sin_family: sa_family_t(AF_INET), sin_port: UInt16(port).bigEndian,
       sin_addr: in_addr(s_addr: UInt32(0x7f50_0000).bigEndian), sin_zero: (0, 0, 0, 0, 0, 0, 0, 0)))
 
+  /// On which addresses another NFS server of this host needs the port, although it may not have
+  /// started yet: `all` or `some`. The unit's share-port.sh sets it.
+  package static let reservation = getenv("P2PNFSD_RESERVED_PORT").map { String(cString: $0) }
+
   /// Returns a listening socket, which the caller must close.
   /// - Throws: `IOError` if the address cannot be bound.
   static func listening(at address: SocketAddress) throws -> Int32 {
+    let isWildcard = address.hostAddress?.isUnspecified == true
+    if let reservation, isWildcard || reservation == "all" {
+      throw IOError(errnoCode: EADDRINUSE, reason: "bind")
+    }
     guard !address.isMountAddress else { return try listeningAlone(at: address) }
-    guard address.hostAddress?.isUnspecified == true else { return try make(at: address) }
+    guard isWildcard else { return try make(at: address) }
     // Two wildcard sockets would each get half of the connections. This socket conflicts with any
     // other wildcard, and keeps a second peer out until the real one listens.
     var probe: Int32 = -1

@@ -67,7 +67,8 @@ make_rpm() {
 
 make_tar() {
   cp -al "$stage/usr" "$name"
-  sed -i -E 's#/usr/(bin|share)/p2pnfs#/usr/local/\1/p2pnfs#' "$name"/lib/systemd/system/*
+  find "$name/lib/systemd/system" -type f \
+    -exec sed -i -E 's#/usr/(bin|share)/p2pnfs#/usr/local/\1/p2pnfs#' {} +
   install "$packaging/install.sh" "$name"
   install "$packaging/install.sh" "$name/share/p2pnfs"
   echo "$requirements" >"$name/REQUIREMENTS"

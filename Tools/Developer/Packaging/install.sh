@@ -11,7 +11,8 @@ systemd_runs() { [ -d /run/systemd/system ]; }
 # Removes the files named on standard input, and the directories of p2pnfs that become empty.
 remove() {
   (cd $prefix && xargs -r -d '\n' rm -f --)
-  for directory in $prefix/share/p2pnfs $prefix/share/doc/p2pnfs; do
+  for directory in $prefix/share/p2pnfs $prefix/share/doc/p2pnfs \
+    $prefix/lib/systemd/system/nfs-server.service.d; do
     [ ! -d "$directory" ] || find "$directory" -type d -empty -delete
   done
 }

@@ -12,7 +12,8 @@ extension Problem.Kind {
   static let mountPortUnavailable = Problem.Kind(
     "mount_port_unavailable",
     summary: "cannot listen on port 2049, so this peer's mounts wait and new ones use the MDS",
-    remedy: "stop the other NFS server on this node, or make it listen on specific addresses")
+    remedy: "stop and mask the other NFS server on this node, or make it listen on specific "
+      + "addresses; then restart the peer")
   static let mountPortUnprotected = Problem.Kind(
     "mount_port_unprotected",
     summary: "while this peer is stopped, any local user could answer its mounts on port 2049",
