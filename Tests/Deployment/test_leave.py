@@ -137,6 +137,8 @@ def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node)
     finally:
         node.run("chmod +x /usr/bin/p2pnfsd")
     assert node.output("findmnt -no SOURCE /home; umount /home") == f"{server.address}:/.direct/srv"
+    # A line that was kept belongs to the site.
+    node.run("sed -i '\\| /home |d' /etc/fstab")
 
 
 def test_a_node_can_leave_while_the_server_is_down(server, node):

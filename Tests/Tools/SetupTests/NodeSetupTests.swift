@@ -97,11 +97,17 @@ import Testing
     let again = try setup.configuration(in: file, force: false)
     #expect(again.text == nil)
     #expect(again.peer.cache.bytes == 17 << 20)
+    setup.cacheBytes = 18 << 20
+    setup.advertise = AdvertisedAddress("192.0.2.7")
+    let changed = try setup.configuration(in: file, force: false).text ?? ""
+    #expect(["18MiB", "192.0.2.7", "log_level: debug"].allSatisfy { changed.contains($0) })
   }
 
   @Test("the default cache takes half of the free space, within limits")
   func cacheSize() {
-    let mebibytes = [0, 1001, 9000, 900_000].map { PeerSetup.cacheBytes(free: $0 << 20) >> 20 }
+    let mebibytes = [0, 1001, 9000, 900_000].map {
+      CacheMedium(kind: .disk, freeBytes: $0 << 20).defaultBytes >> 20
+    }
     #expect(mebibytes == [16, 500, 4096, 102_400])
   }
 
@@ -121,14 +127,28 @@ import Testing
     #expect(entry.options.hasPrefix(isReadOnly ? "ro,nosuid,nodev," : "nosuid,nodev,"))
   }
 
-  @Test("fstab gets one entry per mount point")
-  func fstab() throws {
-    let entry = MountEntry(
+  private func mount(over line: String) async throws -> MountEntry {
+    let wanted = MountEntry(
       server: Endpoint(host: "mds", port: 2049), export: "/a", directory: "/m n")
-    let table = "# old:/a /m\\040n nfs4 ro"
-    let line = try entry.addition(to: table) ?? ""
-    #expect(MountEntry.parse(table + line) == [entry])
-    #expect(try entry.addition(to: table + line) == nil)
-    #expect(throws: SetupError.self) { _ = try entry.addition(to: "old:/a /m\\040n/ nfs4 ro") }
+    return try await NodeMount(wanted, table: MountEntry.parse(line)) { $0.host != "old" }.entry
+  }
+
+  @Test("join uses the site's line in fstab, and replaces only its own")
+  func fstab() async throws {
+    let own = try await mount(over: #"# old:/a /m\040n nfs4 ro"#)
+    #expect(own.isAdded && MountEntry.parse(own.line) == [own])
+    for (part, other) in [("mds:/a", "old:/b"), ("nosuid", "ro,nosuid"), (" 0 0", ",port=1")] {
+      #expect(try await mount(over: own.line.replacing(part, with: other)) == own)
+    }
+    for kept in [#"alias:/a/ /m\040n nfs hard 0 0"#, own.line.replacing("noatime", with: "noac")] {
+      #expect(try await mount(over: kept).line == kept)
+    }
+  }
+
+  @Test(
+    "the site's line for another server, export or version is refused",
+    arguments: ["old:/a DIR nfs4 ro", "mds:/b DIR nfs4", "mds:/a DIR nfs vers=3", "/dev/a DIR xfs"])
+  func otherLine(line: String) async {
+    #expect((try? await mount(over: line.replacing("DIR", with: #"/m\040n/"#))) == nil)
   }
 }

@@ -36,7 +36,11 @@ public struct ClusterMounts: Sendable {
 
   private static let listedUserLimit = 20
 
-  private let servers: [Endpoint]
+  private var servers: [Endpoint]
+  /// The mount points of the lines that `join` has added, whatever their server is now.
+  private let added: [String]
+  /// The devices of mounts that were made before another server took the address of the MDS.
+  private var stale: Set<String> = []
   private let mountAddress: String?
 
   /// - Parameter includesMDS: whether mounts of the MDS count, which only read through the peer.
@@ -46,10 +50,25 @@ public struct ClusterMounts: Sendable {
       peer = settings
     }
     servers = (includesMDS ? peer?.mds ?? [] : []).flatMap { [$0] + Self.addresses(of: $0) }
+    added = (includesMDS ? (try? MountEntry.all()) ?? [] : []).filter(\.isAdded).map(\.directory)
     // The certificate tells this peer's mount address from that of another cluster.
     let identity = peer.flatMap(PeerSetup.identity)
     mountAddress = identity?.issued?.certificate.member?.addresses
       .compactMap { IPAddress(bytes: $0)?.description }.first { $0.hasPrefix("127.80.") }
+  }
+
+  /// Omits the working mounts of another NFS server that has taken the address of the MDS. Unlike
+  /// the other methods, it contacts the servers, with time limits.
+  public func withoutOtherServers() async -> ClusterMounts {
+    var result = self
+    guard !devices.isEmpty else { return result }
+    for server in Set(servers) where await ServerKind(at: server) == .other {
+      result.servers.removeAll { $0 == server }
+      for mount in local where mount.entry.server == server {
+        if await mount.entry.isStale { result.stale.insert(mount.device) }
+      }
+    }
+    return result
   }
 
   private static func addresses(of server: Endpoint) -> [Endpoint] {
@@ -62,13 +81,18 @@ public struct ClusterMounts: Sendable {
   }
 
   func contains(_ entry: MountEntry) -> Bool {
-    guard let server = entry.server else { return false }
+    guard let server = entry.server, !entry.hasOldVersion else { return false }
     return contains(server) || Self.addresses(of: server).contains(where: contains)
+  }
+
+  private func contains(_ mount: Mount) -> Bool {
+    contains(mount.entry) || stale.contains(mount.device)
+      || mount.entry.server != nil && added.contains(mount.entry.directory)
   }
 
   /// The mounts in this process's namespace. Each precedes those that are mounted below it.
   var local: [Mount] {
-    Mount.all(of: "self").filter { contains($0.entry) }
+    Mount.all(of: "self").filter { contains($0) }
       .sorted { $0.entry.directory < $1.entry.directory }
   }
 
@@ -107,7 +131,7 @@ public struct ClusterMounts: Sendable {
     let local = local
     var users: [String: [String]] = [:]
     for mount in local {
-      let below = table.filter { $0.parent == mount.id && !contains($0.entry) }
+      let below = table.filter { $0.parent == mount.id && !contains($0) }
       users[mount.entry.directory, default: []] += below.map { "the mount \($0.entry.directory)" }
     }
     for device in (try? LocalHost.names(in: "/sys/block")) ?? [] {
@@ -125,7 +149,7 @@ public struct ClusterMounts: Sendable {
       let name = Self.rows("/proc/\(pid)/comm").joined().joined(separator: " ") + " (\(pid))"
       if namespaces[namespace] == nil {
         let other = Mount.all(of: "\(pid)")
-        let mounts = other.filter { contains($0.entry) }
+        let mounts = other.filter { contains($0) }
         namespaces[namespace] = mounts
         for mount in mounts where !Self.isUnmounted(mount, in: other, with: table) {
           users[mount.entry.directory, default: []].append("the mount namespace of \(name)")

@@ -21,6 +21,10 @@ enum LocalHost {
 
   static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
+  static func isFile(_ path: String) -> Bool {
+    (status(of: path)?.st_mode ?? 0) & S_IFMT == S_IFREG
+  }
+
   static func status(of path: String) -> stat? {
     var result = stat()
     return stat(path, &result) == 0 ? result : nil
@@ -52,7 +56,8 @@ enum LocalHost {
   }
 
   /// Atomically writes a file, unless it already has these contents.
-  /// - Parameter keepsBackup: whether the previous contents are saved as `PATH.bak`.
+  /// - Parameter keepsBackup: whether the previous contents are saved as `PATH.bak`, rather than
+  ///   in `backupDirectory`.
   /// - Returns: whether the file was written.
   @discardableResult
   static func write(
@@ -65,6 +70,8 @@ enum LocalHost {
     if let previous, keepsBackup {
       try PrivateFile.write(previous, to: path + ".bak")
       line += " (the previous version is in \(path).bak)"
+    } else if let copy = try backUp(path) {
+      line += " (the previous version is in \(copy))"
     }
     try PrivateFile.write(text, to: path)
     guard chmod(path, mode) == 0 else { throw SetupError.system("set the mode of", path) }

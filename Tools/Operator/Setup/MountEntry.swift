@@ -25,14 +25,20 @@ extension MountEntry {
   static let table = "/etc/fstab"
   static let kernelTable = "/proc/self/mounts"
   static let ordering = "x-systemd.after=p2pnfs-peer.service"
+  /// Marks the lines that `join` has added. mount(8) ignores options that begin with `x-`.
+  static let marker = "x-p2pnfs.added"
 
   static var hasHelper: Bool {
     ["/sbin", "/usr/sbin"].contains { LocalHost.exists($0 + "/mount.nfs4") }
   }
 
+  static func all(in file: String = table) throws -> [MountEntry] {
+    parse(try PrivateFile.read(file) ?? "")
+  }
+
   /// Returns the last entry for a mount point in a file.
   static func find(_ directory: String, in file: String) throws -> MountEntry? {
-    parse(try PrivateFile.read(file) ?? "").last { $0.directory == directory }
+    try all(in: file).last { $0.directory == directory }
   }
 
   /// The entry that docs/guides/mounting.md recommends.
@@ -69,74 +75,108 @@ extension MountEntry {
   /// The entry that makes a mount of the kernel's table again, from another server.
   func moved(to server: Endpoint) -> MountEntry {
     var entry = MountEntry(server: server, export: export, directory: directory)
-    let kept = options.split(separator: ",").filter { option in
-      !["addr=", "clientaddr=", "port=", "proto="].contains { option.hasPrefix($0) }
-    }
-    entry.options = kept.joined(separator: ",") + ",port=\(server.port)"
+    entry.options = options(without: "addr", "clientaddr", "port", "proto") + ",port=\(server.port)"
     return entry
   }
 
-  /// The text to append to a table; nil if it has this mount, possibly with other options.
-  /// - Throws: if the table mounts something else on the directory.
-  func addition(to text: String) throws -> String? {
-    guard let existing = Self.parse(text).first(where: { $0.directory == directory }) else {
-      let separator = text.isEmpty || text.hasSuffix("\n") ? "" : "\n"
-      return "\(separator)\(source.fstabField) \(directory.fstabField) \(type) \(options) 0 0\n"
+  /// A line that `join` has added, with another server.
+  func redirected(to server: Endpoint?) -> MountEntry {
+    guard let server, server != self.server else { return self }
+    var entry = self
+    entry.source = MountEntry(server: server, export: export, directory: directory).source
+    entry.options = options(without: "port")
+    if server.port != 2049 {
+      entry.options.replace(Self.marker, with: "port=\(server.port)," + Self.marker)
     }
-    guard existing.source == source, existing.port == port else {
-      throw SetupError(
-        "\(Self.table) already mounts \(existing.source) on \(directory); unmount it and remove "
-          + "that line, or choose another --mount")
-    }
-    return nil
+    return entry
   }
 
-  /// Checks that the mount is possible and would hide nothing.
-  func check() throws {
-    guard Self.hasHelper else {
-      throw SetupError("--mount needs mount.nfs4; install nfs-common (Debian) or nfs-utils (RHEL)")
+  func options(without names: String...) -> String {
+    let kept = options.split(separator: ",").filter { option in
+      !names.contains { option == $0 || option.hasPrefix($0 + "=") }
     }
-    guard try addition(to: PrivateFile.read(Self.table) ?? "") != nil else { return }
-    guard try !isMounted(), try LocalHost.names(in: directory).isEmpty else {
-      throw SetupError("\(directory) is a mount point or is not empty; choose another --mount")
+    return kept.isEmpty ? "defaults" : kept.joined(separator: ",")
+  }
+
+  func has(_ option: String) -> Bool { options.split(separator: ",").contains { $0 == option } }
+
+  var isAdded: Bool { has(Self.marker) }
+
+  /// Whether the entry demands a version of NFS that p2pnfs does not serve.
+  var hasOldVersion: Bool {
+    ["2", "3", "4.0"].contains(option("vers") ?? option("nfsvers")) || option("minorversion") == "0"
+  }
+
+  var versionAdvice: String {
+    "the line for \(directory) in \(Self.table) asks for a version of NFS that p2pnfs does not "
+      + "serve; change it to vers=4.2"
+  }
+
+  var line: String { "\(source.fstabField) \(directory.fstabField) \(type) \(options) 0 0" }
+
+  /// What is mounted on the directory.
+  var present: MountEntry? {
+    let mounts = ClusterMounts.Mount.all(of: "self").map(\.entry)
+    func top(_ path: String) -> MountEntry? { mounts.last { $0.directory == path } }
+    // Resolving a mount point blocks if its server is down.
+    return (top(directory) ?? top(LocalHost.canonical(directory)))
+      .flatMap { $0.type == "autofs" ? nil : $0 }
+  }
+
+  /// Whether the server does not know this mount's filehandles, or does not reply.
+  var isStale: Bool {
+    get async {
+      let script = #"exec timeout -s KILL 10 stat --file-system "$0" >/dev/null 2>&1"#
+      return (try? await LocalHost.run("sh", ["-c", script, directory])) != true
     }
   }
 
-  private func isMounted() throws -> Bool {
-    let points = try LocalHost.mountPoints()
-    return points.contains(directory) || points.contains(LocalHost.canonical(directory))
+  /// - Returns: whether it succeeded.
+  func mount() async throws -> Bool {
+    // Looking at the directory triggers an automount.
+    if has("x-systemd.automount"), await !isStale, present != nil { return true }
+    guard try await LocalHost.run("mount", ["-t", type, "-o", options, source, directory]) else {
+      return false
+    }
+    LocalHost.report("Mounted \(source) on \(directory)")
+    return true
   }
 
-  /// Mounts the export and then adds it to the table, so that a failed mount leaves no entry.
-  func install(mountsNow: Bool) async throws {
-    let text = try addition(to: PrivateFile.read(Self.table) ?? "")
-    if try !isMounted() {
-      let isNew = !LocalHost.exists(directory)
-      try LocalHost.makeDirectory(directory)
-      let words = text == nil ? [directory] : ["-t", "nfs4", "-o", options, source, directory]
-      if !mountsNow {
-        LocalHost.report("When the peer is running: mount \(directory.shellWord)")
-      } else if try await LocalHost.run("mount", words) {
-        LocalHost.report("Mounted \(source) on \(directory)")
-      } else {
-        if isNew { rmdir(directory) }
-        throw SetupError(
-          "the peer is running, but \(source) cannot be mounted. Check --export against the output "
-            + "of 'p2pnfs init' on the server, and run 'p2pnfs doctor' to check the NFS client.")
-      }
+  /// Removes the topmost mount from the directory.
+  /// - Returns: false if it is busy.
+  func unmount() async throws -> Bool {
+    func mounts() -> [String] {
+      ClusterMounts.Mount.all(of: "self")
+        .filter { $0.entry.directory == directory && $0.entry.type != "autofs" }.map(\.id)
     }
-    try await addToTable()
+    guard let id = mounts().last else { return true }
+    // The kernel detaches the mount first, and then waits for a server that may never reply.
+    let command = ["-s", "KILL", "10", "umount", "--no-canonicalize", "-i", directory]
+    _ = try await LocalHost.run("timeout", command)
+    guard !mounts().contains(id) else { return false }
+    LocalHost.report("Unmounted \(directory)")
+    return true
   }
 
   func addToTable() async throws {
-    guard let text = try addition(to: PrivateFile.read(Self.table) ?? "") else { return }
-    // Appending preserves the file's owner, mode and security label.
-    guard let file = fopen(Self.table, "ae") else { throw SetupError.system("open", Self.table) }
-    defer { fclose(file) }
-    guard fputs(text, file) >= 0, fflush(file) == 0, fsync(fileno(file)) == 0 else {
-      throw SetupError.system("write", Self.table)
-    }
+    try await Self.editTable { $0 + ($0.isEmpty || $0.hasSuffix("\n") ? "" : "\n") + line + "\n" }
     LocalHost.report("Added \(directory) to \(Self.table)")
-    if ServiceUnit.peer.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
+  }
+
+  /// Replaces each line that `join` has added, or removes it if `change` returns nil.
+  static func changeTable(_ change: (MountEntry) -> MountEntry?) async throws {
+    try await editTable { text in
+      text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        .compactMap { line -> String? in
+          guard let entry = parse(line).first, entry.isAdded else { return line }
+          let changed = change(entry)
+          return changed == entry ? line : changed?.line
+        }.joined(separator: "\n")
+    }
+  }
+
+  private static func editTable(_ change: (String) -> String) async throws {
+    guard try await LocalHost.edit(table, change), ServiceUnit.peer.isAvailable else { return }
+    try await ServiceUnit.systemctl("daemon-reload")
   }
 }

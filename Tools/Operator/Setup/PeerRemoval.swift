@@ -10,15 +10,19 @@ import Support
 ///
 /// The configuration is removed last, so that a run that was interrupted can be repeated.
 public struct PeerRemoval: Sendable {
+  /// Lists the mounts to make again, from the first unmount until the node has left.
+  static let progressFile = "/run/p2pnfs-leave"
+  private static let restrictions = ["ro", "noexec", "nosuid", "nodev"]
+
   private let unit = ServiceUnit.peer
-  private let mounts = ClusterMounts(includesMDS: true)
+  private let mounts: ClusterMounts
   private let peer: PeerSettings
   private let keepsMounts: Bool
 
   /// Returns nil if this machine has no peer's configuration.
-  /// - Parameter keepsMounts: whether the mounts are made again, from the MDS.
+  /// - Parameter keepsMounts: whether the mounts that `join` has added stay, as the site's own do.
   /// - Throws: ``SetupError`` or `ConfigurationError`.
-  public init?(keepsMounts: Bool) throws {
+  public init?(keepsMounts: Bool) async throws {
     guard PeerSetup.hasJoined else { return nil }
     try PeerSetup.checkMachine()
     guard case .peer(let peer) = try PeerSetup.settingsInUse() else {
@@ -26,21 +30,24 @@ public struct PeerRemoval: Sendable {
     }
     self.peer = peer
     self.keepsMounts = keepsMounts
+    // The caller's PATH may have a directory on a mount that does not respond.
+    setenv("PATH", "/usr/sbin:/usr/bin:/sbin:/bin", 1)
+    mounts = await ClusterMounts(includesMDS: true).withoutOtherServers()
   }
 
   /// - Parameter force: whether to unmount even if a daemon is down, which loses unwritten data.
   /// - Throws: ``SetupError``, or the reason why writing a file failed.
   public func run(force: Bool) async throws {
-    // The caller's PATH may have a directory on a mount that does not respond.
-    setenv("PATH", "/usr/sbin:/usr/bin:/sbin:/bin", 1)
     let busy = mounts.describe(onlyBusy: true).map { "  \($0)\n" }.joined()
     guard busy.isEmpty else {
       throw SetupError(
         "these mounts are busy:\n\(busy)Nothing was changed. Stop their users, and try again.")
     }
-    let table = MountEntry.parse(try PrivateFile.read(MountEntry.table) ?? "")
-    let directories = keepsMounts ? [] : table.filter { mounts.contains($0) }.map(\.directory)
-    if let dependent = table.first(where: { directories.contains(where: $0.source.isWithin) }) {
+    let table = try MountEntry.all()
+    let directories = keepsMounts ? [] : table.filter(\.isAdded).map(\.directory)
+    if let dependent = table.first(where: {
+      $0.source.hasPrefix("/") && directories.contains(where: $0.source.isWithin)
+    }) {
       throw SetupError(
         "\(MountEntry.table) mounts \(dependent.directory) from \(dependent.source), which would "
           + "no longer exist. Nothing was changed. Remove that line, or add --keep-mounts.")
@@ -48,13 +55,24 @@ public struct PeerRemoval: Sendable {
     if !unit.isAvailable, (try? await AdminClient(local: peer.admin).get("/readyz")) != nil {
       throw SetupError("systemd does not run this peer. Unmount, stop p2pnfsd, and try again.")
     }
-    let server = await runningServer()
-    guard server != nil || !keepsMounts else {
+    var servers: [ServerKind: Endpoint] = [:]
+    for server in peer.mds where servers[.mds] == nil {
+      servers[await ServerKind(at: server)] = server
+    }
+    let server = servers[.mds]
+    let replacement = server == nil ? servers[.other] : nil
+    guard server != nil || replacement != nil || !keepsMounts || force else {
       throw SetupError(
         "the metadata server does not reply, so nothing can be mounted from it. Nothing was "
-          + "changed. Start it, or omit --keep-mounts.")
+          + "changed. Start it, or add --force.")
     }
 
+    if let replacement {
+      LocalHost.report("Another NFS server has replaced p2pnfs at \(replacement).")
+    }
+    // Waiting saves no data if the MDS is gone for good, or if nothing can have been written.
+    let isReadOnly = mounts.local.allSatisfy { $0.entry.has("ro") }
+    let force = force || replacement != nil || server == nil && isReadOnly
     if !force, !mounts.devices.isEmpty {
       // Only a running peer lets the kernel write its data, and return its state to the MDS.
       var canWrite = server != nil
@@ -72,16 +90,24 @@ public struct PeerRemoval: Sendable {
       }
     }
 
-    var entries = try mountsToRestore(from: server ?? peer.mds[0])
+    var entries = try mountsToRestore(from: server ?? replacement ?? peer.mds[0])
     // Until the lease of an abandoned mount ends, the MDS would refer the new one to the peer.
     let referred = force ? ClusterMounts(includesMDS: false).local.map(\.entry.directory) : []
     for index in entries.indices where referred.contains(entries[index].directory) {
+      guard let source = entries[index].server, await ServerKind(at: source) == .mds else {
+        continue
+      }
       entries[index].source.replace(":/", with: ":/.direct/", maxReplacements: 1)
     }
+    let interrupted = try MountEntry.all(in: Self.progressFile)
+    entries = interrupted + entries.filter { !interrupted.map(\.directory).contains($0.directory) }
+    let kept = entries.filter { !directories.contains(where: $0.directory.isWithin) }
+    try PrivateFile.write(kept.map { $0.line + "\n" }.joined(), to: Self.progressFile)
     do {
       try await unmount(force: force)
     } catch {
       _ = try await mount(entries)
+      unlink(Self.progressFile)
       throw error
     }
     try await updateTable()
@@ -95,21 +121,13 @@ public struct PeerRemoval: Sendable {
     }
     await endIdentity(at: server)
     try await removeRules()
-    let failed = keepsMounts ? try await mount(entries) : []
+    let failed = try await mount(kept)
     try await removeFiles()
+    unlink(Self.progressFile)
     LocalHost.report("This node has left the cluster.")
     guard failed.isEmpty else {
       throw SetupError("cannot mount \(failed.joined(separator: ", ")); see the messages above")
     }
-  }
-
-  private func runningServer() async -> Endpoint? {
-    let prober = Prober(group: MultiThreadedEventLoopGroup.singleton)
-    for server in peer.mds {
-      let address = HostPort(host: server.host, port: server.port)
-      if (try? await prober.clientStatus(at: address)) != nil { return server }
-    }
-    return nil
   }
 
   /// The present mounts, except those that the kernel or an automounter makes again by itself.
@@ -119,9 +137,12 @@ public struct PeerRemoval: Sendable {
       let parent = table.first { $0.id == mount.parent }?.entry
       if parent?.type == "autofs" { return nil }
       let listed = try MountEntry.find(mount.entry.directory, in: MountEntry.table)
-      if var listed, mounts.contains(listed) {
-        for option in mount.entry.options.split(separator: ",")
-        where ["ro", "noexec", "nosuid", "nodev"].contains(option) {
+      // The line may name another address or port of the server, or be a bind mount.
+      if var listed,
+        listed.has("bind") || mounts.contains(listed)
+          || listed.server != nil && listed.export.normalizedPath == mount.entry.export
+      {
+        for option in Self.restrictions where mount.entry.has(option) {
           listed.options += ",\(option)"
         }
         return listed
@@ -137,13 +158,9 @@ public struct PeerRemoval: Sendable {
   private func unmount(force: Bool) async throws {
     for mount in mounts.local.reversed() {
       let directory = mount.entry.directory
-      // The kernel detaches the mount first, and then waits for a server that may never reply.
-      let command = ["-s", "KILL", "10", "umount", "--no-canonicalize", "-i", directory]
-      _ = try await LocalHost.run("timeout", command)
-      guard !mounts.local.contains(where: { $0.id == mount.id }) else {
+      guard try await mount.entry.unmount() else {
         throw SetupError("\(directory) is busy, so this node stays in the cluster")
       }
-      LocalHost.report("Unmounted \(directory)")
     }
     let deadline = ContinuousClock.now + .seconds(10)
     while !force, !mounts.devices.isEmpty {
@@ -159,41 +176,40 @@ public struct PeerRemoval: Sendable {
   /// Makes the mounts that do not exist, and returns the directories of those that failed.
   private func mount(_ entries: [MountEntry]) async throws -> [String] {
     var failed: [String] = []
-    for entry in entries
-    where !mounts.local.contains(where: { $0.entry.directory == entry.directory }) {
-      let words = ["-t", entry.type, "-o", entry.options, entry.source, entry.directory]
-      if try await LocalHost.run("mount", words) {
-        LocalHost.report("Mounted \(entry.source) on \(entry.directory)")
-      } else {
-        failed.append(entry.directory)
+    let files = entries.filter { $0.present == nil && LocalHost.isFile($0.directory) }
+    let binds = entries.filter { $0.has("bind") || files.contains($0) }
+    for var entry in entries.filter({ !binds.contains($0) }) + binds where entry.present == nil {
+      if let server = entry.server, await ServerKind(at: server) == .unavailable {
+        LocalHost.report("Warning: \(server) is down. Mount this when it is back: \(entry.line)")
+        continue
       }
+      // NFS mounts only directories, so a single file comes from a mount that contains it.
+      if files.contains(entry), !entry.has("bind"),
+        let whole = entries.first(where: { !binds.contains($0) && entry.export.isWithin($0.export) }
+        )
+      {
+        entry.source = whole.directory + "/" + entry.export.dropFirst(whole.export.count)
+        entry.type = "none"
+        entry.options = (["bind"] + Self.restrictions.filter(entry.has)).joined(separator: ",")
+      }
+      if try await !entry.mount() { failed.append(entry.directory) }
     }
     return failed
   }
 
   private func updateTable() async throws {
-    let file = LocalHost.canonical(MountEntry.table)
-    guard let text = try PrivateFile.read(file), let mode = LocalHost.status(of: file)?.st_mode
-    else { return }
-    var lines: [String] = []
-    for line in text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init) {
-      guard let entry = MountEntry.parse(line).first, mounts.contains(entry) else {
-        lines.append(line)
-        continue
-      }
-      if keepsMounts {
-        lines.append(line.replacing("," + MountEntry.ordering, with: ""))
-        continue
-      }
-      LocalHost.report("Removing from \(MountEntry.table): \(line)")
-      if unit.isAvailable, entry.options.contains("x-systemd.automount") {
+    for entry in try MountEntry.all() where entry.isAdded && !keepsMounts {
+      LocalHost.report("Removing from \(MountEntry.table): \(entry.line)")
+      if unit.isAvailable, entry.has("x-systemd.automount") {
         let automount = entry.directory.unitInstance + ".automount"
         _ = try await LocalHost.run("systemctl", ["stop", automount])
       }
     }
-    try LocalHost.write(
-      lines.joined(separator: "\n"), to: file, mode: mode & 0o777, keepsBackup: false)
-    if unit.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
+    try await MountEntry.changeTable { entry in
+      var kept = entry
+      kept.options = entry.options(without: MountEntry.ordering, MountEntry.marker)
+      return keepsMounts ? kept : nil
+    }
   }
 
   /// A node must be able to leave a cluster that is gone, so a failure is only reported.
@@ -227,15 +243,19 @@ public struct PeerRemoval: Sendable {
     _ = try await LocalHost.run("sh", ["-c", "udevadm control --reload 2>/dev/null"])
   }
 
-  private func removeFiles() async throws {
+  /// Deletes the peer's files from one of its directories.
+  static func empty(_ path: String) async throws {
     // A directory of another owner may hold other files too.
-    for path in [peer.cache.path, PeerSetup.runtimeDirectory] {
-      guard let owner = getpwnam("p2pnfs")?.pointee.pw_uid,
-        LocalHost.status(of: path)?.st_uid == owner
-      else { continue }
-      let words = [path + "/", "-xdev", "-mindepth", "1", "-user", "p2pnfs", "-delete"]
-      if try await LocalHost.run("find", words) { LocalHost.report("Emptied \(path)") }
-    }
+    guard let owner = getpwnam("p2pnfs")?.pointee.pw_uid,
+      LocalHost.status(of: path)?.st_uid == owner
+    else { return }
+    let words = [path + "/", "-xdev", "-mindepth", "1", "-user", "p2pnfs", "-delete"]
+    if try await LocalHost.run("find", words) { LocalHost.report("Emptied \(path)") }
+  }
+
+  private func removeFiles() async throws {
+    for path in [peer.cache.path, PeerSetup.runtimeDirectory] { try await Self.empty(path) }
+    try LocalHost.backUp(unit.configurationFile)
     var files = [peer.cache.path + "/identity", unit.dropInFile, unit.configurationFile + ".bak"]
     files.append(MachineKeytab.path)
     if !ServerSetup.isConfigured { files += [LocalHost.keyFile, LocalHost.keyFile + ".bak"] }

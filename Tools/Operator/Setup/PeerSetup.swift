@@ -15,6 +15,8 @@ public struct PeerSetup: Sendable {
   /// The key file that `run` writes.
   public static let keyFile = LocalHost.keyFile
   private static let defaultCache = "/var/cache/p2pnfs"
+  /// Exists while the running peer may have outdated files, for the run after an interrupted one.
+  private static let progressFile = "/run/p2pnfs-join"
   private static let registrationTimeout = Duration.seconds(60)
 
   /// The absolute path of the cache; nil for the current one, or else `/var/cache/p2pnfs`.
@@ -54,9 +56,15 @@ public struct PeerSetup: Sendable {
   /// - Throws: ``SetupError``, `ConfigurationError`, or the reason why writing a file failed.
   public func run(force: Bool, starts: Bool) async throws {
     let unit = ServiceUnit.peer
+    guard !Self.hasJoined || !LocalHost.exists(PeerRemoval.progressFile) else {
+      throw SetupError("'p2pnfs leave' was interrupted; run it again, and then join")
+    }
+    var former: PeerSettings?
+    if case .peer(let peer)? = try? NodeSettings.load(file: unit.configurationFile) {
+      former = peer
+    }
     let (peer, text) = try configuration(in: unit.configurationFile, force: force)
     var entry = mount.map { MountEntry(server: server, export: $0.export, directory: $0.directory) }
-    try entry?.check()
     if let entry, peer.cache.path.isWithin(entry.directory) {
       throw SetupError("the mount would hide the cache \(peer.cache.path); choose another --mount")
     }
@@ -64,23 +72,52 @@ public struct PeerSetup: Sendable {
     if text != nil || Self.newOwner(of: peer.cache.path) != nil { try checkCache(peer.cache.path) }
     let (authority, status) = try await verify()
     entry?.restrict(to: status.exports(shownAt: mount?.export ?? "/"))
+    let table = try MountEntry.all()
+    var nodeMount: NodeMount?
+    if let entry {
+      nodeMount = try await NodeMount(entry, table: table) {
+        await self.authority(at: $0) == authority
+      }
+      try nodeMount?.check()
+    }
     let installed = (try? KeyFile.load(file: Self.keyFile).keys) ?? []
     let hasKeys = Set(installed).isSuperset(of: keys)
-    let previous = try IdentityFile(cacheDirectory: peer.cache.path)?.issued?.ca
+    let previous =
+      try IdentityFile(cacheDirectory: peer.cache.path)?.issued?.ca
+      ?? former.flatMap(Self.identity)?.issued?.ca
     let changesCluster = previous != nil && previous != authority
+    if changesCluster, former != nil,
+      table.contains(where: \.isAdded) || !ClusterMounts(includesMDS: false).devices.isEmpty
+    {
+      throw SetupError(
+        "this node has mounts of another cluster. Nothing was changed. Run 'p2pnfs leave' first.")
+    }
     if !force, changesCluster || !hasKeys && !Set(keys).isSuperset(of: installed) {
       throw SetupError(
         "this node has \(changesCluster ? "a certificate of another cluster" : "another key"). "
           + "Nothing was changed. Add --force to replace it.")
     }
 
+    let wasInterrupted = LocalHost.exists(Self.progressFile)
+    unlink(PeerRemoval.progressFile)
+    try PrivateFile.write("", to: Self.progressFile)
     if changesCluster {
       if unit.isAvailable { try await ServiceUnit.systemctl("stop", unit.name) }
       let identity = peer.cache.path + "/identity"
-      guard unlink(identity) == 0 else { throw SetupError.system("remove", identity) }
+      guard unlink(identity) == 0 || errno == ENOENT else {
+        throw SetupError.system("remove", identity)
+      }
       unlink(Self.runtimeDirectory + "/identity")
       LocalHost.report("Removed \(identity), which belonged to another cluster")
     }
+    try LocalHost.makeDirectory(peer.cache.path, mode: 0o700)
+    let formerCache = LocalHost.canonical((former ?? peer).cache.path)
+    let movesCache = formerCache != LocalHost.canonical(peer.cache.path)
+    if let former, movesCache, !changesCluster {
+      try Self.copyState(of: former, to: peer.cache.path)
+    }
+    // The configuration precedes the key, because `leave` cleans up only if it exists.
+    if let text { try LocalHost.write(text, to: unit.configurationFile) }
     if !hasKeys {
       let lines = keys.map { Data($0).base64EncodedString() + "\n" }
       try LocalHost.write(lines.joined(), to: Self.keyFile, mode: 0o600)
@@ -89,18 +126,76 @@ public struct PeerSetup: Sendable {
         throw SetupError.system("set the mode of", Self.keyFile)
       }
     }
-    try LocalHost.makeDirectory(peer.cache.path, mode: 0o700)
     for path in [Self.keyFile, peer.cache.path] { try Self.assignToDaemon(path) }
-    if let text { try LocalHost.write(text, to: unit.configurationFile) }
     if sharesMachineKey, status.kerberos != nil, peer.kerberos.keytab == nil {
       try await MachineKeytab.install()
     }
+    let isInMemory = CacheMedium(of: peer.cache.path).kind == .memory
+    var dropIn = ServiceUnit.dropIn(after: peer.cache.path) + MachineKeytab.dropIn
+    if isInMemory {
+      dropIn += "[Service]\nExecStartPre=-+/usr/bin/install -d -m 700 -o p2pnfs -g p2pnfs "
+      dropIn += peer.cache.path.unitWord + "\n"
+      LocalHost.report(
+        "Warning: \(peer.cache.path) is in RAM. The cache takes up to "
+          + "\(ByteSize(bytes: peer.cache.bytes)) from this node's jobs, and is lost at a reboot. "
+          + "--cache-size and --cache-dir change that.")
+    }
+    if wasInterrupted, unit.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
     let isRunning = try await unit.activate(
-      dropIn: ServiceUnit.dropIn(after: peer.cache.path) + MachineKeytab.dropIn,
-      hasChanged: text != nil || !hasKeys, starts: starts)
-    if isRunning { try await waitUntilReady(peer) }
+      dropIn: dropIn, hasChanged: text != nil || !hasKeys || wasInterrupted, starts: starts)
+    if isRunning {
+      unlink(Self.progressFile)
+      try await waitUntilReady(peer)
+    }
+    if movesCache, isRunning, !LocalHost.canonical(peer.cache.path).isWithin(formerCache) {
+      try await PeerRemoval.empty(formerCache)
+    } else if movesCache {
+      LocalHost.report("The former cache is still in \(formerCache).")
+    }
     try await setReadAhead(for: peer.mds)
-    try await entry?.install(mountsNow: isRunning)
+    try await nodeMount?.install(mountsNow: isRunning, isNewPeer: former == nil || wasInterrupted)
+    try await reviewTable(formerServers: former?.mds.filter { !peer.mds.contains($0) } ?? [])
+  }
+
+  /// Updates the lines that earlier runs have added, and names the other lines that need attention.
+  private func reviewTable(formerServers: [Endpoint]) async throws {
+    try await MountEntry.changeTable { entry in
+      formerServers.contains { $0 == entry.server } ? entry.redirected(to: server) : entry
+    }
+    let addresses = LocalHost.resolve(server.host)
+    for entry in try MountEntry.all() where entry.directory != mount?.directory.normalizedPath {
+      guard let source = entry.server, source.port == server.port,
+        LocalHost.resolve(source.host).contains(where: addresses.contains)
+      else { continue }
+      if entry.hasOldVersion {
+        LocalHost.report("Warning: \(entry.versionAdvice).")
+      } else if await entry.present?.isStale == true {
+        LocalHost.report(
+          "Warning: \(entry.directory) does not work. Unmount it and mount it again.")
+      } else if entry.isAdded, entry.export == mount?.export.normalizedPath {
+        LocalHost.report(
+          "\(entry.directory) has the same export. If you no longer need it, unmount it and delete "
+            + "its line in \(MountEntry.table).")
+      }
+    }
+  }
+
+  /// Lets the node keep its identity, and a persistent drain, in a new cache directory.
+  private static func copyState(of former: PeerSettings, to path: String) throws {
+    try identity(of: former)?.write(cacheDirectory: path)
+    if LocalHost.exists(former.cache.path + "/serve-off") {
+      try PrivateFile.write("", to: path + "/serve-off")
+    }
+    for file in [path + "/identity", path + "/serve-off"] {
+      if let user = newOwner(of: file) { lchown(file, user.pw_uid, user.pw_gid) }
+    }
+  }
+
+  /// The certificate of the CA at an address; nil unless a server there accepts the key.
+  private func authority(at server: Endpoint) async -> NodeCertificate? {
+    try? await JoinClient(
+      host: server.host, port: server.port, keys: keys, group: MultiThreadedEventLoopGroup.singleton
+    ).discoverCA()
   }
 
   /// Where the peer keeps copies of its configuration and its identity.
@@ -148,7 +243,8 @@ public struct PeerSetup: Sendable {
     if case .peer(let peer)? = try? NodeSettings.load(file: file) { current = peer }
     let path = cacheDirectory?.normalizedPath ?? current?.cache.path ?? Self.defaultCache
     let currentBytes = current?.cache.path == path ? current?.cache.bytes : nil
-    let bytes = cacheBytes ?? currentBytes ?? Self.cacheBytes(free: Self.freeBytes(path))
+    let medium = CacheMedium(of: path)
+    let bytes = cacheBytes ?? currentBytes ?? medium.defaultBytes
     if !force, let current, current.mds.contains(server), currentBytes == bytes,
       current.keyFile == Self.keyFile, advertise.map({ current.advertise.contains($0) }) ?? true
     {
@@ -161,31 +257,73 @@ public struct PeerSetup: Sendable {
     }
     if let advertise { lines.append("advertise: \(advertise.description.yamlScalar)") }
     lines += ["cache:", "  path: \(path.yamlScalar)", "  bytes: \(ByteSize(bytes: bytes))"]
+    if medium.kind == .memory, medium.freeBytes < 4 << 30 {
+      // The default would leave no space for the cache.
+      lines.append("  free_space_floor: \(ByteSize(bytes: (medium.freeBytes >> 22) << 20))")
+    }
     lines += ["gossip:", "  key_file: \(Self.keyFile)"]
     let text = lines.joined(separator: "\n") + "\n"
     let settings = try NodeSettings.read(Array(text.utf8), file: "the new configuration")
     guard case .peer(let peer) = settings else { preconditionFailure("the role is 'peer'") }
+    if !force, let current, let edit = try edit(file, from: current, to: peer, lines: lines) {
+      return edit
+    }
     let isNew = try LocalHost.needsWriting(file, for: settings, force: force)
     return (peer, isNew ? text : nil)
   }
 
-  /// Half of the free space, because the disk is usually shared with the operating system.
-  static func cacheBytes(free: Int) -> Int {
-    let half = min(max(free / 2, 16 << 20), 100 << 30)
-    let unit = half >= 1 << 30 ? 1 << 30 : 1 << 20
-    return half / unit * unit
-  }
-
-  private static func freeBytes(_ path: String) -> Int {
-    var status = statvfs()
-    guard statvfs(path, &status) == 0 else { return path == "/" ? 0 : freeBytes(path.parentPath) }
-    return Int(clamping: UInt64(status.f_bavail) &* UInt64(status.f_frsize))
+  /// Changes only the keys that the arguments set, so that the administrator's edits stay.
+  /// - Parameter lines: a new file with the settings `wanted`.
+  /// - Returns: nil if the file's layout does not allow that.
+  private func edit(
+    _ file: String, from current: PeerSettings, to wanted: PeerSettings, lines: [String]
+  ) throws -> (peer: PeerSettings, text: String?)? {
+    var expected = current
+    expected.cache.path = wanted.cache.path
+    expected.cache.bytes = wanted.cache.bytes
+    var keys = ["  path:", "  bytes:"]
+    if !current.mds.contains(server) {
+      guard current.mds.count == 1 else { return nil }
+      expected.mds = wanted.mds
+      keys.append("mds:")
+    }
+    if let advertise, !current.advertise.contains(advertise) {
+      expected.advertise = wanted.advertise
+      keys.append("advertise:")
+    }
+    var result = (try PrivateFile.read(file) ?? "")
+      .split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+    if current.cache.path != wanted.cache.path, !result.contains(where: { $0.contains("_floor:") })
+    {
+      expected.cache.freeSpaceFloorBytes = wanted.cache.freeSpaceFloorBytes
+      keys.append("  free_space_floor:")
+    }
+    for key in keys {
+      guard let line = lines.first(where: { $0.hasPrefix(key) }) else { continue }
+      if let index = result.firstIndex(where: { $0.hasPrefix(key) }) {
+        result[index] = line
+      } else if let cache = result.firstIndex(of: "cache:") {
+        result.insert(line, at: key.hasPrefix(" ") ? cache + 1 : cache)
+      }
+    }
+    let text = result.joined(separator: "\n")
+    guard current.keyFile == Self.keyFile, wanted.hasDefaultListen || !current.hasDefaultListen,
+      (try? NodeSettings.read(Array(text.utf8), file: file)) == .peer(expected)
+    else { return nil }
+    return (expected, text)
   }
 
   private func checkCache(_ path: String) throws {
-    let hidden = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"].first { path.isWithin($0) }
+    let hidden = ["/dev/shm", "/home", "/root", "/run/user", "/tmp", "/var/tmp"].first {
+      path.isWithin($0)
+    }
     if let hidden, ServiceUnit.peer.isAvailable {
       throw SetupError("\(hidden) may be cleaned or mounted over; choose another --cache-dir")
+    }
+    guard CacheMedium(of: path).kind != .network else {
+      throw SetupError(
+        "\(path) is on a network file system, where a cache saves nothing. Give --cache-dir on a "
+          + "local disk, or --cache-dir /run/p2pnfs-cache to use RAM.")
     }
     let names = try LocalHost.names(in: path).filter { $0 != "lost+found" }
     guard path == Self.defaultCache || names.isEmpty || names.contains("identity") else {

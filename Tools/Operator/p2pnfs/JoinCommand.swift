@@ -15,7 +15,8 @@ struct JoinCommand: AsyncParsableCommand {
     discussion: """
       'p2pnfs init' on the metadata server prints this command with its arguments. It verifies the \
       address and the key, writes peer.yml and the key to /etc/p2pnfs, starts the service \
-      p2pnfs-peer, waits until it serves, and runs 'p2pnfs doctor'. A second run changes nothing.
+      p2pnfs-peer, waits until it serves, and runs 'p2pnfs doctor'. A second run changes only \
+      what its arguments change. If /etc/fstab already has the mount, that line is used.
 
       Other users can see --key in the process list, and the shell saves it in its history. To \
       avoid that, omit it and paste the key at the prompt, or use --key-file:

@@ -22,7 +22,8 @@ struct Mounts: AsyncParsableCommand {
     guard geteuid() == 0 else { throw ValidationError("this command must run as root; use sudo") }
     // A container or a chroot may see the mounts of a peer that is not its own.
     if PeerSetup.hasJoined {
-      for line in ClusterMounts(includesMDS: !peer).describe() { print(line) }
+      let mounts = await ClusterMounts(includesMDS: !peer).withoutOtherServers()
+      for line in mounts.describe() { print(line) }
     }
     guard !peer, ServerSetup.isConfigured,
       let reply = try? await node.client.get("/v1/clients"), reply.status == 200

@@ -1,0 +1,99 @@
+import Glibc
+import NodeIdentity
+import Settings
+
+/// The mount that `join --mount` makes.
+///
+/// A line that the site has written in /etc/fstab is used as it is. Only the lines that `join` has
+/// added are ever replaced or removed.
+struct NodeMount {
+  /// The entry to mount.
+  private(set) var entry: MountEntry
+  /// What /etc/fstab has for the mount point.
+  private let listed: MountEntry?
+
+  /// - Parameter isCluster: whether an address belongs to the server that is being joined.
+  /// - Throws: if the site's line for the mount point cannot be used.
+  init(_ wanted: MountEntry, table: [MountEntry], isCluster: (Endpoint) async -> Bool) async throws
+  {
+    entry = wanted
+    entry.options += "," + MountEntry.marker
+    listed = table.last { $0.directory == wanted.directory }
+    guard let listed else { return }
+    let hasExport = listed.export.normalizedPath == wanted.export
+    if listed.isAdded {
+      // The administrator may have changed the options, which are then kept.
+      let kept = listed.redirected(to: wanted.server)
+      if hasExport, kept.options(without: "ro") != entry.options(without: "ro") { entry = kept }
+      return
+    }
+    let line = "\(MountEntry.table) already mounts \(listed.source) on \(listed.directory)"
+    guard let server = listed.server, await isCluster(server) else {
+      throw SetupError("\(line), from another server or port; choose another --mount")
+    }
+    guard hasExport else {
+      throw SetupError("\(line); give --export \(listed.export.shellWord), or another --mount")
+    }
+    guard !listed.hasOldVersion else { throw SetupError(listed.versionAdvice) }
+    entry = listed
+  }
+
+  /// Checks that the mount is possible and would hide nothing.
+  func check() throws {
+    guard MountEntry.hasHelper else {
+      throw SetupError("--mount needs mount.nfs4; install nfs-common (Debian) or nfs-utils (RHEL)")
+    }
+    guard listed == nil else { return }
+    let present = entry.present
+    // An interrupted run may have mounted it.
+    if let present, present.export == entry.export,
+      ClusterMounts(includesMDS: true).contains(present)
+    {
+      return
+    }
+    guard present == nil, try LocalHost.names(in: entry.directory).isEmpty else {
+      throw SetupError(
+        "\(entry.directory) is a mount point or is not empty; choose another --mount")
+    }
+  }
+
+  /// Mounts the export and then changes the table, so that a failed mount leaves it as it was.
+  /// - Parameter isNewPeer: whether a present mount dates from before the peer.
+  func install(mountsNow: Bool, isNewPeer: Bool) async throws {
+    if mountsNow {
+      try await mount(isNewPeer: isNewPeer)
+    } else if entry.present == nil {
+      try LocalHost.makeDirectory(entry.directory)
+      LocalHost.report("When the peer is running: mount \(entry.directory.shellWord)")
+    }
+    if listed == nil { return try await entry.addToTable() }
+    try await MountEntry.changeTable { $0 == listed ? entry : $0 }
+    if !entry.isAdded {
+      LocalHost.report("Kept the line for \(entry.directory) in \(MountEntry.table)")
+    }
+  }
+
+  private func mount(isNewPeer: Bool) async throws {
+    let directory = entry.directory
+    let previous = entry.present
+    if let previous {
+      let differs = listed != nil && listed != entry
+      if !differs, !isNewPeer, await !previous.isStale { return }
+      guard try await previous.unmount() else {
+        guard listed?.export ?? entry.export == entry.export else {
+          throw SetupError("\(directory) is busy; stop the users that 'p2pnfs mounts' names")
+        }
+        return LocalHost.report(
+          "Warning: \(directory) is busy and stays as it is. Unmount and mount it when it is idle.")
+      }
+    }
+    let isNew = !LocalHost.exists(directory)
+    try LocalHost.makeDirectory(directory)
+    if try await entry.mount() { return }
+    if isNew { rmdir(directory) }
+    if previous != nil, listed != entry { _ = try await listed?.mount() }
+    throw SetupError(
+      "the peer is running, but \(entry.source) cannot be mounted. Check --export against the "
+        + "output of 'p2pnfs init' on the server, and run 'p2pnfs doctor' to check the NFS client.")
+  }
+}
