@@ -10,6 +10,9 @@ On the server, first unmount its clients, or abandon them with 'systemctl stop p
 END
   exit 1
 fi
+if lines=$(grep -s '^[^#]*x-p2pnfs.added' /etc/fstab); then
+  printf '%s\n' "These lines stay in /etc/fstab, and mount the server without a peer:" "$lines"
+fi
 if [ -d /run/systemd/system ]; then
   systemctl stop p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service
   /usr/sbin/nft delete table inet p2pnfs 2>/dev/null
