@@ -19,6 +19,7 @@ def server(network, deb):
         lease_seconds: 20
         gossip: {{key_file: /etc/p2pnfs/key}}
         admin: {{token_file: /etc/p2pnfs/admin-token}}
+        localities: [{{cidr: {network.cidr}, node: node}}]
         exports:
           - {{path: /srv/a, pseudo: /srv/a, clients: [{network.cidr}], access: rw,
               serve: {{metadata: true}}}}
@@ -69,6 +70,17 @@ def test_the_sites_line_and_mounts_outlast_join_and_leave(node):
     node.run("touch /root/single; mount --bind /site/file /root/single; p2pnfs leave")
     assert node.run("cat /etc/fstab").stdout == SITE and not node.succeeds("mountpoint /added")
     assert not is_referred(node) and node.output("cat /site/file /root/single") == "a\na"
+
+
+def test_a_node_does_not_leave_under_a_virtual_machine(network, server, node):
+    join(node)
+    client = Guest(network, "vm", memory_mib=256)
+    client.run(f"mount {server.address}:/srv/a /mnt; grep addr={node.address} /proc/mounts")
+    for command in "p2pnfs leave", "dpkg --remove p2pnfs":
+        assert "virtual machines" in node.run(command, check=False).stderr
+    client.run("umount /mnt")
+    node.run("p2pnfs leave")
+    client.crash()
 
 
 def test_joining_again_applies_the_new_arguments(node):

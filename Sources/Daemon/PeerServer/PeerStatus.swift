@@ -99,6 +99,7 @@ struct PeerStatus: AdminSource {
         ],
         "grants": .int(grants.count), "clients": .int(clients),
         "serves_mounts": .bool(server.mounts.lease.exports?.isEmpty == false),
+        "has_remote_mounts": .bool(server.mounts.hasRemoteClients),
         "memory": [
           "blocks": .int(memory.blocks), "bytes": .int(memory.bytes),
           "limit_bytes": .int(settings.cache.memoryBytes),

@@ -1,3 +1,4 @@
+import AdminAPI
 import ClusterRPC
 import FoundationEssentials
 import NodeIdentity
@@ -69,6 +70,15 @@ public struct ClusterMounts: Sendable {
       }
     }
     return result
+  }
+
+  /// Describes the mounts that other hosts have of the running peer; nil if there are none.
+  public static func describeRemote() async -> String? {
+    guard let admin = try? PeerSetup.settingsInUse().admin,
+      let status = try? await AdminClient(local: admin).status(),
+      status.detail["has_remote_mounts"] == .bool(true)
+    else { return nil }
+    return "the mounts of virtual machines or containers ('ss -tn sport = :2049' lists the clients)"
   }
 
   private static func addresses(of server: Endpoint) -> [Endpoint] {

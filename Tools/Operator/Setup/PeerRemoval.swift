@@ -43,6 +43,9 @@ public struct PeerRemoval: Sendable {
       throw SetupError(
         "these mounts are busy:\n\(busy)Nothing was changed. Stop their users, and try again.")
     }
+    if !force, let remote = await ClusterMounts.describeRemote() {
+      throw SetupError("the peer serves \(remote). Nothing was changed. Unmount, or add --force.")
+    }
     let table = try MountEntry.all()
     let directories = keepsMounts ? [] : table.filter(\.isAdded).map(\.directory)
     if let dependent = table.first(where: {

@@ -24,6 +24,7 @@ struct Mounts: AsyncParsableCommand {
     if PeerSetup.hasJoined {
       let mounts = await ClusterMounts(includesMDS: !peer).withoutOtherServers()
       for line in mounts.describe() { print(line) }
+      if let line = await ClusterMounts.describeRemote() { print(line) }
     }
     guard !peer, ServerSetup.isConfigured,
       let reply = try? await node.client.get("/v1/clients"), reply.status == 200

@@ -279,7 +279,7 @@ package final class MountServer: Sendable {
   package var mayBeInUse: Bool { store.withTable { !$0.clients.isEmpty } }
 
   /// Whether such a client is not on this host, and so has mounted the `listen` address.
-  var hasRemoteClients: Bool {
+  package var hasRemoteClients: Bool {
     store.withTable { $0.clients.values.contains { $0.caller.address.scope != .host } }
   }
 
