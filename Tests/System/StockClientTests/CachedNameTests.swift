@@ -72,23 +72,30 @@ extension WorkingClients {
       try await control.export("disk", options: "rw,async,no_root_squash")
       try await control.guest.check("cd /mnt/disk && bash -ec '\(Self.files)'")
       let guest = try await client()
-      try await control.mount(
-        "disk", on: guest, at: mountPoint + "-control", version: .v4, options: Self.options)
       try await guest.check(Self.repository)
 
       func requests(_ job: String, _ suffix: String) async throws -> [String: Int] {
         let before = try await guest.operationCounts(at: mountPoint + suffix)
         try await guest.check(
           "set -e; cd \(mountPoint + suffix)/jobs; " + job, within: .seconds(120))
+        // This returns the delegations, with which a server only postpones requests.
+        try await guest.dropCaches()
         return try await guest.operationCounts(at: mountPoint + suffix)
           .merging(before, uniquingKeysWith: -).filter { $0.value != 0 }
       }
+      try await control.mount(
+        "disk", on: guest, at: mountPoint + "-control", version: .v4, options: Self.options)
       for job in Self.jobs {
         let expected = try await requests(job, "-control")
         for suffix in Self.suffixes {
           let sent = try await requests(job, suffix)
-          let (total, limit) = (sent.values.reduce(0, +), expected.values.reduce(0, +) * 11 / 10)
-          #expect(total > 0 && total <= limit, "/export\(suffix): \(job): \(sent), not \(expected)")
+          // Linux forgets `mdsthreshold` in the SETATTR that completes an exclusive create, and
+          // then asks for a layout.
+          let forgotten = min(sent["LAYOUTGET"] ?? 0, sent["SETATTR"] ?? 0)
+          let total = sent.values.reduce(0, +) - forgotten
+          #expect(
+            total > 0 && total <= expected.values.reduce(0, +) * 11 / 10,
+            "/export\(suffix): \(job): \(sent), not \(expected)")
         }
       }
       try await guest.unmount(mountPoint + "-control")
