@@ -164,7 +164,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   ) throws(Nfsstat4) -> Bitmap4 {
     var supported = try fileSystem.supportedAttributes(of: object).union(ServerAttributes.common)
     // Linux asks for it in every OPEN if it is supported, so a peer would have to relay them all.
-    if !context.isRelayed { supported.insert(bit: FATTR4.MDSTHRESHOLD) }
+    if policy.grantsLayouts, !context.isRelayed { supported.insert(bit: FATTR4.MDSTHRESHOLD) }
     return supported.intersection(context.attributes)
   }
 

@@ -62,12 +62,14 @@ import Testing
     }
   }
 
-  @Test("a server with layouts disabled reports no layout types")
+  @Test("a server with layouts disabled reports no layout types and no mdsthreshold")
   func noLayouts() throws {
     let server = TestServer { $0.grantsLayouts = false }
     let client = try TestClient(server)
-    let mask = Bitmap4(attributes: [FATTR4.FS_LAYOUT_TYPES])
-    #expect(try attributes(client, mask, server.tree.add("file")).fsLayoutTypes == [])
+    let mask = Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS, FATTR4.FS_LAYOUT_TYPES])
+    let reported = try attributes(client, mask, server.tree.add("file"))
+    #expect(reported.fsLayoutTypes == [])
+    #expect(reported.supportedAttrs?.contains(bit: FATTR4.MDSTHRESHOLD) == false)
   }
 
   @Test("a delegation's holder sees the delegated version until it returns the delegation")
