@@ -64,11 +64,6 @@ exports:
     # using the list in the request, which holds at most 16. A user that this host does not know has
     # only the primary group. Results are cached for a minute, or until SIGHUP. Default false.
     manage_gids: false
-    # Whether a client that is the only user of a file gets a write delegation, which lets it open,
-    # lock, read and write the file locally. Other clients still see consistent data, but programs
-    # on this machine see the writes only after the client flushes them. A client that explicitly
-    # requests a write delegation gets one regardless; Linux does not request them. Default false.
-    write_delegations: false
     # Whether reading a file updates its access time: noatime, or relatime for sites that purge
     # files by atime. Reads served by peers count too, except with serve.metadata. The ctime never
     # changes. The systemd unit needs ReadWritePaths= with the path for relatime. Default noatime.

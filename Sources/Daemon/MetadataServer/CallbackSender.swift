@@ -246,35 +246,25 @@ final class CallbackSender: Sendable {
       credential: ticket.credential, arguments: compound.finish(), payload: [],
       timeout: min(Self.replyTimeout, max(.milliseconds(1), job.deadline - now()))
     ).whenComplete { result in
-      self.finish(job, ticket: ticket, Self.reply(result, to: job.directive))
+      self.finish(job, ticket: ticket, Self.reply(result))
     }
   }
 
   private enum Reply {
     /// The client ran the callback and returned this status.
     case status(Nfsstat4)
-    case attributes(FileAttributes)
     /// CB_SEQUENCE failed.
     case refused(Nfsstat4)
     /// It is unknown whether the client executed the callback.
     case unknown
   }
 
-  private static func reply(
-    _ result: Result<ByteBuffer, any Error>, to directive: MetadataDirective
-  ) -> Reply {
+  private static func reply(_ result: Result<ByteBuffer, any Error>) -> Reply {
     guard case .success(let bytes) = result, var results = try? CbCompoundResults(bytes) else {
       return .unknown
     }
     do throws(CbCompoundError) {
       _ = try results.next(CB_SEQUENCE.self)
-      if case .queryWriter = directive, results.status == .NFS4_OK {
-        let resok = try results.next(CB_GETATTR.self)
-        guard let attributes = try? FileAttributes(decoding: resok.objAttributes) else {
-          return .status(.NFS4ERR_BADXDR)
-        }
-        return .attributes(attributes)
-      }
       return .status(results.status)
     } catch {
       if case .status(let status, _) = error { return .refused(status) }
@@ -299,10 +289,6 @@ final class CallbackSender: Sendable {
       sessions.withTable { $0.releaseBackSlot(ticket, fate) }
       job.ticket = nil
       return again(job, ticket.clientid)
-    case .attributes(let attributes):
-      sessions.withTable { $0.releaseBackSlot(ticket, .seen) }
-      complete(job, .attributes(attributes))
-      pump(ticket.clientid)
     case .status(let status):
       sessions.withTable { $0.releaseBackSlot(ticket, .seen) }
       job.ticket = nil
@@ -331,7 +317,6 @@ extension MetadataDirective {
     switch self {
     case .recallLayout(let layout): layout.clientid
     case .recallDelegation(let delegation): delegation.clientid
-    case .queryWriter(let delegation): delegation.clientid
     case .revokeGrants(let revocation): revocation.server
     case .notifyLock(let notice): notice.clientid
     case .forgetDevices(let notice): notice.clientid
@@ -353,11 +338,6 @@ extension MetadataDirective {
       compound.append(
         CB_RECALL.self,
         CB_RECALL4args(stateid: delegation.stateid, truncate: false, fh: delegation.file))
-    case .queryWriter(let delegation):
-      compound.append(
-        CB_GETATTR.self,
-        CB_GETATTR4args(
-          fh: delegation.file, attrRequest: Bitmap4(attributes: [FATTR4.CHANGE, FATTR4.SIZE])))
     case .revokeGrants(let revocation):
       compound.append(CB_PROXY_REVOKE.self, revocation.arguments)
     case .notifyLock(let notice):

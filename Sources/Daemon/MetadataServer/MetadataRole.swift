@@ -345,7 +345,6 @@ extension ExportDefinition {
       return max(widest(clients), widest(serve.peers))
     }
     managesGroups = export.managesGroups
-    delegatesWriting = export.delegatesWriting
     updatesAccessTimes = export.accessTimes == .relatime
     hasServeRules = !serve.include.isEmpty || !serve.exclude.isEmpty || serve.maxBytes != nil
   }

@@ -66,8 +66,6 @@ public struct ExportSettings: Hashable, Sendable {
   public var anonymousGID: UInt32
   /// Whether the server looks up a user's supplementary groups itself; false by default.
   public var managesGroups: Bool
-  /// Whether the only client that writes a file may get a write delegation; false by default.
-  public var delegatesWriting: Bool
   /// The access time policy (configuration key `atime`), `noatime` by default.
   public var accessTimes: AccessTimes
   /// For how many seconds peers trust a check of a directory on a network file system; 3 by
@@ -78,7 +76,7 @@ public struct ExportSettings: Hashable, Sendable {
 
   static let keys = [
     "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
-    "manage_gids", "write_delegations", "atime", "xprtsec", "sec", "revalidate_seconds", "serve",
+    "manage_gids", "atime", "xprtsec", "sec", "revalidate_seconds", "serve",
   ]
 
   /// Whether a client with this address may use the export.
@@ -124,7 +122,6 @@ public struct ExportSettings: Hashable, Sendable {
     anonymousUID = UInt32(section.optional("anonuid", .number("a user ID", ids)) ?? 65534)
     anonymousGID = UInt32(section.optional("anongid", .number("a group ID", ids)) ?? 65534)
     managesGroups = section.optional("manage_gids", .boolean) ?? false
-    delegatesWriting = section.optional("write_delegations", .boolean) ?? false
     accessTimes = section.optional("atime", .word()) ?? .noatime
     revalidateSeconds =
       section.optional("revalidate_seconds", .number("a number of seconds", 0...86_400)) ?? 3

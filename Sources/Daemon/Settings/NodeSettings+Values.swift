@@ -55,7 +55,6 @@ extension MetadataServerSettings {
       values["\(key).anonuid"] = "\(export.anonymousUID)"
       values["\(key).anongid"] = "\(export.anonymousGID)"
       values["\(key).manage_gids"] = "\(export.managesGroups)"
-      values["\(key).write_delegations"] = "\(export.delegatesWriting)"
       values["\(key).atime"] = export.accessTimes.rawValue
       values["\(key).revalidate_seconds"] = "\(export.revalidateSeconds)"
       values["\(key).serve.include"] = list(export.serve.include)

@@ -6,8 +6,6 @@ public enum MetadataDirective: Sendable {
   case recallLayout(LayoutState)
   /// Recall a delegation with CB_RECALL.
   case recallDelegation(DelegationState)
-  /// Ask the holder of a write delegation for the file's size and change attribute with CB_GETATTR.
-  case queryWriter(DelegationState)
   /// Revoke grants at a data server with CB_PROXY_REVOKE.
   case revokeGrants(ProxyRevocation)
   /// Notify a client that waits for a lock with CB_NOTIFY_LOCK.

@@ -97,7 +97,7 @@ extension MetadataState {
     for other in state.delegations.ids {
       guard let held = delegations[other], !index.clients.hasServed(held.clientid) else { continue }
       directives += delegations.recall(other, now: now, in: &index)
-      if !isStale, !held.isWriting { ended.remove(other) }
+      if !isStale { ended.remove(other) }
     }
     for other in state.layouts.ids { layouts.remove(other, in: &index) }
     for other in ended { delegations.remove(other, in: &index) }

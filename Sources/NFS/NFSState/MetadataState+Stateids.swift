@@ -107,19 +107,8 @@ extension MetadataState {
       guard access == OPEN4.SHARE_ACCESS_READ || !open.isIdle else { throw .NFS4ERR_DELAY }
       return .open(open.openFile, opener: open.opener)
     }
-    let isWriting = delegations[stateid.other]?.isWriting == true
-    guard access == OPEN4.SHARE_ACCESS_READ || isWriting else { throw .NFS4ERR_OPENMODE }
-    // All opens belong to the delegation's holder, so reuse one instead of opening the file per
-    // request.
-    if isWriting, let open = opens.anyOpen(of: clientid, file: file, access: access, in: index) {
-      return .open(open.openFile, opener: open.opener)
-    }
-    if isWriting, access == OPEN4.SHARE_ACCESS_WRITE,
-      let written = index.files[file]?.delegations.written
-    {
-      return .open(written.openFile, opener: written.opener)
-    }
-    if !isWriting, let reader = index.files[file]?.delegations.reader {
+    guard access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_OPENMODE }
+    if let reader = index.files[file]?.delegations.reader {
       return .readDelegation(reader, opener: delegations[stateid.other]?.opener)
     }
     return .delegation

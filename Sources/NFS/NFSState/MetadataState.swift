@@ -16,7 +16,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   public var opens = OpenTable<OpenFile>()
   /// Byte-range locks.
   public var locks = LockTable<OpenFile>()
-  /// Read and write delegations.
+  /// Read delegations.
   public var delegations = DelegationTable<OpenFile>()
   /// pNFS layouts.
   public var layouts = LayoutTable<OpenFile>()

@@ -263,9 +263,4 @@ extension PosixTree {
     let path = definition.pseudo.split(separator: "/").map(String.init)
     return ReferralPaths(path: path, directPath: [PseudoFileSystem.directName] + path)
   }
-
-  public func delegatesWriting(_ object: PosixObject) -> Bool {
-    guard case .file(let file) = object.backing else { return false }
-    return file.export.definition.delegatesWriting
-  }
 }

@@ -16,11 +16,6 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Whether the host at an address may use any export at all.
   func hasExports(for address: HostAddress) -> Bool
 
-  /// Whether the object's export gives write delegations to writers that state no preference. While
-  /// such a delegation is outstanding, local processes see the holder's writes only after it
-  /// flushes them.
-  func delegatesWriting(_ object: Object) -> Bool
-
   /// Returns the IDs of the exports whose names and attributes the peer at an address may serve.
   /// Never blocks.
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32]
@@ -37,8 +32,6 @@ public protocol ExportPolicy<Object>: Sendable {
 /// The defaults share and delegate nothing. Who may use an export has no default.
 extension ExportPolicy {
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
-
-  public func delegatesWriting(_ object: Object) -> Bool { false }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }
 

@@ -51,7 +51,6 @@ import Testing
     #expect(export.pseudo == "/srv")
     #expect(export.access == .readOnly)
     #expect(export.squash == .root)
-    #expect(!export.delegatesWriting)
     #expect(export.accessTimes == .noatime)
     #expect(export.admits(client: [192, 0, 2, 1]))
     #expect(export.admits(client: HostAddress(Array(repeating: 7, count: 16))))
@@ -501,7 +500,7 @@ import Testing
       problems("role: mds\nstate_dir: /s\nexports: []\n") == [
         "node.yml:3: exports: found an empty list, expected a list of 1 to 1000 mappings "
           + "with 'path', 'pseudo', 'mountpoint', 'access', 'clients', 'secure', 'squash', "
-          + "'anonuid', 'anongid', 'manage_gids', 'write_delegations', 'atime', 'xprtsec', 'sec', "
+          + "'anonuid', 'anongid', 'manage_gids', 'atime', 'xprtsec', 'sec', "
           + "'revalidate_seconds', 'serve'"
       ])
   }

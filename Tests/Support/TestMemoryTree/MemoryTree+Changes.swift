@@ -356,6 +356,4 @@ extension MemoryTree {
   }
 
   package var dataLossCount: UInt32 { losses.load(ordering: .relaxed) }
-
-  package var currentTime: Nfstime4 { Nfstime4(seconds: 1_000_000_000, nseconds: 7) }
 }

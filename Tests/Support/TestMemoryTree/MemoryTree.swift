@@ -86,8 +86,6 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   package let refusedPeer = Mutex<HostAddress?>(nil)
   /// Whether export 1 has `serve.metadata`. Its pseudo path is /env.
   package let servesMetadata = Mutex(false)
-  /// Whether writers get a delegation without requesting one.
-  package let delegatesUnasked = Mutex(false)
   /// The version of every directory, and the recently changed objects.
   package let listing = Mutex<(version: Int64?, changed: Set<UInt64>)>((nil, []))
   /// The error with which every operation on an object fails, once its filehandle has been
@@ -425,8 +423,6 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   package func isWorldReadable(_ object: Object, change: UInt64) -> Bool {
     self[object]?.isWorldReadable ?? false
   }
-
-  package func delegatesWriting(_ object: Object) -> Bool { delegatesUnasked.withLock { $0 } }
 
   package func listingVersion(of directory: Object, for caller: Caller) -> Int64? {
     listing.withLock { $0.version }

@@ -18,11 +18,10 @@ struct RepeatedTest: Sendable, CustomTestStringConvertible {
 
 extension SharedCluster {
   /// The cluster that `WritingTests` and `WorkTests` need.
-  fileprivate static func writable(mountsPeers: Bool, delegatesWriting: Bool = false) -> Self {
+  fileprivate static func writable(mountsPeers: Bool) -> Self {
     SharedCluster(
       fileCount: 240, byteCount: 8_000_000, isWritable: true, squash: .none,
-      files: [MadeFile(path: "source", byteCount: 3_000_000)], mountsPeers: mountsPeers,
-      prepare: { $0.mds.configuration.exports[0].delegatesWriting = delegatesWriting })
+      files: [MadeFile(path: "source", byteCount: 3_000_000)], mountsPeers: mountsPeers)
   }
 }
 
@@ -82,16 +81,6 @@ enum LongWritingTests {
     @Test("killing the peers many times loses no change and repeats none")
     func peersKilled() async throws {
       try await Changes.survive(.peers, times: TestLength.isLong ? 25 : 4)
-    }
-  }
-
-  @Suite(SharedCluster.writable(mountsPeers: true, delegatesWriting: true)) struct Delegated {
-    @Test("write delegations work through peers")
-    func same() async throws {
-      try await WorkingClients.WriteDelegationTests().alone()
-      try await WorkingClients.WriteDelegationTests().wanted()
-      try await work.database()
-      try await Changes.survive(.peers, times: 5)
     }
   }
 

@@ -116,29 +116,6 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     withState { $0.opens.beginWriting(open.stateid.other, through: writable, in: &$0.index) }
   }
 
-  /// Recalls another client's write delegation on a file that is about to be read.
-  /// - Throws: NFS4ERR_DELAY while that client may still have cached writes.
-  func recallWriter(of object: FileSystem.Object, _ context: inout Context) throws(Nfsstat4) {
-    guard object.type == .NF4REG else { return }
-    try recallWriter(of: object.handle, &context)
-    for other in fileSystem.otherHandles(of: object) { try recallWriter(of: other, &context) }
-  }
-
-  private func recallWriter(of file: NfsFh4, _ context: inout Context) throws(Nfsstat4) {
-    let clientid = context.clientid
-    let now = now()
-    guard !withState({ $0.delegations.isClear(file, forReading: clientid, in: &$0.index) }) else {
-      return
-    }
-    let kept = file.detached()
-    let (isReady, directives) = withState {
-      $0.delegations.recallWriter(kept, for: clientid, now: now, in: &$0.index)
-    }
-    issue(directives)
-    guard !isReady else { return }
-    throw context.parking.park(until: .cleared(kept))
-  }
-
   /// Checks, after a change made under an open for writing, that no state on the file has been
   /// granted since the open was validated. A change can be slow, and its open may be closed or its
   /// client dropped before it completes.

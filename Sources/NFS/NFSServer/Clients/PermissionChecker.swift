@@ -69,13 +69,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
       // file and for a running program.
       throw [.NFS4ERR_PERM, .NFS4ERR_SHARE_DENIED].contains(error) ? .NFS4ERR_ACCESS : error
     }
-    let principal = context.caller.principal
-    let isKept =
-      access == .write
-      && withState {
-        $0.delegations.keepWritten(opened, of: file, by: principal, under: stateid, in: &$0.index)
-      }
-    return (opened, isSpecial, !isKept)
+    return (opened, isSpecial, true)
   }
 
   /// Returns the file that holds the locks of a stateid if they can be revoked, or else `open`.

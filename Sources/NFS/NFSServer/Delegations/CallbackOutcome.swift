@@ -6,8 +6,6 @@ import NFSv4
 public enum CallbackOutcome: Sendable {
   /// The client replied with this status, which may be an error.
   case replied(Nfsstat4)
-  /// The reply to CB_GETATTR.
-  case attributes(FileAttributes)
   /// The client did not reply for a whole lease period and is presumed dead.
   case abandoned
 }

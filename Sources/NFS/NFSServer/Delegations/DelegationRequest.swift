@@ -3,12 +3,10 @@ import NFSv4
 import VFS
 
 /// A client's delegation preference in OPEN or WANT_DELEGATION, and the rules for granting it (RFC
-/// 8881 §18.16.3, §18.49.3).
+/// 8881 §18.16.3, §18.49.3). Only read delegations are granted.
 struct DelegationRequest {
   /// One of OPEN4_SHARE_ACCESS_WANT_*.
   private let want: UInt32
-  /// Whether the request asks only for a delegation, without an open.
-  private let isRequired: Bool
   /// Whether the client offers to maintain the file's timestamps (RFC 9754 §5). The server accepts
   /// only for read delegations, because a file's version is its ctime, which the server cannot set.
   private let offersTimestamps: Bool
@@ -16,14 +14,9 @@ struct DelegationRequest {
   let mayReplaceOpen: Bool
   /// Whether the client can receive a recall and the claim type allows a delegation.
   var mayHave = true
-  /// Whether the client has the file open for writing or is opening it for writing.
-  var isWriter = false
-  /// Whether a writer that states no preference gets a write delegation.
-  var isUnaskedWriter = false
 
-  init(_ wants: UInt32, isRequired: Bool) {
+  init(_ wants: UInt32) {
     want = wants & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
-    self.isRequired = isRequired
     offersTimestamps = wants & OPEN4.SHARE_ACCESS_WANT_DELEG_TIMESTAMPS != 0
     mayReplaceOpen = wants & OPEN4.SHARE_ACCESS_WANT_OPEN_XOR_DELEGATION != 0
   }
@@ -45,21 +38,9 @@ struct DelegationRequest {
     guard !state.delegations.hasDelegation(file, clientid: clientid) else {
       guard isExplained else { return .none }
       if want == OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG { return .noneExt(.notSuppUpgrade) }
-      let isDowngrade =
-        want == OPEN4.SHARE_ACCESS_WANT_READ_DELEG && state.index.files.isDelegatedForWriting(file)
-      return isDowngrade ? .noneExt(.notSuppDowngrade) : refusal(false, true)
+      return refusal(false, true)
     }
     guard mayHave else { return refusal(isContended, isExplained) }
-    if wantsWriting,
-      let held = state.delegations.delegateWriting(
-        file, change: version.change, to: clientid, isOpening: !isRequired, opens: state.opens,
-        in: &state.index)
-    {
-      return .write(
-        OpenWriteDelegation4(
-          stateid: held.stateid, recall: false, spaceLimit: .filesize(NFS4.UINT64_MAX),
-          permissions: .everybody))
-    }
     // A client's delegation is recalled before any write, so unlike a peer's cache it does not
     // depend on timestamps. But a new file is likely to change again, so it is delegated only on
     // request.
@@ -69,16 +50,7 @@ struct DelegationRequest {
     {
       return .granting(held.stateid, hasTimestamps: offersTimestamps)
     }
-    return refusal(isContended || wantsWriting, isExplained)
-  }
-
-  /// Whether `granted` may return a write delegation.
-  var wantsWriting: Bool {
-    switch want {
-    case OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG, OPEN4.SHARE_ACCESS_WANT_ANY_DELEG: isWriter
-    case OPEN4.SHARE_ACCESS_WANT_NO_PREFERENCE: isWriter && isUnaskedWriter
-    default: false
-    }
+    return refusal(isContended, isExplained)
   }
 
   private var wantsReading: Bool { want != OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG }

@@ -25,13 +25,6 @@ public final class RecallTracker<FileSystem: VirtualFileSystem>: StateAccess {
       break
     case (.recallLayout(let layout), _):
       issue(withState { $0.layoutGone(layout.stateid.other) })
-    case (.queryWriter(let delegation), let outcome):
-      var attributes: FileAttributes?
-      if case .attributes(let said) = outcome { attributes = said }
-      issue(
-        withState {
-          $0.delegations.recordWriterReply(delegation.stateid, attributes, now: now, in: &$0.index)
-        })
     case (.recallDelegation(let delegation), .replied(.NFS4ERR_BAD_STATEID)),
       (.recallDelegation(let delegation), .replied(.NFS4ERR_BADHANDLE)):
       withState { $0.delegations.remove(delegation.stateid.other, in: &$0.index) }

@@ -5,14 +5,12 @@ import NFSv4
 import Support
 import VFS
 
-/// Produces the attributes that clients see: those of the file system, those of the server, and the
-/// size and change attribute that the holder of a write delegation reports.
+/// Produces the attributes that clients see: those of the file system and those of the server.
 final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   let serverState: ServerState<FileSystem>
   private let fileSystem: FileSystem
   private let policy: MetadataPolicy
   private let cluster: any ClusterQueries
-  private let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
   private let servePolicy: any ServePolicy<FileSystem.Object>
   private let firstReads = TableLock(FirstReads())
 
@@ -21,16 +19,11 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     self.fileSystem = serverState.fileSystem
     self.policy = policy
     self.cluster = cluster
-    self.capabilities = serverState.capabilities
     self.servePolicy = serverState.servePolicy
   }
 
   /// Returns an object's attributes as they may be reported to a client.
-  ///
-  /// If another client holds a write delegation, it is asked for its changes first (RFC 8881
-  /// §10.4.3).
-  /// - Throws: NFS4ERR_DELAY while that callback is pending, and while data servers may serve an
-  ///   outdated version.
+  /// - Throws: NFS4ERR_DELAY while data servers may serve an outdated version.
   func reportableAttributes(
     of object: FileSystem.Object, mask: Bitmap4, _ context: inout Context
   ) throws(Nfsstat4) -> FileAttributes {
@@ -58,7 +51,6 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     of object: FileSystem.Object, mask: Bitmap4, _ context: inout Context
   ) throws(Nfsstat4) -> FileAttributes {
     let handles = CollectionOfOne(object.handle) + fileSystem.otherHandles(of: object)
-    let view = try viewOfWriter(of: handles, &context)
     let mask = mask.union(Bitmap4(attributes: [FATTR4.CHANGE]))
     var attributes =
       context.hasUncommittedWrite
@@ -71,7 +63,6 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
       }
       if reported != change { attributes.change = reported }
     }
-    attributes.add(view, at: capabilities.writing.currentTime)
     return attributes
   }
 
@@ -84,44 +75,6 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     }
     if !directives.isEmpty { issue(directives) }
     return reported
-  }
-
-  /// Returns current attributes for a READDIR entry that may be outdated. Used for clients that did
-  /// not request `rdattr_error`.
-  /// - Throws: NFS4ERR_DELAY while a write delegation's holder is being asked, or while data
-  ///   servers may serve an outdated version.
-  func latestAttributes(
-    _ attributes: FileAttributes, of file: NfsFh4, _ context: inout Context
-  ) throws(Nfsstat4) -> FileAttributes {
-    let view = try viewOfWriter(of: [file], &context)
-    guard let change = attributes.change,
-      let reported = reportableChange(change, of: file, to: context.clientid)
-    else {
-      throw context.parking.park(until: .cleared(file.detached()))
-    }
-    var newest = attributes
-    newest.change = reported
-    newest.add(view, at: capabilities.writing.currentTime)
-    return newest
-  }
-
-  /// - Parameter handles: the handles by which the file can be reached.
-  private func viewOfWriter(
-    of handles: [NfsFh4], _ context: inout Context
-  ) throws(Nfsstat4) -> WriterView {
-    let clientid = context.clientid
-    let began = context.began
-    let now = now()
-    let written = handles.first { way in
-      !withState { $0.delegations.isClear(way, forReading: clientid, in: &$0.index) }
-    }
-    guard let file = written?.detached() else { return .asStored }
-    let view = withState {
-      $0.delegations.viewOfWriter(file, for: clientid, since: began, now: now, in: &$0.index)
-    }
-    guard case .wait(let directives) = view else { return view }
-    issue(directives)
-    throw context.parking.park(until: .cleared(file))
   }
 
   /// Adds the attributes that come from the server rather than the file system.
@@ -207,18 +160,6 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   var tableSizes: [TableSize] { firstReads.withLock { $0.tableSizes } }
-}
-
-extension FileAttributes {
-  /// Applies what a write delegation's holder reported. It does not report when it wrote, so the
-  /// times are set to now and the file does not look old.
-  fileprivate mutating func add(_ view: WriterView, at time: @autoclosure () -> Nfstime4) {
-    guard case .modified(let size, let changeOffset) = view else { return }
-    self.size = size
-    change = change.map { $0 &+ changeOffset }
-    timeModify = time()
-    timeMetadata = timeModify
-  }
 }
 
 /// Attributes that the server provides on every file system.

@@ -27,9 +27,6 @@ struct ListingCache: Sendable {
     var limitBytes: Int
     /// The directory's version, from `NamespaceReading.listingVersion`.
     var version: Int64
-    /// The number of write delegations ever granted. A new one invalidates listings, because its
-    /// holder may have newer attributes.
-    var writersEver: Int
   }
 
   struct Reply: Sendable {

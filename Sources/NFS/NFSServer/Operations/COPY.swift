@@ -83,12 +83,11 @@ extension MetadataOperations {
     )
   }
 
-  /// Recalls conflicting state on the destination, and any write delegation on the source.
+  /// Recalls conflicting state on the destination.
   /// - Returns: the value to pass to `endChange`.
   func beginCopy(
     _ pair: (source: CopySide, target: CopySide), _ context: inout Context
   ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
-    if pair.source.isSpecial { try barrier.recallWriter(of: pair.source.object, &context) }
-    return pair.target.isSpecial ? try barrier.beginChange(of: [pair.target.object], &context) : nil
+    pair.target.isSpecial ? try barrier.beginChange(of: [pair.target.object], &context) : nil
   }
 }

@@ -51,9 +51,8 @@ extension MetadataOperations {
     try courtesy.yieldShares(
       on: found.object, access: request.access | (found.isTruncated ? OPEN4.SHARE_ACCESS_WRITE : 0),
       deny: request.deny, mayBlock: context.mayBlock)
-    let (isWatched, isClear) = try checkVersionAndShares(
-      at: [file] + others, version, for: context.clientid, request, isTruncated: found.isTruncated,
-      arguments.claim)
+    let isWatched = try checkVersionAndShares(
+      at: [file] + others, version, request, isTruncated: found.isTruncated, arguments.claim)
     let clientid = context.clientid
     let hasBackchannel = sessions.withTable { $0.hasBackchannel(clientid) }
     mayDelegate = mayDelegate && request.mayHaveDelegation && hasBackchannel && !context.isReopening
@@ -66,7 +65,7 @@ extension MetadataOperations {
       mayDelegate = watched != nil
       if watched == nil, !rangeLocks.isInUse(file) { fileSystem.trackLocalWriter(of: opened.file) }
     }
-    let changed = isClear ? nil : try beginOpening(found, opened, request, &context)
+    let changed = try beginOpening(found, opened, request, &context)
     defer { barrier.endChange(of: changed) }
     let grant = try enter(
       found, opened, request, owner: owner, version: version, arguments, others: others,
@@ -108,32 +107,24 @@ extension MetadataOperations {
   /// Records the version of a file that is about to be opened, and checks share reservations early
   /// so that an OPEN that will be refused causes no recalls.
   /// - Parameter handles: all handles of the file, starting with the one being opened.
-  /// - Returns: the result of `FileTable.isWatched`, and whether the open requires no recall.
+  /// - Returns: the result of `FileTable.isWatched`.
   /// - Throws: NFS4ERR_SHARE_DENIED, or NFS4ERR_RECLAIM_CONFLICT for a reclaim.
   private func checkVersionAndShares(
-    at handles: [NfsFh4], _ version: ContentVersion, for clientid: Clientid4,
-    _ request: OpenRequest,
+    at handles: [NfsFh4], _ version: ContentVersion, _ request: OpenRequest,
     isTruncated: Bool, _ claim: OpenClaim4
-  ) throws(Nfsstat4) -> (isWatched: Bool, isClear: Bool) {
+  ) throws(Nfsstat4) -> Bool {
     let now = now()
-    let takesNothing = !request.excludesReaders && !isTruncated
     // Truncation counts as writing, whatever the access mode.
     let access = request.access | (isTruncated ? OPEN4.SHARE_ACCESS_WRITE : 0)
-    let (directives, isDenied, status) = withState { state in
+    let (directives, isDenied, isWatched) = withState { state in
       (
         state.contentChanged(handles[0], change: version.change, now: now),
         handles.contains { state.index.files.isDenied($0, access: access, deny: request.deny) },
-        (
-          isWatched: state.index.files.isWatched(handles[0], change: version.change),
-          isClear: takesNothing
-            && handles.allSatisfy {
-              state.delegations.isClear($0, forReading: clientid, in: &state.index)
-            }
-        )
+        state.index.files.isWatched(handles[0], change: version.change)
       )
     }
     issue(directives)
-    guard isDenied else { return status }
+    guard isDenied else { return isWatched }
     if case .previous = claim { throw .NFS4ERR_RECLAIM_CONFLICT }
     throw .NFS4ERR_SHARE_DENIED
   }
@@ -361,9 +352,8 @@ extension MetadataOperations {
     throws(Nfsstat4) -> Bool
   {
     let object = found.object
-    guard request.mayOnlyRead, !found.isTruncated, !fileSystem.delegatesWriting(object),
+    guard request.mayOnlyRead, !found.isTruncated,
       hasPeers(for: object), capabilities.writing.canWriteLater(object),
-      withState({ !$0.index.files.isDelegatedForWriting(object.handle) }),
       servePolicy.mayBeServedByPeers(object), fileSystem.otherHandles(of: object).isEmpty
     else { return false }
     return try admission.admitIdleOpen(context)
@@ -435,10 +425,7 @@ extension MetadataOperations {
       try barrier.recallClients(of: found.object, &context)
       return nil
     }
-    guard request.excludesReaders || found.isTruncated else {
-      try barrier.recallWriter(of: found.object, &context)
-      return nil
-    }
+    guard request.excludesReaders || found.isTruncated else { return nil }
     // Skip the directory log for a new file: no peer has cached it, and the OPEN cannot be retried.
     return try barrier.beginChange(
       of: [found.object], isAdmitted: true, logsDirectories: found.file == nil, &context
@@ -470,16 +457,8 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> OpenGrant {
     let file = found.object.handle.detached()
     let clientid = context.clientid
-    let isWriter = request.access & OPEN4.SHARE_ACCESS_WRITE != 0
-    var preference = DelegationRequest(arguments.shareAccess, isRequired: false)
-    // No write delegation for a file with aliases: their users would not see the cached writes.
-    preference.isWriter = isWriter && others.isEmpty
-    preference.isUnaskedWriter = isWriter && fileSystem.delegatesWriting(found.object)
+    var preference = DelegationRequest(arguments.shareAccess)
     preference.mayHave = mayDelegate
-    // After a restart, readers must wait for the holder of a write delegation.
-    if mayDelegate, preference.wantsWriting {
-      preference.mayHave = try admission.admitDelegation(isWriting: true, context)
-    }
     return try withState { [preference] state throws(Nfsstat4) -> OpenGrant in
       state.index.clients.add(clientid, from: context.caller.address)
       // A write without an open was admitted earlier and is in progress, so a deny mode must wait.
@@ -568,7 +547,7 @@ private struct OpenRequest {
   let mayHaveDelegation: Bool
   /// Whether this is a new open for reading and writing, without a sign that it will write.
   let mayOnlyRead: Bool
-  /// Whether this reclaims an open for writing that had no write delegation.
+  /// Whether this reclaims an open for writing.
   let reclaimsWriter: Bool
 
   /// - Parameters:
@@ -611,10 +590,7 @@ private struct OpenRequest {
     }
     mayOnlyRead =
       mayHaveDelegation && access == OPEN4.SHARE_ACCESS_BOTH && deny == OPEN4.SHARE_DENY_NONE
-      && want != OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG && want != OPEN4.SHARE_ACCESS_WANT_ANY_DELEG
-    reclaimsWriter =
-      capacity == .reclaimed && access & OPEN4.SHARE_ACCESS_WRITE != 0
-      && arguments.claim != .previous(.OPEN_DELEGATE_WRITE)
+    reclaimsWriter = capacity == .reclaimed && access & OPEN4.SHARE_ACCESS_WRITE != 0
     // Creation requires a claim by name.
     if creation != nil {
       guard case .null = arguments.claim else { throw .NFS4ERR_INVAL }

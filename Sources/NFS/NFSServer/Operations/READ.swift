@@ -30,8 +30,7 @@ extension MetadataOperations {
     let object = try context.object()
     try requireRegular(object)
     let stateid = try context.resolve(arguments.stateid)
-    let (file, isSpecial, _) = try permissions.fileForIO(object, stateid, .read, context)
-    if isSpecial { try barrier.recallWriter(of: object, &context) }
+    let file = try permissions.fileForIO(object, stateid, .read, context).file
     try updateAccessTime(of: file, context)
     let version = try fileSystem.version(of: file)
     let size = version.size

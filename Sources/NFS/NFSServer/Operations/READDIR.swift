@@ -15,10 +15,9 @@ extension MetadataOperations {
 
   /// READDIR (RFC 8881 §18.23). Cookies never become invalid, so the verifier is always 0.
   ///
-  /// A file's attributes are withheld while a data server may still serve an older version, or
-  /// while the holder of a write delegation may have a newer one. Its entry then has only the type
-  /// and the file ID, with `rdattr_error` set. A client that does not ask for `rdattr_error` would
-  /// take such an entry for complete, so that client waits for the attributes instead.
+  /// A file's attributes are withheld while a data server may still serve an older version. Its
+  /// entry then has only the type and the file ID, with `rdattr_error` set. A client that does not
+  /// ask for `rdattr_error` would take such an entry for complete, so that client waits instead.
   func readdir(
     _ arguments: READDIR4args, _ context: inout Context, replyLimitBytes: Int,
     _ encoder: inout XDREncoder
@@ -52,7 +51,8 @@ extension MetadataOperations {
     ) { entry in
       var attributes = entry.attributes
       if isVersion, let file = attributes.filehandle, let change = attributes.change,
-        case let listable = listableChange(change, of: file, to: context.clientid),
+        case let listable = attributeProvider.reportableChange(
+          change, of: file, to: context.clientid),
         listable != change
       {
         fileids = nil
@@ -62,12 +62,8 @@ extension MetadataOperations {
           attributes = attributes.identity
           attributes.rdattrError = .NFS4ERR_DELAY
         } else {
-          do throws(Nfsstat4) {
-            attributes = try attributeProvider.latestAttributes(attributes, of: file, &context)
-          } catch {
-            failure = error
-            return false
-          }
+          failure = context.parking.park(until: .cleared(file.detached()))
+          return false
         }
       }
       if attributes.rdattrError == nil || attributes.rdattrError == .NFS4_OK {
@@ -104,19 +100,12 @@ extension MetadataOperations {
       return nil
     }
     let clientid = context.clientid
-    let (writerCount, writersEver, isLate) = withState {
-      (
-        $0.delegations.writerCount, $0.delegations.writersEver,
-        $0.index.clients.hasRecalled(clientid)
-      )
-    }
     // A client with a recalled delegation sees a different version than other clients do.
-    guard writerCount == 0, !isLate else { return nil }
+    guard !withState({ $0.index.clients.hasRecalled(clientid) }) else { return nil }
     return ListingCache.Question(
       directory: directory.handle.detached(), principal: context.caller.principal,
       cookie: arguments.cookie, mask: mask, dircount: arguments.dircount,
-      limitBytes: min(Int(arguments.maxcount), replyLimitBytes), version: version,
-      writersEver: writersEver)
+      limitBytes: min(Int(arguments.maxcount), replyLimitBytes), version: version)
   }
 
   private func replyFromCache(
@@ -128,15 +117,6 @@ extension MetadataOperations {
     else { return false }
     encoder.encoded(listing.bytes)
     return true
-  }
-
-  private func listableChange(
-    _ change: Changeid4, of file: NfsFh4, to clientid: Clientid4
-  ) -> Changeid4? {
-    guard withState({ $0.delegations.isClear(file, forReading: clientid, in: &$0.index) }) else {
-      return nil
-    }
-    return attributeProvider.reportableChange(change, of: file, to: clientid)
   }
 }
 

@@ -6,8 +6,7 @@ extension MetadataOperations {
     let object = try context.object()
     try requireRegular(object)
     let stateid = try context.resolve(arguments.stateid)
-    let (file, isSpecial, _) = try permissions.fileForIO(object, stateid, .read, context)
-    if isSpecial { try barrier.recallWriter(of: object, &context) }
+    let file = try permissions.fileForIO(object, stateid, .read, context).file
     let found = try fileSystem.seek(file, from: arguments.offset, to: arguments.what)
     return SeekRes4(eof: found.isEnd, offset: found.offset)
   }

@@ -2,7 +2,7 @@ import NFSSessions
 import NFSv4
 
 extension MetadataOperations {
-  /// WANT_DELEGATION (RFC 8881 §18.49). Grants a delegation without an OPEN. A delegation that
+  /// WANT_DELEGATION (RFC 8881 §18.49). Grants a read delegation without an OPEN. One that
   /// cannot be granted now is not offered later.
   func wantDelegation(
     _ arguments: WANT_DELEGATION4args, _ context: inout Context
@@ -33,48 +33,26 @@ extension MetadataOperations {
     case .NF4DIR: return .noneExt(.isDir)
     default: return .noneExt(isWriting ? .writeDelegNotSuppFtype : .notSuppFtype)
     }
-    guard try admission.admitDelegation(isWriting: isWriting, context) else {
+    guard !isWriting, try admission.admitDelegation(context) else {
       return .noneExt(.resource(serverWillSignalAvail: false))
     }
     let file = object.handle.detached()
     let clientid = context.clientid
-    if isWriting {
-      // A write delegation needs the file opened for writing. Check first, so that this recalls
-      // nothing.
-      let (hasOne, isClear) = withState {
-        (
-          $0.delegations.hasDelegation(file, clientid: clientid),
-          $0.delegations.isClear(file, for: clientid, in: $0.index)
-        )
-      }
-      if hasOne { return .noneExt(.notSuppUpgrade) }
-      guard isClear else { return .noneExt(.contention(serverWillPushDeleg: false)) }
-    }
     let openFile: FileSystem.OpenFile
     do throws(Nfsstat4) {
       openFile = try fileSystem.open(
-        object, access: isWriting ? .write : .read, ownerOverride: false, for: context.caller)
+        object, access: .read, ownerOverride: false, for: context.caller)
     } catch {
       // This operation defines no permission errors (RFC 8881 §15.2).
-      guard error == .NFS4ERR_ACCESS || error == .NFS4ERR_ROFS else { throw error }
+      guard error == .NFS4ERR_ACCESS else { throw error }
       return .noneExt(.resource(serverWillSignalAvail: false))
-    }
-    var changed = ChangeBarrier<FileSystem>.Change()
-    defer { barrier.endChange(of: changed) }
-    if isWriting {
-      switch try directories.beginChange(of: [object], context, check: { _ in }) {
-      case .begun(let logged): changed.logged = logged
-      case .blocked: return .noneExt(.contention(serverWillPushDeleg: false))
-      }
     }
     let version = try fileSystem.version(of: openFile)
     serverState.observe(version.change, of: file)
-    var request = DelegationRequest(arguments.want, isRequired: true)
-    let watched = isWriting ? nil : fileSystem.takeReadLease(on: openFile)
-    request.mayHave =
-      sessions.withTable { $0.hasBackchannel(clientid) } && (isWriting || watched != nil)
+    var request = DelegationRequest(arguments.want)
+    let watched = fileSystem.takeReadLease(on: openFile)
+    request.mayHave = sessions.withTable { $0.hasBackchannel(clientid) } && watched != nil
     let others = fileSystem.otherHandles(of: object)
-    request.isWriter = isWriting && others.isEmpty
     let wanted = request
     let call = CallID(context.ticket)
     let address = context.caller.address

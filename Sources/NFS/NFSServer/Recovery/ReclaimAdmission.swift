@@ -79,17 +79,11 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   ) throws(Nfsstat4) -> Bool {
     let client = try requestingClient(context.clientid)
     let key = client.key
-    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
-    let excludesReaders =
-      arguments.shareAccess & OPEN4.SHARE_ACCESS_WRITE != 0 || arguments.shareDeny != 0
-      || want == OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG
-    var isReclaimingWrites = false
-    if case .previous(.OPEN_DELEGATE_WRITE) = arguments.claim { isReclaimingWrites = true }
+    let denies = arguments.shareDeny != 0
+    let excludes = arguments.shareAccess & OPEN4.SHARE_ACCESS_WRITE != 0 || denies
     // Creating or truncating a file is a change.
-    var changes = excludesReaders
+    var changes = excludes
     if case .create = arguments.openhow { changes = true }
-    let excludes = excludesReaders || isReclaimingWrites
-    let denies = arguments.shareDeny != 0 || isReclaimingWrites
     var mayDelegate = true
     switch arguments.claim {
     case .previous where denies: try recovery.admit(.reclaimDenial, by: key)
@@ -168,10 +162,9 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     _ claimed: OpenDelegationType4, on object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> OpenDelegation4 {
     let client = try requestingClient(context.clientid)
-    let isWriting = claimed == .OPEN_DELEGATE_WRITE
-    try recovery.admit(isWriting ? .reclaimDenial : .reclaim, by: client.key)
+    try recovery.admit(.reclaim, by: client.key)
     guard object.type == .NF4REG else { throw .NFS4ERR_RECLAIM_BAD }
-    guard hold(client, excludes: isWriting ? .opens : .nothing) else { throw .NFS4ERR_DELAY }
+    guard hold(client, excludes: .nothing) else { throw .NFS4ERR_DELAY }
     let version = try fileSystem.version(of: try serverState.anyOpenFile(of: object, context))
     let file = object.handle.detached()
     let clientid = context.clientid
@@ -192,7 +185,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// Grants the delegation that a reclaim asks for, if any.
   ///
   /// If the file may have changed or the client cannot be called back, the delegation is granted
-  /// with the recall flag (RFC 8881 §10.2.1). The client then sends the writes, opens and locks
+  /// with the recall flag (RFC 8881 §10.2.1). The client then sends the opens and locks
   /// that it had kept to itself, returns the delegation and revalidates its cache. After a refusal,
   /// it would lose those locks.
   /// - Throws: NFS4ERR_RECLAIM_BAD if it cannot be granted.
@@ -203,33 +196,23 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     let held: DelegationState?
     switch claimed {
     case .OPEN_DELEGATE_NONE, .OPEN_DELEGATE_NONE_EXT: return .none
-    case .OPEN_DELEGATE_WRITE:
-      held = state.delegations.delegateWriting(
-        file, change: version.change, to: clientid, isOpening: true, for: .reclaim,
-        opens: state.opens, in: &state.index)
     case .OPEN_DELEGATE_READ, .OPEN_DELEGATE_READ_ATTRS_DELEG:
       held = state.delegations.delegate(
         file, change: version.change, to: clientid, for: .reclaim, in: &state.index)
-    // This type is never granted.
-    case .OPEN_DELEGATE_WRITE_ATTRS_DELEG: held = nil
+    // These types are never granted.
+    case .OPEN_DELEGATE_WRITE, .OPEN_DELEGATE_WRITE_ATTRS_DELEG: held = nil
     }
     guard let stateid = held?.stateid else { throw .NFS4ERR_RECLAIM_BAD }
     let isRecalled = !hasBackchannel || !recovery.isSeen(version.changedAt)
     if isRecalled { state.delegations.recallByReply(stateid.other, now: now(), in: &state.index) }
-    guard claimed == .OPEN_DELEGATE_WRITE else {
-      if !recovery.isSeen(version.changedAt) {
-        state.delegations.markUnverified(stateid.other)
-        // This is twice the longest lease.
-        unverifiedUntil.store(Int(now().sinceOrigin / .seconds(1)) + 7200, ordering: .relaxed)
-      }
-      var read = OpenReadDelegation4(stateid: stateid, recall: isRecalled, permissions: .everybody)
-      read.hasTimestamps = claimed == .OPEN_DELEGATE_READ_ATTRS_DELEG
-      return .read(read)
+    if !recovery.isSeen(version.changedAt) {
+      state.delegations.markUnverified(stateid.other)
+      // This is twice the longest lease.
+      unverifiedUntil.store(Int(now().sinceOrigin / .seconds(1)) + 7200, ordering: .relaxed)
     }
-    return .write(
-      OpenWriteDelegation4(
-        stateid: stateid, recall: isRecalled, spaceLimit: .filesize(NFS4.UINT64_MAX),
-        permissions: .everybody))
+    var read = OpenReadDelegation4(stateid: stateid, recall: isRecalled, permissions: .everybody)
+    read.hasTimestamps = claimed == .OPEN_DELEGATE_READ_ATTRS_DELEG
+    return .read(read)
   }
 
   /// Whether the client has reclaimed a delegation on the current file that may have changed.
@@ -288,7 +271,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     let client = try requestingClient(context.clientid)
     // No other client can reclaim a lock that conflicts with this client's delegation.
     let writes = ![.READ_LT, .READW_LT].contains(arguments.locktype)
-    let isCovered = withState { $0.delegations.covers(file, writing: writes, context.clientid) }
+    let isCovered =
+      !writes && withState { $0.delegations.hasDelegation(file, clientid: context.clientid) }
     if arguments.reclaim {
       try recovery.admit(isCovered ? .reclaim : .reclaimExclusion, by: client.key)
     } else if !isCovered || recovery.isGraceOver {
@@ -307,12 +291,12 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// Checks that a delegation may be granted, and writes the client's recovery record.
   /// - Returns: false if the record cannot be stored.
   /// - Throws: NFS4ERR_GRACE.
-  func admitDelegation(isWriting: Bool, _ context: Context) throws(Nfsstat4) -> Bool {
+  func admitDelegation(_ context: Context) throws(Nfsstat4) -> Bool {
     let client = try requestingClient(context.clientid)
-    try admitNew(isWriting ? .exclude : .share, by: client)
+    try admitNew(.share, by: client)
     // A filer's other clients could not recall it.
     if context.current.flatMap(fileSystem.revalidateTime) != nil { return false }
-    return hold(client, excludes: isWriting ? .opens : .nothing)
+    return hold(client, excludes: .nothing)
   }
 
   /// Checks that all state on a file can be recalled, so that the file may be changed.

@@ -3,7 +3,7 @@ import NFSv4
 import ONCRPC
 import Support
 
-/// A delegation of a file (RFC 8881 §10.4).
+/// A read delegation of a file (RFC 8881 §10.4).
 ///
 /// A recalled delegation is either returned or, after a lease period, revoked. A revoked stateid is
 /// remembered until FREE_STATEID.
@@ -13,8 +13,6 @@ public struct DelegationState: Sendable {
   public let file: NfsFh4
   /// The version that is delegated.
   public let change: Changeid4
-  /// Whether this is a write delegation.
-  public let isWriting: Bool
   /// When it was recalled; nil if it has not been.
   public internal(set) var recalled: Instant?
   /// Whether it was reclaimed for reading although the holder may have cached another version.
@@ -30,31 +28,9 @@ public struct DelegationState: Sendable {
 public enum DelegationPurpose: Sendable {
   /// A client would benefit from one. All limits apply.
   case new
-  /// A client held it before the server restarted, and may have cached writes under it.
+  /// A client held it before the server restarted, and may have opens and locks under it.
   case reclaim
   /// A data server needs it for a grant. The limits on grants bound these delegations, and they
   /// share their descriptors with the reader's open or delegation.
   case dataServer
-}
-
-/// The state of CB_GETATTR to the holder of a write delegation (RFC 8881 §10.4.3).
-struct WriterCheckResult: Sendable {
-  /// When the pending CB_GETATTR was sent.
-  var asked: Instant?
-  var replied: Instant?
-  var size: UInt64 = 0
-  /// Whether the holder has modified the file since it got the delegation.
-  var isModified = false
-  /// How many times the modification was reported to other clients.
-  var reportCount: UInt64 = 0
-}
-
-/// What another client's GETATTR should report for a file that may have a write delegation.
-public enum WriterView: Sendable {
-  /// Report the file system's attributes.
-  case asStored
-  /// Report this size, and add `changeOffset` to the change attribute.
-  case modified(size: UInt64, changeOffset: UInt64)
-  /// The holder is being asked. Retry later.
-  case wait([MetadataDirective])
 }

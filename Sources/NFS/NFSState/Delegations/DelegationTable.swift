@@ -10,8 +10,6 @@ struct FileDelegations<OpenFile: Sendable>: Sendable {
   fileprivate(set) var recalledCount = 0
   /// The version of the read delegations that are not recalled.
   fileprivate(set) var change: Changeid4?
-  /// The write delegation, which excludes all other delegations.
-  fileprivate(set) var writer: StateidOther?
   /// Keeps the file alive while it is delegated, even if it is unlinked. A holder may have opened
   /// it locally, and needs a valid filehandle to return the delegation.
   fileprivate(set) var kept: OpenFile?
@@ -19,8 +17,6 @@ struct FileDelegations<OpenFile: Sendable>: Sendable {
   fileprivate(set) var isWatched = false
   /// The open file that serves READs under any read delegation of this file.
   fileprivate(set) var reader: OpenFile?
-  /// The open file for writes under the write delegation that have no open of their own.
-  fileprivate(set) var written: (openFile: OpenFile, opener: RPCPrincipal)?
 }
 
 /// The part of a client's record that `DelegationTable` maintains.
@@ -35,23 +31,13 @@ struct ClientDelegations: Sendable {
   fileprivate var evictionOrder = EvictionQueue()
 }
 
-/// The read and write delegations of clients and data servers (RFC 8881 §10.4).
+/// The read delegations of clients and data servers (RFC 8881 §10.4).
 public struct DelegationTable<OpenFile: Sendable>: Sendable {
-  /// How long the holder of a write delegation has to reply to CB_GETATTR before the delegation is
-  /// recalled.
-  private static var writerTimeout: Duration { .seconds(1) }
-
   private var delegations = ShardedDictionary<StateidOther, DelegationState>()
   private var delegationByKey = ShardedDictionary<ClientFile, StateidOther>()
   /// Recalled state that has not been returned, so that finding overdue recalls needs no full scan.
   private var recalledDelegations: Set<StateidOther> = []
-  /// The CB_GETATTR state of each write delegation.
-  private var writerChecks: [StateidOther: WriterCheckResult] = [:]
   private var watched = WatchQueue()
-  /// The number of write delegations outstanding, and the number ever granted.
-  public private(set) var writerCount = 0
-  /// The number of write delegations granted since the start.
-  public private(set) var writersEver = 0
   /// Files on which any client or data server holds a delegation.
   public private(set) var fileCount = 0
 
@@ -59,7 +45,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   public var count: Int { delegations.count }
   var recalledCount: Int { recalledDelegations.count }
   var watchedCount: Int { watched.count }
-  var isEmpty: Bool { delegations.isEmpty && writerChecks.isEmpty && fileCount == 0 }
+  var isEmpty: Bool { delegations.isEmpty && fileCount == 0 }
 
   /// Whether any recalled delegation has not been returned. Its client may not know of the recall
   /// yet, and would keep using its cache after a restart.
@@ -100,7 +86,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     of file: NfsFh4, to clientid: Clientid4, in index: StateIndex<OpenFile>
   ) -> Changeid4? {
     guard let other = delegationByKey[ClientFile(clientid: clientid, file: file)],
-      let held = delegations[other], !held.isWriting,
+      let held = delegations[other],
       index.clients[clientid]?.registration.hasServed != true
     else { return nil }
     return held.change
@@ -117,21 +103,12 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       .isUnverified == true
   }
 
-  /// Whether a client has a delegation that lets it lock a file for reading or writing by itself.
-  public func covers(_ file: NfsFh4, writing: Bool, _ clientid: Clientid4) -> Bool {
-    let held = delegationByKey[ClientFile(clientid: clientid, file: file)].flatMap {
-      delegations[$0]
-    }
-    return held.map { $0.isWriting || !writing } ?? false
-  }
-
   /// Whether a client already has the rights that an open under its delegation would give it.
   public func mayOpen(
     under delegation: StateidOther, access: UInt32, deny: UInt32, _ clientid: Clientid4,
     opens: OpenTable<OpenFile>, in index: StateIndex<OpenFile>
   ) -> Bool {
     guard let held = delegations[delegation], held.clientid == clientid else { return false }
-    if held.isWriting, deny == 0 { return true }
     return (index.files[held.file]?.opens.ids ?? []).contains { other in
       guard let open = opens[other], open.clientid == clientid else { return false }
       return open.access & access == access && open.deny & deny == deny
@@ -173,39 +150,12 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     }
     guard index.files[file]?.delegations.change ?? change == change else { return nil }
     guard admitsDelegation(on: file, to: clientid, for: purpose, in: &index) else { return nil }
-    let delegation = add(file, change: change, to: clientid, isWriting: false, in: &index)
+    let delegation = add(file, change: change, to: clientid, in: &index)
     index.files.update(file) {
       $0.delegations.change = change
       $0.beginServing(change)
     }
     return delegation
-  }
-
-  /// Grants a write delegation if no other client has the file open (RFC 8881 §10.4.2). No other
-  /// client can use the file until it is returned.
-  /// - Parameter isOpening: whether the client's own OPEN is in progress and has no conflicts.
-  /// - Returns: nil if others use the file or wait for it, the client holds a read delegation, or
-  ///   it has too many delegations.
-  public mutating func delegateWriting(
-    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, isOpening: Bool,
-    for purpose: DelegationPurpose = .new, opens: OpenTable<OpenFile>,
-    in index: inout StateIndex<OpenFile>
-  ) -> DelegationState? {
-    if let state = index.files[file] {
-      if let owned = state.delegations.writer.flatMap({ delegations[$0] }),
-        owned.clientid == clientid
-      {
-        return owned
-      }
-      guard state.delegations.ids.isEmpty, state.layouts.ids.isEmpty, state.grants.ids.isEmpty,
-        state.grants.revocations.isEmpty, state.awaited == nil,
-        state.changeCount <= (isOpening ? 1 : 0),
-        state.opens.idleCount == 0 || purpose == .reclaim,
-        state.opens.ids.allSatisfy({ opens[$0]?.clientid == clientid })
-      else { return nil }
-    }
-    guard admitsDelegation(on: file, to: clientid, for: purpose, in: &index) else { return nil }
-    return add(file, change: change, to: clientid, isWriting: true, in: &index)
   }
 
   private func admitsDelegation(
@@ -235,12 +185,11 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   }
 
   private mutating func add(
-    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, isWriting: Bool,
+    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4,
     in index: inout StateIndex<OpenFile>
   ) -> DelegationState {
     let delegation = DelegationState(
-      stateid: index.newStateid(.delegation), clientid: clientid, file: file, change: change,
-      isWriting: isWriting)
+      stateid: index.newStateid(.delegation), clientid: clientid, file: file, change: change)
     let other = delegation.stateid.other
     delegations[other] = delegation
     delegationByKey[ClientFile(clientid: clientid, file: file)] = other
@@ -249,14 +198,8 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     index.files.update(file) {
       isFirst = $0.delegations.ids.isEmpty
       $0.delegations.ids.insert(other)
-      if isWriting { $0.delegations.writer = other }
     }
     if isFirst { fileCount += 1 }
-    if isWriting {
-      writerCount += 1
-      writersEver += 1
-      index.clients[creating: clientid].exclusionCount += 1
-    }
     index.clients.update(clientid) {
       $0.delegations.ids.insert(other)
       $0.delegations.evictionOrder.append(other, held: $0.delegations.ids)
@@ -319,20 +262,6 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     index.files.update(file) { $0.delegations.reader = $0.delegations.reader ?? openFile }
   }
 
-  /// Keeps a file open until its write delegation ends, when the holder writes without an open.
-  /// Only then is a COMMIT certain to see writeback errors.
-  /// - Returns: false if such a file is already kept or the stateid is not the delegation's.
-  public func keepWritten(
-    _ openFile: OpenFile, of file: NfsFh4, by opener: RPCPrincipal, under stateid: Stateid4,
-    in index: inout StateIndex<OpenFile>
-  ) -> Bool {
-    guard let state = index.files[file], state.delegations.writer == stateid.other,
-      state.delegations.written == nil
-    else { return false }
-    index.files[file]?.delegations.written = (openFile, opener)
-    return true
-  }
-
   // MARK: Conflicts
 
   /// Whether no other holder's delegation or pending revocation blocks a change by this client.
@@ -353,16 +282,6 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       guard let holder = delegations[other]?.clientid else { return false }
       return holder != clientid && index.clients[holder]?.registration.id == nil
     }
-  }
-
-  /// Whether no other client may have cached writes of the file.
-  public func isClear(
-    _ file: NfsFh4, forReading clientid: Clientid4, in index: inout StateIndex<OpenFile>
-  ) -> Bool {
-    guard let writer = index.files.change(file, { $0.delegations.writer }) ?? nil else {
-      return true
-    }
-    return delegations[writer]?.clientid == clientid
   }
 
   /// Whether no other client or data server can read the file without asking the MDS.
@@ -403,52 +322,6 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     index.events.cleared.append(file)
   }
 
-  /// Returns what to report to a client that requests a file's attributes.
-  /// - Parameter since: when the request arrived. The holder's reply must not be older.
-  public mutating func viewOfWriter(
-    _ file: NfsFh4, for clientid: Clientid4, since: Instant, now: Instant,
-    in index: inout StateIndex<OpenFile>
-  ) -> WriterView {
-    guard let other = index.files[file]?.delegations.writer, let held = delegations[other],
-      held.clientid != clientid
-    else { return .asStored }
-    var check = writerChecks[other] ?? WriterCheckResult()
-    if let replied = check.replied, replied >= since {
-      guard check.isModified else { return .asStored }
-      // Report a new value each time, because the holder may write between any two requests.
-      check.reportCount += 1
-      writerChecks[other] = check
-      return .modified(size: check.size, changeOffset: check.reportCount)
-    }
-    guard let asked = check.asked else {
-      check.asked = now
-      writerChecks[other] = check
-      return .wait([.queryWriter(held)])
-    }
-    return .wait(now - asked > Self.writerTimeout ? recall(other, now: now, in: &index) : [])
-  }
-
-  /// Records the result of a CB_GETATTR.
-  /// - Parameter attributes: the reply; nil if the callback failed, which recalls the delegation.
-  public mutating func recordWriterReply(
-    _ stateid: Stateid4, _ attributes: FileAttributes?, now: Instant,
-    in index: inout StateIndex<OpenFile>
-  ) -> [MetadataDirective] {
-    let other = stateid.other
-    guard let held = delegations[other], held.isWriting else { return [] }
-    guard let change = attributes?.change, let size = attributes?.size else {
-      return recall(other, now: now, in: &index)
-    }
-    var check = writerChecks[other] ?? WriterCheckResult()
-    check.asked = nil
-    check.replied = now
-    check.size = size
-    check.isModified = change != held.change
-    writerChecks[other] = check
-    index.events.cleared.append(held.file)
-    return []
-  }
-
   // MARK: Recalls
 
   /// Recalls a delegation, unless it has been recalled already.
@@ -472,17 +345,6 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     _ other: StateidOther, now: Instant, in index: inout StateIndex<OpenFile>
   ) {
     _ = recall(other, now: now, in: &index)
-  }
-
-  /// Recalls another client's write delegation before a client reads a file.
-  /// - Returns: whether there is no such delegation. Otherwise retry as for `beginChange`.
-  public mutating func recallWriter(
-    _ file: NfsFh4, for clientid: Clientid4, now: Instant, in index: inout StateIndex<OpenFile>
-  ) -> (isReady: Bool, directives: [MetadataDirective]) {
-    guard let writer = index.files[file]?.delegations.writer, let held = delegations[writer],
-      held.clientid != clientid
-    else { return (true, []) }
-    return (false, recall(writer, now: now, in: &index))
   }
 
   /// Recalls the delegations of other clients for an idle open. Data servers keep theirs.
@@ -565,23 +427,21 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     overdue(now: now, lease: lease).reduce(into: []) { $0.insert($1.clientid) }
   }
 
-  /// Returns the clients with a recalled delegation or a write delegation on a file.
+  /// Returns the clients with a recalled delegation on a file.
   public func awaitedHolders(of file: NfsFh4, in index: StateIndex<OpenFile>) -> [Clientid4] {
     let all = (index.files[file]?.delegations.ids ?? []).compactMap { delegations[$0] }
-    return all.filter { $0.recalled != nil || $0.isWriting }.map(\.clientid)
+    return all.filter { $0.recalled != nil }.map(\.clientid)
   }
 
   // MARK: Removal
 
   /// Removes a delegation without notifying its holder.
   public mutating func remove(_ other: StateidOther, in index: inout StateIndex<OpenFile>) {
-    writerChecks[other] = nil
     guard let delegation = delegations.removeValue(forKey: other) else { return }
     recalledDelegations.remove(other)
     delegationByKey[ClientFile(clientid: delegation.clientid, file: delegation.file)] = nil
     var kept: OpenFile?
     var reader: OpenFile?
-    var written: OpenFile?
     var isLast = false
     index.files.update(delegation.file) {
       $0.delegations.ids.remove(other)
@@ -592,29 +452,17 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
         $0.delegations.kept = nil
         $0.delegations.isWatched = false
       }
-      if delegation.isWriting {
-        $0.delegations.writer = nil
-        written = $0.delegations.written?.openFile
-        $0.delegations.written = nil
-      }
       if delegation.recalled != nil { $0.delegations.recalledCount -= 1 }
       if $0.delegations.recalledCount == $0.delegations.ids.count { $0.delegations.change = nil }
     }
     if isLast { fileCount -= 1 }
     if let kept { index.events.closed.append(kept) }
     if let reader { index.events.closed.append(reader) }
-    if let written { index.events.closed.append(written) }
     index.clients.change(delegation.clientid) {
       $0.delegations.ids.remove(other)
       if delegation.recalled != nil { $0.delegations.recalledCount -= 1 }
     }
     index.clients.chargeRecallable(-1, to: delegation.clientid)
-    // Readers may be waiting for a write delegation even if no change is pending.
-    if delegation.isWriting {
-      writerCount -= 1
-      index.clients[delegation.clientid]?.exclusionCount -= 1
-      index.events.cleared.append(delegation.file)
-    }
     recordIfClear(delegation.file, in: &index)
   }
 

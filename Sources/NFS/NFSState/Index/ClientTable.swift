@@ -14,8 +14,7 @@ struct ClientState: Sendable {
   var grants = ClientGrants()
   var devices = ClientDevices()
   var registration = ClientRegistration()
-  /// The number of the client's opens for writing or with deny bits, write delegations and locked
-  /// ranges.
+  /// The number of the client's opens for writing or with deny bits, and of its locked ranges.
   var exclusionCount = 0
 }
 

@@ -100,7 +100,7 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
     guard let state = files[file] else { return false }
     return state.opens.shares.writers > 0 || state.opens.shares.readDeniers > 0
       || state.delegations.recalledCount > 0
-      || state.changeCount > 0 || state.awaited != nil || state.delegations.writer != nil
+      || state.changeCount > 0 || state.awaited != nil
   }
 
   /// Whether peers may not start to serve the file now. Unlike `isClosedToReaders`, this disregards
@@ -109,7 +109,7 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
     guard let state = files[file] else { return false }
     return state.opens.shares.writers > state.opens.idleCount || state.opens.shares.readDeniers > 0
       || state.delegations.recalledCount > 0 && state.awaited == nil
-      || state.changeCount > 0 || state.isChangeAwaited || state.delegations.writer != nil
+      || state.changeCount > 0 || state.isChangeAwaited
   }
 
   /// Whether a data server has a grant on a file, or has yet to acknowledge its revocation.
@@ -123,11 +123,6 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
   public func isClearForIdleOpen(_ file: NfsFh4) -> Bool {
     guard let state = files[file], state.awaited != nil else { return false }
     return !state.isChangeAwaited && !state.isReportPending && state.delegations.recalledCount == 0
-  }
-
-  /// Whether any client has a write delegation on a file.
-  public func isDelegatedForWriting(_ file: NfsFh4) -> Bool {
-    files[file]?.delegations.writer != nil
   }
 
   /// Whether a file is delegated but has no reference from `keep` yet.

@@ -103,25 +103,10 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     index.clients.change(clientid) { $0.opens.idleCount > 0 } ?? false
   }
 
-  func anyOpen(
-    of clientid: Clientid4, file: NfsFh4, access: UInt32, in index: StateIndex<OpenFile>
-  ) -> OpenState<OpenFile>? {
-    for other in index.files[file]?.opens.ids ?? [] {
-      if let open = opens[other], open.clientid == clientid, open.access & access != 0,
-        !open.isIdle
-      {
-        return open
-      }
-    }
-    return nil
-  }
-
-  /// Returns an existing open of a file. In order of preference: the one used for writes under a
-  /// delegation, the client's own (for writing if possible), or any other.
+  /// Returns an existing open of a file: the client's own (for writing if possible), or any other.
   public func anyOpenFile(
     of file: NfsFh4, for clientid: Clientid4, in index: StateIndex<OpenFile>
   ) -> OpenFile? {
-    if let written = index.files[file]?.delegations.written { return written.openFile }
     guard let all = index.files[file]?.opens.ids, let any = all.first else { return nil }
     var found = opens[any]
     // Search the smaller set: the file's opens or the client's.
@@ -147,7 +132,7 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
   public func openFiles(of file: NfsFh4, in index: StateIndex<OpenFile>) -> [OpenFile] {
     guard let state = index.files[file] else { return [] }
     return state.opens.ids.compactMap { opens[$0]?.openFile }
-      + [state.delegations.kept, state.delegations.written?.openFile].compactMap { $0 }
+      + [state.delegations.kept].compactMap { $0 }
   }
 
   // MARK: Transitions

@@ -17,7 +17,7 @@ public struct GracePeriod: Sendable {
     case reclaim
     /// A reclaim of state that excludes readers: a byte-range lock or an open for writing.
     case reclaimExclusion
-    /// A reclaim of state that conflicts even with `read`: a deny mode or a write delegation.
+    /// A reclaim of state that conflicts even with `read`: a deny mode.
     case reclaimDenial
     /// A new open for reading without a deny mode, or a READ without an open.
     case read
@@ -49,7 +49,7 @@ public struct GracePeriod: Sendable {
   private(set) var privilegedNames: Set<[UInt8]>
   /// The number of pending clients that may hold state that excludes readers.
   private var excluders = 0
-  /// The number of pending clients that may hold a deny mode or a write delegation.
+  /// The number of pending clients that may hold a deny mode.
   private var deniers = 0
   /// The number of pending clients that may cache a file on which another one has an idle open.
   private var cachers = 0
@@ -185,7 +185,7 @@ public struct GracePeriod: Sendable {
 extension ReclaimRecord {
   /// Whether the client may reclaim state that excludes readers.
   fileprivate var mayExclude: Bool { excludesReaders && !isRevoked }
-  /// Whether the client may reclaim a deny mode or a write delegation.
+  /// Whether the client may reclaim a deny mode.
   fileprivate var mayDeny: Bool { excludes == .opens && !isRevoked }
   /// Whether the client is a peer, or may not know that it has lost a delegation.
   fileprivate var mayCache: Bool { isPeer || isRevoked }

@@ -17,7 +17,7 @@ public struct ReclaimRecord: Hashable, Sendable {
     /// An idle open for writing. Peers of the previous run may still serve its file, so the client
     /// may not write under a reclaimed open until they have returned.
     case firstWrite
-    /// A deny mode or a write delegation: others may not even open the file for reading.
+    /// A deny mode: others may not even open the file for reading.
     case opens
   }
 

@@ -37,8 +37,6 @@ public struct ExportDefinition: Sendable {
   public var requiresKerberos: Bool { !flavors.contains(.sys) }
   /// Whether supplementary groups come from this host's user database instead of the request.
   public var managesGroups = false
-  /// Whether clients that state no preference get write delegations.
-  public var delegatesWriting = false
   /// Whether reads by clients update the atime as the `relatime` mount option does.
   public var updatesAccessTimes = false
   /// For how long peers answer from what the server has last seen on a remote file system.

@@ -136,12 +136,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
 
   var dataLossCount: UInt32 { storage.lossCount }
 
-  var currentTime: Nfstime4 {
-    let now = HostClock.realtimeNanoseconds
-    return Nfstime4(
-      seconds: now / 1_000_000_000, nseconds: UInt32(truncatingIfNeeded: now % 1_000_000_000))
-  }
-
   func allocate(_ file: PosixFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     guard let writing = file.writing else { throw .NFS4ERR_OPENMODE }
     guard count > 0 else { throw .NFS4ERR_INVAL }

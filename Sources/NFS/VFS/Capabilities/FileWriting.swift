@@ -75,9 +75,6 @@ public protocol FileWriting<Object, OpenFile>: FileSystemTypes {
   /// writeback error only once, so any call that sees one updates the counter before it returns.
   /// Errors unrelated to stored data do not change it.
   var dataLossCount: UInt32 { get }
-
-  /// The modification time that a file would get if it were written now.
-  var currentTime: Nfstime4 { get }
 }
 
 extension FileWriting {

@@ -184,15 +184,6 @@ import Testing
     #expect(try bench.sync().entries.isEmpty)
   }
 
-  @Test("a write delegation is not granted on a file that peers describe")
-  func writeDelegation() throws {
-    let bench = try Bench()
-    try bench.distribute()
-    let arguments = WANT_DELEGATION4args(want: OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG, claim: .fh)
-    let result = try bench.writer.run(WANT_DELEGATION.self, arguments, on: bench.file)
-    #expect(result == .noneExt(.contention(serverWillPushDeleg: false)))
-  }
-
   @Test("a dropped peer delays changes until its lease ends, even across a restart")
   func dropped() throws {
     let bench = try Bench()

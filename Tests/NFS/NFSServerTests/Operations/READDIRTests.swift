@@ -103,11 +103,6 @@ import Testing
     #expect(try size(client) == 11)
     grow()
     #expect(try size(client) == 12)
-    server.tree.listing.withLock { $0.changed = [] }
-    // The holder of a write delegation may have changed the file without telling the server.
-    server.tree.delegatesUnasked.withLock { $0 = true }
-    _ = try other.open(file, access: 3)
-    #expect(status { _ = try size(client) } == .NFS4ERR_DELAY)
   }
 
   @Test("entries carry the requested attributes, including server-wide ones")

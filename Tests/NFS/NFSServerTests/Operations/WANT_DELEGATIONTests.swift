@@ -12,7 +12,6 @@ import Testing
 /// | NFS4ERR_NO_GRACE, _RECLAIM_BAD | a failed reclaim (see `RestartTests`) |
 /// | NFS4ERR_NOFILEHANDLE, _STALE | a bad filehandle |
 /// | WND4_IS_DIR, _NOT_SUPP_FTYPE, _WRITE_DELEG_NOT_SUPP_FTYPE | not a regular file |
-/// | WND4_NOT_SUPP_UPGRADE, _DOWNGRADE | the client holds the other type of delegation |
 /// | WND4_CANCELLED | the client cancelled its request |
 /// | WND4_CONTENTION | other clients are using the file |
 /// | WND4_RESOURCE | no backchannel; already held; the file is still changing |
@@ -62,7 +61,7 @@ import Testing
     Issue.record("no delegation")
   }
 
-  @Test("a read delegation is granted, and a write delegation if nothing conflicts")
+  @Test("a read delegation is granted if nothing conflicts, and a write delegation never")
   func granted() throws {
     let other = try TestClient(server, "other")
     // The access bits are ignored.
@@ -71,20 +70,10 @@ import Testing
       return
     }
     #expect(try want(0x100) == .noneExt(.resource(serverWillSignalAvail: false)))
-    #expect(try want(0x200) == .noneExt(.notSuppUpgrade))
-    #expect(
-      try want(0x200, file, .fh, other) == .noneExt(.contention(serverWillPushDeleg: false)))
     let another = server.tree.add("another", mode: 0o666)
-    guard case .write(let held) = try want(0x1_0200, another) else {
-      Issue.record("no write delegation")
-      return
-    }
-    #expect(try want(0x100, another) == .noneExt(.notSuppDowngrade))
-    #expect(status { try other.open(another) } == .NFS4ERR_DELAY)
-    try client.giveBack(another, held.stateid)
-    try other.open(another, access: 0x401)
-    #expect(
-      try want(0x200, another) == .noneExt(.contention(serverWillPushDeleg: false)))
+    #expect(try want(0x1_0200, another) == .noneExt(.resource(serverWillSignalAvail: false)))
+    try other.open(another, access: 2)
+    #expect(try want(0x100, another) == .noneExt(.contention(serverWillPushDeleg: false)))
   }
 
   @Test("a client without a backchannel gets no delegation")

@@ -9,9 +9,7 @@ import Testing
 @Suite struct GraceAfterReleaseTests {
   /// State that readers must wait for while it can be reclaimed.
   enum Exclusion: CaseIterable {
-    case writeOpen, upgradedOpen, denial, lock, writeDelegation, anyDelegation
-
-    var deniesOpens: Bool { [.denial, .writeDelegation, .anyDelegation].contains(self) }
+    case writeOpen, upgradedOpen, denial, lock
   }
 
   /// What a new client's open for reading gets.
@@ -56,14 +54,6 @@ import Testing
       let open = try client.open(file, access: noDelegation | 1).stateid
       let lock = try client.lock(file, under: open, .READ_LT)
       return { _ = try client.unlock(file, lock) }
-    case .writeDelegation, .anyDelegation:
-      let want =
-        exclusion == .anyDelegation
-        ? OPEN4.SHARE_ACCESS_WANT_ANY_DELEG : OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG
-      let opened = try client.open(file, access: want | 3)
-      guard case .write(let held) = opened.delegation else { throw Nfsstat4.NFS4ERR_SERVERFAULT }
-      _ = try client.close(file, opened.stateid)
-      return { try client.giveBack(file, held.stateid) }
     }
   }
 
@@ -89,7 +79,7 @@ import Testing
       maintain(server)
       if isReleased { try release() }
       maintain(server)
-      let held: Outcome = exclusion.deniesOpens ? .grace : .openOnly
+      let held: Outcome = exclusion == .denial ? .grace : .openOnly
       #expect(try test.readAfterRestart() == (isReleased ? .delegation : held))
     }
   }

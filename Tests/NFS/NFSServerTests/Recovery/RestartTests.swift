@@ -195,51 +195,6 @@ import Testing
     #expect(status { try client.lock(same, under: open.stateid, .READ_LT) } == .NFS4ERR_GRACE)
   }
 
-  /// Restarts the server while a client holds a write delegation, and reclaims it.
-  private func reclaimWriting(
-    seenChanges: UInt64
-  ) throws -> (TestServer, MemoryTree.Object, TestClient, OpenWriteDelegation4) {
-    let (before, file) = start()
-    let first = try TestClient(before)
-    before.tree.change(file) { $0.mode = 0o666 }
-    guard case .write = try first.open(file, access: 0x203).delegation else {
-      throw Nfsstat4.NFS4ERR_SERVERFAULT
-    }
-    let (server, same) = start(seenChanges: seenChanges)
-    server.tree.change(same) { $0.mode = 0o666 }
-    let client = try TestClient(server)
-    let claim = OpenClaim4.previous(.OPEN_DELEGATE_WRITE)
-    guard case .write(let held) = try client.open(same, access: 3, claim: claim).delegation else {
-      throw Nfsstat4.NFS4ERR_RECLAIM_BAD
-    }
-    // Another owner of the same client reclaims the same delegation.
-    let second = try client.open(same, owner: "second", access: 1, claim: claim).delegation
-    #expect(second == .write(held))
-    try client.completeReclaim()
-    return (server, same, client, held)
-  }
-
-  @Test("a client reclaims its write delegation, and others wait until it is returned")
-  func reclaimWriteDelegation() throws {
-    let (server, file, client, held) = try reclaimWriting(seenChanges: .max)
-    #expect(!held.recall)
-    let other = try TestClient(server, "other")
-    #expect(status { try other.open(file) } == .NFS4ERR_DELAY)
-    #expect(server.directives().map(\.kind) == ["delegation"])
-    try client.giveBack(file, held.stateid)
-    #expect(status { try other.open(file) } == .NFS4_OK)
-  }
-
-  @Test("a write delegation on a possibly changed file is reclaimed as already recalled")
-  func reclaimRecalled() throws {
-    let (server, file, client, held) = try reclaimWriting(seenChanges: 0)
-    #expect(held.recall)
-    #expect(server.directives().isEmpty)
-    try client.write(file, held.stateid)
-    try client.giveBack(file, held.stateid)
-    #expect(server.operations.withState { $0.delegations.count } == 0)
-  }
-
   @Test("a reclaim that conflicts with another gets RECLAIM_CONFLICT and leaves no state")
   func conflict() throws {
     let (before, file) = start()

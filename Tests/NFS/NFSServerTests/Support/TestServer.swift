@@ -188,7 +188,6 @@ extension MetadataDirective {
     case .revokeGrants(let revocation): revocation.stateids == nil ? "all grants" : "grants"
     case .recallDelegation: "delegation"
     case .notifyLock: "notice"
-    case .queryWriter: "ask"
     case .forgetDevices: "devices"
     case .announceDirectories: "directories"
     }

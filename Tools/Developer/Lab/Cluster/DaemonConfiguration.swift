@@ -128,8 +128,6 @@ public struct Export: Sendable {
   public var isSecure = true
   /// `sec`; empty for the default.
   public var flavors: [String] = []
-  /// `write_delegations`
-  public var delegatesWriting = false
   /// `serve.metadata`
   public var servesMetadata: Bool
   /// `serve.private`
@@ -156,7 +154,6 @@ public struct Export: Sendable {
       let values: Values = [
         "path": path, "pseudo": pseudo, "access": isWritable ? "rw" : "ro", "clients": clients,
         "squash": squash.rawValue, "secure": flag(isSecure, true), "sec": flavors.unlessEmpty,
-        "write_delegations": flag(delegatesWriting, false),
         "serve.metadata": flag(servesMetadata, false), "serve.private": flag(servesPrivate, false),
       ]
       return try makeMapping(values, overrides)

@@ -161,7 +161,7 @@ final class CoherenceClient: CoherenceParty {
       session.perform(
         DELEGRETURN.self, DELEGRETURN4args(delegStateid: recalled.stateid), on: recalled.file)
       return .NFS4_OK
-    case .queryWriter, .notifyLock, .forgetDevices, .announceDirectories,
+    case .notifyLock, .forgetDevices, .announceDirectories,
       .revokeGrants:
       return .NFS4ERR_NOTSUPP
     }

@@ -182,7 +182,7 @@ final class CoherencePeer: CoherenceParty {
         DELEGRETURN.self, DELEGRETURN4args(delegStateid: delegation.stateid), on: delegation.file)
       return .NFS4_OK
     case .recallLayout: return .NFS4ERR_NOMATCHING_LAYOUT
-    case .queryWriter, .notifyLock, .forgetDevices, .announceDirectories:
+    case .notifyLock, .forgetDevices, .announceDirectories:
       return .NFS4ERR_NOTSUPP
     }
   }

@@ -267,7 +267,6 @@ extension MetadataDirective {
     switch self {
     case .recallLayout(let layout): layout.clientid
     case .recallDelegation(let delegation): delegation.clientid
-    case .queryWriter(let delegation): delegation.clientid
     case .revokeGrants(let revocation): revocation.server
     case .notifyLock(let notice): notice.clientid
     case .forgetDevices(let notice): notice.clientid
@@ -281,7 +280,6 @@ extension MetadataDirective {
     case .recallLayout(let layout): (0, layout.stateid.other.high, 0)
     case .revokeGrants(let revocation): (1, revocation.server, revocation.reader)
     case .recallDelegation(let delegation): (2, delegation.stateid.other.high, 0)
-    case .queryWriter(let delegation): (3, delegation.stateid.other.high, 0)
     case .notifyLock(let notice): (4, notice.clientid, 0)
     case .forgetDevices(let notice): (6, notice.clientid, 0)
     case .announceDirectories(let peer): (7, peer, 0)
