@@ -128,6 +128,40 @@ import VFS
     #expect(acl.mask == 4)
   }
 
+  @Test("a default ACL takes only its missing entries from the access ACL")
+  func completedDefault() throws {
+    let access = PosixACL(mode: 0o755).aces(isDirectory: true)
+    let modes: [String: UInt32] = [
+      "4000": 0o755, "OWNER@": 0o455, "GROUP@": 0o745, "EVERYONE@": 0o754,
+    ]
+    for (who, mode) in modes {
+      let added = ace(who, 4, flag: ACE4.FILE_INHERIT_ACE | ACE4.DIRECTORY_INHERIT_ACE)
+      var inherited = try PosixACL.translate([added] + access, isDirectory: true).inherited
+      inherited?.users = []
+      inherited?.mask = nil
+      #expect(inherited == PosixACL(mode: mode), "\(who)")
+    }
+  }
+
+  @Test("denying what is already allowed takes nothing from the owner")
+  func lateDenial() throws {
+    for (who, flag) in [("1000", 0), ("GROUP@", 0), ("2000", ACE4.IDENTIFIER_GROUP)] {
+      let aces = [ace(who, 4, flag: flag), ace(who, 5, deny: true, flag: flag), ace("OWNER@", 7)]
+      #expect(try PosixACL.translate(aces, isDirectory: false).access.owner == 6)
+    }
+  }
+
+  @Test("entries are listed with the order and flags of the kernel's server")
+  func listing() {
+    let listed = Self.sample.aces(isDirectory: false).map {
+      let type = $0.type == ACE4.ACCESS_DENIED_ACE_TYPE ? "D" : "A"
+      return "\(type):\($0.flag == 0 ? "" : "g"):\(String(decoding: $0.who, as: UTF8.self))"
+    }
+    #expect(
+      listed.joined(separator: " ")
+        == "D::OWNER@ A::OWNER@ D::1000 A::1000 A::GROUP@ A:g:2000 A::EVERYONE@")
+  }
+
   @Test("translating an NFSv4 ACL to POSIX never grants additional permissions")
   func neverMore() throws {
     var random = SplitMix64(seed: 42)

@@ -6,7 +6,8 @@ import NFSv4
 /// NFSv4 evaluates entries in order until every permission is decided. Each POSIX entry therefore
 /// becomes an ALLOW entry and, if a later entry would grant more, a DENY entry for the rest. All
 /// groups' ALLOW entries precede their DENY entries, because one matching group is enough. A
-/// default ACL becomes inherit-only entries.
+/// default ACL becomes inherit-only entries. The order and flags are those of the kernel's server,
+/// because scripts remove entries by position or by their text.
 ///
 ///     read     READ_DATA
 ///     write    WRITE_DATA, APPEND_DATA, and DELETE_CHILD for directories
@@ -62,22 +63,23 @@ extension PosixACL {
     }
     let ofGroups = groups.reduce(effective(group)) { $0 | effective($1.rights) } | other
     let ofAll = users.reduce(ofGroups) { $0 | effective($1.rights) }
-    allow("OWNER@", owner, more: Self.owners)
     deny("OWNER@", ofAll & ~owner)
+    allow("OWNER@", owner, more: Self.owners)
     for user in users {
-      allow("\(user.id)", effective(user.rights))
       deny("\(user.id)", ofGroups & ~effective(user.rights))
+      allow("\(user.id)", effective(user.rights))
     }
-    allow("GROUP@", effective(group), isGroup: true)
+    allow("GROUP@", effective(group))
     for group in groups { allow("\(group.id)", effective(group.rights), isGroup: true) }
-    deny("GROUP@", other & ~effective(group), isGroup: true)
+    deny("GROUP@", other & ~effective(group))
     for group in groups { deny("\(group.id)", other & ~effective(group.rights), isGroup: true) }
     allow("EVERYONE@", other)
     return aces
   }
 
   /// Converts NFSv4 entries to an access ACL and, for a directory with inheritable entries, a
-  /// default ACL.
+  /// default ACL. If no inheritable entry names the owner, the group or everyone, the default ACL
+  /// takes that entry from the access ACL, as setfacl(1) and the kernel's server do.
   /// - Throws: NFS4ERR_ATTRNOTSUPP for AUDIT and ALARM entries and for single-level inheritance;
   ///   NFS4ERR_INVAL for inheritance on a non-directory and for unknown types and flags;
   ///   NFS4ERR_BADOWNER for an unknown name.
@@ -86,7 +88,6 @@ extension PosixACL {
   ) throws(Nfsstat4) -> (access: PosixACL, inherited: PosixACL?) {
     var access = Translation()
     var inherited = Translation()
-    var isInherited = false
     let known =
       Self.inherited | ACE4.INHERIT_ONLY_ACE | ACE4.IDENTIFIER_GROUP | ACE4.INHERITED_ACE
     for ace in aces {
@@ -101,17 +102,17 @@ extension PosixACL {
       let isPassedOn = ace.flag & Self.inherited != 0
       guard isDirectory || !isPassedOn else { throw .NFS4ERR_INVAL }
       let isAllowed = ace.type == ACE4.ACCESS_ALLOWED_ACE_TYPE
-      if isPassedOn {
-        isInherited = true
-        inherited.apply(ace.accessMask, isAllowed: isAllowed, to: who)
-      }
+      if isPassedOn { inherited.apply(ace.accessMask, isAllowed: isAllowed, to: who) }
       if !isPassedOn || ace.flag & ACE4.INHERIT_ONLY_ACE == 0 {
         access.apply(ace.accessMask, isAllowed: isAllowed, to: who)
       }
     }
+    if !inherited.named.contains(.owner) { inherited.owner = access.owner }
+    if !inherited.named.contains(.group) { inherited.group = access.group }
+    if !inherited.named.contains(.everyone) { inherited.other = access.other }
     return (
       access.acl(isDirectory: isDirectory),
-      isInherited ? inherited.acl(isDirectory: isDirectory) : nil
+      inherited.named.isEmpty ? nil : inherited.acl(isDirectory: isDirectory)
     )
   }
 }
@@ -119,7 +120,7 @@ extension PosixACL {
 /// The permissions allowed and denied to each principal so far, while entries are processed in
 /// order.
 private struct Translation {
-  enum Who {
+  enum Who: Hashable {
     case owner, group, everyone
     case user(UInt32)
     case namedGroup(UInt32)
@@ -142,8 +143,11 @@ private struct Translation {
     var allowed: UInt32 = 0
     var denied: UInt32 = 0
 
-    mutating func decide(_ bits: UInt32, isAllowed: Bool) {
+    /// - Returns: the bits that are denied so far.
+    @discardableResult
+    mutating func decide(_ bits: UInt32, isAllowed: Bool) -> UInt32 {
       if isAllowed { allowed |= bits & ~denied } else { denied |= bits & ~allowed }
+      return denied
     }
   }
 
@@ -154,24 +158,24 @@ private struct Translation {
   var everyone = Bits()
   var users: [UInt32: Bits] = [:]
   var groups: [UInt32: Bits] = [:]
+  /// The principals that have had an entry.
+  var named: Set<Who> = []
 
   mutating func apply(_ bits: UInt32, isAllowed: Bool, to who: Who) {
+    named.insert(who)
     switch who {
     case .owner:
       owner.decide(bits, isAllowed: isAllowed)
     case .user(let id):
-      users[id, default: everyone].decide(bits, isAllowed: isAllowed)
+      let denied = users[id, default: everyone].decide(bits, isAllowed: isAllowed)
       // The file's owner may be this user.
-      if !isAllowed { owner.decide(bits, isAllowed: false) }
+      owner.decide(denied, isAllowed: false)
     case .group:
-      group.decide(bits, isAllowed: isAllowed)
-      if !isAllowed { denyPossibleMembers(bits) }
+      let denied = group.decide(bits, isAllowed: isAllowed)
+      if !isAllowed { denyPossibleMembers(denied) }
     case .namedGroup(let id):
-      groups[id, default: everyone].decide(bits, isAllowed: isAllowed)
-      if !isAllowed {
-        denyPossibleMembers(bits)
-        group.decide(bits, isAllowed: false)
-      }
+      let denied = groups[id, default: everyone].decide(bits, isAllowed: isAllowed)
+      if !isAllowed { denyPossibleMembers(denied) }
     case .everyone:
       owner.decide(bits, isAllowed: isAllowed)
       group.decide(bits, isAllowed: isAllowed)
@@ -184,6 +188,7 @@ private struct Translation {
 
   private mutating func denyPossibleMembers(_ bits: UInt32) {
     owner.decide(bits, isAllowed: false)
+    group.decide(bits, isAllowed: false)
     everyone.decide(bits, isAllowed: false)
     for id in users.keys { users[id]?.decide(bits, isAllowed: false) }
     for id in groups.keys { groups[id]?.decide(bits, isAllowed: false) }
