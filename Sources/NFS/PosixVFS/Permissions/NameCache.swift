@@ -1,3 +1,4 @@
+import DequeModule
 import Dispatch
 import NFSv4
 import NIOPosix
@@ -18,9 +19,15 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     var entries = 16_384
     /// The maximum number of lookups that are queued or running.
     var pending = 1024
-    /// How long a result is used. A shorter time applies changes of membership sooner and puts more
-    /// load on the name service. A result that is used in the second half is refreshed early.
+    /// The maximum number of running lookups. Fewer than that can hang without delaying others.
+    var threads = 4
+    /// The age at which the use of a result has it looked up again. A shorter time applies changes
+    /// of membership sooner and puts more load on the name service.
+    var refresh = Duration.seconds(30)
+    /// How long a result is used.
     var lifetime = Duration.seconds(60)
+    /// The time between a failure and the next attempt.
+    var retry = Duration.seconds(5)
     /// How long a failure is cached.
     var failureLifetime = Duration.seconds(5)
     /// How long after the start of a lookup a request may still block its thread.
@@ -37,8 +44,7 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
 
   private struct Pending {
     let start: Instant
-    let queue: Int
-    /// When the oldest lookup on the same queue started. If it hangs, requests do not wait.
+    /// When the oldest queued lookup started. If all threads hang, requests do not wait.
     let queueStart: Instant
     let completion = DispatchGroup()
   }
@@ -46,10 +52,11 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   private struct State {
     var entries: BoundedCache<Key, Entry>
     var pending: [Key: Pending] = [:]
+    /// The pending lookups that wait for a thread.
+    var queued = Deque<Key>()
   }
 
   private let state: Mutex<State>
-  private let queues = (0..<4).map { _ in DispatchQueue(label: "p2pnfs.NameCache") }
   private let limits: Limits
   private let failure: Problem.Kind
   private let subject: @Sendable (Key) -> String
@@ -80,6 +87,18 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
 
   func invalidate() { state.withLock { $0.entries.removeAll() } }
 
+  /// Has every result looked up again at its next use, and keeps it until then.
+  func refreshAll() {
+    state.withLock { state in
+      for key in state.entries.map(\.key) { state.entries.update(key) { $0.refresh = .zero } }
+    }
+  }
+
+  func expire(unusedFor age: Duration) {
+    let now = now()
+    state.withLock { $0.entries.expire(unusedFor: age, now: now) }
+  }
+
   /// - Returns: nil if the name service fails.
   /// - Throws: NFS4ERR_DELAY while the lookup is in progress.
   func value(for key: Key) throws(Nfsstat4) -> Value? {
@@ -89,11 +108,9 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
       if let entry, now < entry.refresh { return (entry, nil) }
       return (entry, state.pending[key] ?? startLookup(of: key, at: now, &state))
     }
-    if let cached { return cached.value }
-    guard let pending, now - pending.start < limits.timeout else {
-      report(key, "the name service does not respond")
-      return nil
-    }
+    let isOverdue = pending.map { now - $0.start >= limits.timeout } ?? (cached == nil)
+    if isOverdue { report(key, "the name service does not respond") }
+    guard cached == nil, !isOverdue, let pending else { return cached?.value }
     guard MultiThreadedEventLoopGroup.currentEventLoop == nil else { throw .NFS4ERR_DELAY }
     let wait = max(.zero, pending.queueStart + limits.wait - now)
     guard pending.completion.wait(timeout: .now() + wait / .seconds(1)) == .success,
@@ -105,32 +122,41 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   /// - Returns: nil if too many lookups are pending.
   private func startLookup(of key: Key, at start: Instant, _ state: inout State) -> Pending? {
     guard state.pending.count < limits.pending else { return nil }
-    let queue = Int(key.hashValue.magnitude % UInt(queues.count))
-    let oldest = state.pending.values.lazy.filter { $0.queue == queue }.map(\.start).min()
-    let pending = Pending(start: start, queue: queue, queueStart: oldest ?? start)
+    let oldest = state.queued.first.flatMap { state.pending[$0]?.start }
+    let pending = Pending(start: start, queueStart: oldest ?? start)
+    pending.completion.enter()
     state.pending[key] = pending
-    queues[queue].async(group: pending.completion) { self.finishLookup(of: key, self.lookup(key)) }
+    guard state.pending.count <= limits.threads else {
+      state.queued.append(key)
+      return pending
+    }
+    DispatchQueue(label: "p2pnfs.NameCache").async {
+      var next: Key? = key
+      while let key = next { next = self.finishLookup(of: key, self.lookup(key)) }
+    }
     return pending
   }
 
-  private func finishLookup(of key: Key, _ value: Value?) {
+  /// - Returns: the next key for this thread to look up.
+  private func finishLookup(of key: Key, _ value: Value?) -> Key? {
     let now = now()
     if value == nil {
       report(key, "the name service returned an error")
     } else {
       problems.resolve(failure, subject: subject(key))
     }
-    state.withLock { state in
-      state.pending[key] = nil
-      let retry = now + limits.failureLifetime
+    return state.withLock { state in
+      state.pending.removeValue(forKey: key)?.completion.leave()
+      let retry = now + limits.retry
       if let value {
         state.entries[key] = Entry(
-          value: value, refresh: now + limits.lifetime / 2, expiry: now + limits.lifetime)
-      } else if let previous = state.entries[key], now < previous.expiry {
+          value: value, refresh: now + limits.refresh, expiry: now + limits.lifetime)
+      } else if let previous = state.entries[key], previous.value != nil, now < previous.expiry {
         state.entries[key]?.refresh = retry
       } else {
-        state.entries[key] = Entry(value: nil, refresh: retry, expiry: retry)
+        state.entries[key] = Entry(value: nil, refresh: retry, expiry: now + limits.failureLifetime)
       }
+      return state.queued.popFirst()
     }
   }
 
