@@ -397,6 +397,7 @@ package final class DataServer: RPCService {
       client: context.requester.clientid, stateid: stateid.other, handle: handle,
       principal: caller.principal, isPrivileged: caller.isPrivileged)
     key.mountCookie = mountCookie
+    key.address = caller.address
     let hadGrant = exchange(&context.hasUsedGrant, with: true)
     let grant =
       grants.grant(for: key, now: now)

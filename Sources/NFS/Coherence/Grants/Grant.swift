@@ -21,6 +21,8 @@ package struct GrantKey: Hashable, Sendable {
   /// See `Caller.isPrivileged`. Part of the key, so that a grant obtained from a reserved port
   /// never serves a connection from another port.
   package var isPrivileged: Bool
+  /// The reader's address, which selects its entry in the export's list of clients.
+  package var address = HostAddress.unknown
 
   package init(
     client: Clientid4, stateid: StateidOther, handle: NfsFh4, principal: RPCPrincipal,
