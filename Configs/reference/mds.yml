@@ -37,9 +37,10 @@ exports:
     # within seconds.) With systemd, rw also needs the path in ReadWritePaths= (systemctl edit
     # p2pnfs-mds). Default ro.
     access: ro
-    # The clients that may use it: ranges or single addresses, IPv4 and IPv6. Include the peers. An
-    # entry such as {cidr: 10.0.5.0/24, access: rw} overrides "access" for its range; where ranges
-    # nest, the longest prefix decides. [0.0.0.0/0, "::/0"] admits every host. Required.
+    # The clients that may use it, including the peers. In order of precedence: addresses and host
+    # names, ranges (the narrowest first), wildcards ("*.example.org"), netgroups ("@nodes") and
+    # "*". An entry such as {host: admin, access: rw, squash: none} overrides access, secure,
+    # xprtsec, sec, squash, anonuid, anongid or async for its hosts. Required.
     # This value admits only the server itself: add your networks, such as 10.0.0.0/8.
     clients: [127.0.0.1]
     # Whether requests must come from a source port below 1024, here and at the peers. Only root can
@@ -60,6 +61,9 @@ exports:
     anonuid: 65534
     # The group ID for the same requests. Default 65534.
     anongid: 65534
+    # Whether changes are acknowledged before they are on disk. If this machine then crashes, they
+    # are lost without an error on any client. Default false.
+    async: false
     # Whether this server looks up a user's supplementary groups in its own user database instead of
     # using the list in the request, which holds at most 16. A user that this host does not know has
     # only the primary group. Results are cached for a minute, or until SIGHUP. Default false.

@@ -208,7 +208,11 @@ extension MetadataCluster {
       )
     }
     let mayServe = service.operations.fileSystem.peersAllowed(for: found.object)
-    let permitted = candidates.filter { mayServe?($0.addresses.first ?? []) ?? true }
+    let isTrusted = service.serveRules.peersTrusted(with: found.object, readBy: client.host)
+    let permitted = candidates.filter {
+      let address = $0.addresses.first ?? []
+      return mayServe?(address) != false && isTrusted?(address) != false
+    }
     let allowed = Set(permitted.map(\.id))
     let ranked = Ranking.ranked(permitted, for: location, hysteresis: hysteresis)
     let held = Dictionary(

@@ -45,6 +45,9 @@ final class MetadataMaintenance: Sendable {
   private let isCheckingPaths = Atomic<Bool>(false)
   private let queue = DispatchQueue(label: "p2pnfs.Maintenance")
   private let isExpiring = Atomic<Bool>(false)
+  private let reviews = DispatchQueue(label: "p2pnfs.NamedClients")
+  private let isReviewing = Atomic<Bool>(false)
+  let namedClients: NamedClients
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
   private let origin: BlockOrigin
@@ -66,8 +69,8 @@ final class MetadataMaintenance: Sendable {
     operations: MetadataOperations<PosixTree>, origin: BlockOrigin,
     blocks: BlockExport, peers: PeerDirectory, recovery: RecoveryMaintenance,
     threads: ExportThreads, pool: NIOThreadPool, connections: Connections, clients: DispatchQueue,
-    prober: DataServerProber, diagnostics: ClientDiagnostics, clock: MonotonicClock,
-    problems: ProblemTracker, logger: Logger
+    prober: DataServerProber, diagnostics: ClientDiagnostics, namedClients: NamedClients,
+    clock: MonotonicClock, problems: ProblemTracker, logger: Logger
   ) {
     sessions = operations.sessions
     self.operations = operations
@@ -81,6 +84,7 @@ final class MetadataMaintenance: Sendable {
     self.clients = clients
     self.prober = prober
     self.diagnostics = diagnostics
+    self.namedClients = namedClients
     self.clock = clock
     self.problems = problems
     self.logger = logger
@@ -125,6 +129,7 @@ final class MetadataMaintenance: Sendable {
     WriterWatch.remind()
     threads.tick()
     checkExports()
+    reviewNamedClients()
     operations.fileSystem.registry.startWaitingExports { self.exportsChanged(rulesOf: []) }
     // Do this only every five seconds, because every peer then has to request its grants again.
     if Int(now.sinceOrigin / .seconds(1)) % 5 == 0 {
@@ -171,6 +176,27 @@ final class MetadataMaintenance: Sendable {
       logger.notice(
         server.isReachable ? "data server is back" : "data server lost its connection",
         metadata: ["peer": "\(server.name)"])
+    }
+  }
+
+  /// Treats a host that the name service has moved to another entry like a change of the rules.
+  private func reviewNamedClients() {
+    namedClients.names.expire()
+    guard !namedClients.isUnused, !isReviewing.exchange(true, ordering: .acquiringAndReleasing)
+    else { return }
+    reviews.async { [self] in
+      let start = clock.now
+      let hosts = sessions.withTable { Set($0.confirmedClients.map(\.address)) }
+      let changed = namedClients.review(keeping: hosts)
+      if !changed.isEmpty, !isStopping.load(ordering: .relaxed) {
+        logger.notice("the name service has changed the entry of a client")
+        exportsChanged(rulesOf: changed)
+      }
+      if namedClients.takeNewHosts() { operations.withState { $0.devices.invalidateRankings() } }
+      // With thousands of hosts, pause so that this takes about 2% of a core.
+      reviews.asyncAfter(deadline: .now() + min(10, (clock.now - start) * 50 / .seconds(1))) {
+        self.isReviewing.store(false, ordering: .releasing)
+      }
     }
   }
 

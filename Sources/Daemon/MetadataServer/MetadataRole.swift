@@ -81,10 +81,14 @@ public struct MetadataRole: Service {
     options.descriptors = descriptors
     options.cachedObjectLimit = min(options.cachedObjectLimit, descriptors.cachedObjects)
     options.cachedStreamLimit = min(options.cachedStreamLimit, descriptors.cachedStreams)
+    let metrics = MetricRegistry()
+    let named = NamedClients(
+      names: HostNames(problems: problems, metrics: metrics, now: MonotonicClock.now),
+      now: MonotonicClock.now)
     let tree: PosixTree
     do throws(PosixTreeError) {
       tree = try PosixTree(
-        exports: settings.exports.map(ExportDefinition.init),
+        exports: settings.exports.map { ExportDefinition($0, named: named) },
         stateDirectory: settings.stateDirectory, store: store, logger: logger, options: options)
     } catch {
       throw StartError(error.description)
@@ -111,7 +115,6 @@ public struct MetadataRole: Service {
     // With failover, a change waits on its thread until its intent is stored with those of others.
     let threadCount = max(leadership == nil ? 4 : 32, min(64, MachineProcessors.count * 4))
     let threads = ExportThreads(threadCount: threadCount) { clock.now }
-    let metrics = MetricRegistry()
     let reclaims: any RecoveryStore =
       leadership?.reclaims
       ?? SQLiteRecoveryStore(
@@ -125,7 +128,8 @@ public struct MetadataRole: Service {
       program: NFS4.program, keytab: settings.kerberos.keytab, problems: problems)
     applyFlavors(of: settings, to: kerberos)
     let service = MetadataService(
-      tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
+      tree: tree, namedClients: named, policy: policy(localities), identity: identity(tree),
+      reclaims: reclaims,
       intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients),
       security: credentials, kerberos: kerberos, authority: authority,
       cluster: (memberID, nodeLocality),
@@ -162,12 +166,16 @@ public struct MetadataRole: Service {
     live.onReload(of: ["exports"]) { settings, isChanged in
       guard case .mds(let settings) = settings else { return }
       tree.accounts.invalidate()
+      named.names.refresh()
       applyFlavors(of: settings, to: kerberos)
-      let exports = settings.exports.map(ExportDefinition.init)
+      let exports = settings.exports.map { ExportDefinition($0, named: named) }
       service.operations.fileSystem.monitor.retireReplacedMounts()
       guard isChanged || !service.operations.fileSystem.registry.serves(exports) else { return }
       let previous = applied.withLock { $0 }
-      let changed = zip(settings.exports, exports).filter { !previous.contains($0.0) }
+      // The new definitions do not know which hosts the names have matched so far.
+      let changed = zip(settings.exports, exports).filter {
+        !previous.contains($0.0) || ClientList($0.0.clients).hasNames
+      }
       try service.maintenance.reload(exports, changed: Set(changed.map(\.1.exportID)))
       applied.withLock { $0 = settings.exports }
     }
@@ -306,43 +314,44 @@ extension StartError {
 }
 
 extension ExportDefinition {
-  init(_ export: ExportSettings) {
-    let squash: Squash =
-      switch export.squash {
-      case .root: .root
-      case .all: .all
-      case .none: .none
-      }
+  /// - Parameter named: without it, the entries that need the name service admit no host.
+  init(_ export: ExportSettings, named: NamedClients? = nil) {
     let serve = export.serve
+    var seen = Set<ClientOptions>()
     self.init(
-      path: export.path, pseudo: export.pseudo, squash: squash,
-      isWritable: export.hasWriters, anonymousUID: export.anonymousUID,
-      anonymousGID: export.anonymousGID,
-      isClientAllowed: { export.admits(client: $0) },
+      path: export.path, pseudo: export.pseudo,
+      clients: export.clients.map(\.options).filter { seen.insert($0).inserted },
       mayServe: { path, bytes in
         guard let path else {
           return serve.include.isEmpty && serve.exclude.isEmpty && serve.allows("", bytes: bytes)
         }
         return serve.allows(path, bytes: bytes)
       })
-    if serve.peers != CIDR.everyone || export.clients.map(\.cidr) != CIDR.everyone {
-      isPeerAllowed = { export.admits(client: $0) && serve.admits(peer: $0) }
+    let list = ClientList(export.clients)
+    let matcher = list.hasNames ? named?.matcher(for: list, export: exportID) : nil
+    let match: @Sendable (HostAddress) -> NamedClients.Match = {
+      matcher?.match($0) ?? list.options(of: $0)
     }
-    isWriter = { export.access(ofClient: $0) == .readWrite }
+    self.match = match
+    // A peer may fetch all public files, which a host that needs Kerberos could not read.
+    let suitsPeer: @Sendable ([ClientOptions]) -> Bool = { [requiresKerberos] options in
+      options.contains { requiresKerberos || $0.flavors.contains(.sys) }
+    }
+    let peerRanges =
+      list.hosts.allSatisfy { suitsPeer($0.options) } ? export.clients.flatMap(\.host.ranges) : []
+    if serve.peers != CIDR.everyone || peerRanges != CIDR.everyone || list.hasNames {
+      isPeerAllowed = { suitsPeer(match($0).value ?? []) && serve.admits(peer: $0) }
+    }
     mountPoint = export.mountPoint
-    isSecure = export.isSecure
-    transports = export.transports
-    flavors = export.flavors
     servesMetadata = serve.metadata && !requiresKerberos
     servesPrivateFiles = serve.privateFiles
     checksEachFile = serve.checksEachFile
     revalidateTime = .seconds(export.revalidateSeconds)
-    let clients = export.clients.map(\.cidr)
     peerPrefixBits = { address in
       func widest(_ ranges: [CIDR]) -> Int {
         ranges.filter { $0.contains(addressBytes: address) }.map(\.prefixLength).min() ?? 128
       }
-      return max(widest(clients), widest(serve.peers))
+      return max(widest(peerRanges), widest(serve.peers))
     }
     managesGroups = export.managesGroups
     updatesAccessTimes = export.accessTimes == .relatime

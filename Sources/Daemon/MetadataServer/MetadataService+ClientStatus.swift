@@ -16,6 +16,13 @@ extension MetadataService {
   /// GETDEVICEINFO would give it, the exports that admit it and the problems that concern it.
   func replyWithClientStatus(to call: RPCCall, on connection: RPCConnection) {
     let address = connection.remoteHost
+    // `join` writes its mounts from the reply, so it must not lack an export.
+    if operations.fileSystem.isLookingUp(address), connection.channel.isActive {
+      connection.eventLoop.scheduleTask(in: .milliseconds(20)) {
+        self.replyWithClientStatus(to: call, on: connection)
+      }
+      return
+    }
     let exports = operations.fileSystem.exports(for: address)
     guard !exports.isEmpty, let host = IPAddress(bytes: address) else {
       return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
@@ -35,10 +42,10 @@ extension MetadataService {
       problems: problems.active.filter { $0.mentions(host: "\(host)") },
       exports: exports.map {
         ClientStatus.Export(
-          path: $0.pseudo, isWritable: $0.isWritable && $0.isWriter(address),
+          path: $0.pseudo, isWritable: $0.options(at: address).contains { $0.access == .readWrite },
           servesMetadata: $0.servesMetadata)
       })
-    if exports.contains(where: { $0.flavors.contains { $0 != .sys } }) {
+    if exports.flatMap({ $0.options(at: address) }).contains(where: { $0.flavors != [.sys] }) {
       status.kerberos = .init(
         domain: IDMap.loadedDomain, time: EventLog.wallClock(),
         problems: kerberos.keys.fault.map { [$0.redacted] } ?? [])

@@ -61,7 +61,8 @@ final class MetadataService: RPCService, ServerParts {
   ///   - pool: for blocking work that does not access exported files.
   ///   - threads: for work that accesses exported files.
   init(
-    tree: Tree, policy: MetadataPolicy, identity: ServerIdentity, reclaims: any RecoveryStore,
+    tree: Tree, namedClients: NamedClients, policy: MetadataPolicy, identity: ServerIdentity,
+    reclaims: any RecoveryStore,
     intents: (any IntentStore)? = nil, sessionLimits: SessionLimits = SessionLimits(),
     security: any ConnectionSecurity, kerberos: GSSServer, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
@@ -143,7 +144,8 @@ final class MetadataService: RPCService, ServerParts {
     maintenance = MetadataMaintenance(
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,
-      diagnostics: diagnostics, clock: clock, problems: problems, logger: logger)
+      diagnostics: diagnostics, namedClients: namedClients, clock: clock, problems: problems,
+      logger: logger)
     self.authority = authority
     self.kerberos = kerberos
     self.connections = connections
@@ -214,6 +216,7 @@ final class MetadataService: RPCService, ServerParts {
   func opened(_ connection: RPCConnection) {
     connections.insert(connection)
     members.opened(connection)
+    maintenance.namedClients.prepare(for: connection.remoteHost)
     // Detect the failure of a peer's host quickly, to redirect its clients.
     if connection.identity.member != nil { connection.closeWhenHostIsUnresponsive() }
     logger.debug("connection opened", metadata: ["connection": "\(connection.id)"])
@@ -480,7 +483,7 @@ extension MetadataService {
       sessions.withTable { $0.tableSizes }, operations.tableSizes, operations.fileSystem.tableSizes,
       origin.tableSizes, authority.tableSizes, callbacks.tableSizes, threads.tableSizes,
       peers.gossip?.tableSizes ?? [], sessions.traffic.tableSizes, kerberos.tableSizes,
-      serveRules.tableSizes,
+      serveRules.tableSizes, maintenance.namedClients.tableSizes,
     ]
     return local + parts.joined()
   }

@@ -26,10 +26,10 @@ extension PosixTree {
     return MemberID(derived.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
   }
 
-  /// Whether none, some or all of the exports are secure.
+  /// Whether none, some or all of the exports' entries are secure.
   package var secureExports: SecureExports1 {
-    let exports = registry.definitions
-    let count = exports.count { $0.isSecure }
-    return count == 0 ? .SECURE1_NONE : count == exports.count ? .SECURE1_ALL : .SECURE1_SOME
+    let entries = registry.definitions.flatMap(\.clients)
+    let count = entries.count { $0.isSecure }
+    return count == 0 ? .SECURE1_NONE : count == entries.count ? .SECURE1_ALL : .SECURE1_SOME
   }
 }

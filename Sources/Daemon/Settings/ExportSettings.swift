@@ -2,37 +2,6 @@ import Support
 
 /// One exported directory.
 public struct ExportSettings: Hashable, Sendable {
-  /// Whether clients may modify the export.
-  public enum Access: String, CaseIterable, Hashable, Sendable {
-    /// Clients may only read.
-    case readOnly = "ro"
-    /// Clients may read and write, subject to file permissions.
-    case readWrite = "rw"
-  }
-
-  /// Which requests are mapped to the anonymous user and group.
-  public enum Squash: String, CaseIterable, Hashable, Sendable {
-    /// Requests from uid 0 and gid 0 (`root_squash`).
-    case root
-    /// All requests (`all_squash`).
-    case all
-    /// No requests (`no_root_squash`).
-    case none
-  }
-
-  /// A range of addresses that may use an export.
-  public struct ClientRange: Hashable, Sendable, CustomStringConvertible {
-    /// The client addresses.
-    public var cidr: CIDR
-    /// Overrides the export's `access` for these addresses; nil if it does not.
-    public var access: Access?
-
-    /// The entry in configuration syntax.
-    public var description: String {
-      access.map { "{cidr: \(cidr), access: \($0.rawValue)}" } ?? "\(cidr)"
-    }
-  }
-
   /// Whether reading a file updates its access time.
   public enum AccessTimes: String, CaseIterable, Hashable, Sendable {
     /// The access time is never updated.
@@ -48,22 +17,10 @@ public struct ExportSettings: Hashable, Sendable {
   /// `path` or a directory above it (key `mountpoint`). If it is set, the export waits until a file
   /// system is mounted there.
   public var mountPoint: String?
-  /// The access of clients whose range does not set its own; `readOnly` by default.
-  public var access: Access
+  /// The options of the entries that do not set their own.
+  public var defaults: ClientOptions
   /// The clients that may use the export. Required, so that no export is open by omission.
-  public var clients: [ClientRange]
-  /// Whether requests must come from a source port below 1024; true by default.
-  public var isSecure: Bool
-  /// The transport security modes that clients may use (key `xprtsec`); all three by default.
-  public var transports: [TransportSecurity]
-  /// The security flavors that clients may use, best first (key `sec`); only `sys` by default.
-  public var flavors: [SecurityFlavor]
-  /// Which requests are mapped to the anonymous user, `root` by default.
-  public var squash: Squash
-  /// The user ID of squashed and unauthenticated requests; 65534 by default.
-  public var anonymousUID: UInt32
-  /// The group ID of squashed and unauthenticated requests; 65534 by default.
-  public var anonymousGID: UInt32
+  public var clients: [ClientEntry]
   /// Whether the server looks up a user's supplementary groups itself; false by default.
   public var managesGroups: Bool
   /// The access time policy (configuration key `atime`), `noatime` by default.
@@ -76,26 +33,17 @@ public struct ExportSettings: Hashable, Sendable {
 
   static let keys = [
     "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
-    "manage_gids", "atime", "xprtsec", "sec", "revalidate_seconds", "serve",
+    "manage_gids", "atime", "xprtsec", "sec", "async", "revalidate_seconds", "serve",
   ]
 
-  /// Whether a client with this address may use the export.
-  public func admits(client: HostAddress) -> Bool {
-    guard let address = IPAddress(bytes: client) else { return false }
-    return clients.contains { $0.cidr.contains(address) }
-  }
+  /// Whether at least one entry may write.
+  public var hasWriters: Bool { clients.contains { $0.options.access == .readWrite } }
 
-  /// The access of the client at an address, or nil if it may
-  /// not use the export. Where ranges nest, the longest prefix decides.
-  public func access(ofClient client: HostAddress) -> Access? {
-    guard let address = IPAddress(bytes: client) else { return nil }
-    return clients.lazy.filter { $0.cidr.contains(address) }
-      .max { $0.cidr.prefixLength < $1.cidr.prefixLength }
-      .map { $0.access ?? access }
-  }
+  /// Whether every entry maps all users to its anonymous user.
+  public var squashesAll: Bool { clients.allSatisfy { $0.options.squash == .all } }
 
-  /// Whether at least one range of clients may write.
-  public var hasWriters: Bool { clients.contains { $0.access ?? access == .readWrite } }
+  /// The flavors that at least one entry may use.
+  public var flavors: Set<SecurityFlavor> { Set(clients.flatMap(\.options.flavors)) }
 
   init(_ section: Section) {
     path =
@@ -109,53 +57,13 @@ public struct ExportSettings: Hashable, Sendable {
     if let mountPoint, !path.split(separator: "/").starts(with: mountPoint.split(separator: "/")) {
       section.refuse("mountpoint", expected: above)
     }
-    access = section.optional("access", .word()) ?? .readOnly
-    clients = Self.clientRanges(section, defaultAccess: access)
-    isSecure = section.optional("secure", .boolean) ?? true
-    transports =
-      section.list("xprtsec", Kind<TransportSecurity>.word(), orOne: true)
-      ?? TransportSecurity.allCases
-    flavors = section.list("sec", Kind<SecurityFlavor>.word(), orOne: true, limit: 4) ?? [.sys]
-    squash = section.optional("squash", .word()) ?? .root
-    // To the kernel, 2^32 - 1 means "leave the ID unchanged".
-    let ids = 0...Int(UInt32.max - 1)
-    anonymousUID = UInt32(section.optional("anonuid", .number("a user ID", ids)) ?? 65534)
-    anonymousGID = UInt32(section.optional("anongid", .number("a group ID", ids)) ?? 65534)
+    defaults = ClientOptions(section, defaults: ClientOptions())
+    clients = ClientEntry.list(section, defaults: defaults)
     managesGroups = section.optional("manage_gids", .boolean) ?? false
     accessTimes = section.optional("atime", .word()) ?? .noatime
     revalidateSeconds =
       section.optional("revalidate_seconds", .number("a number of seconds", 0...86_400)) ?? 3
     serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))
-  }
-
-  private static func clientRanges(_ section: Section, defaultAccess: Access) -> [ClientRange] {
-    guard section.has("clients") else {
-      section.missing(
-        "clients",
-        "the client addresses that may use this export, such as [10.0.0.0/8], "
-          + "or [0.0.0.0/0, \"::/0\"] for all hosts")
-      return []
-    }
-    let kind = Kind<ClientRange>(expected: Kind<CIDR>.cidr.expected) {
-      text throws(Kind<ClientRange>.InvalidValue) in
-      do throws(Kind<CIDR>.InvalidValue) {
-        return try Kind<CIDR>.cidr.read(text).map { ClientRange(cidr: $0) }
-      } catch {
-        throw Kind<ClientRange>.InvalidValue(expected: error.expected)
-      }
-    }
-    let ranges = section.mixedList("clients", kind, keys: ["cidr", "access"]) { entry in
-      let access: Access? = entry.optional("access", .word())
-      return entry.required("cidr", .cidr).map { ClientRange(cidr: $0, access: access) }
-    }
-    var seen: [CIDR: Access] = [:]
-    for range in ranges {
-      let access = range.access ?? defaultAccess
-      if let earlier = seen.updateValue(access, forKey: range.cidr), earlier != access {
-        section.refuse("clients", expected: "either 'ro' or 'rw' for \(range.cidr), not both")
-      }
-    }
-    return ranges
   }
 }
 

@@ -46,14 +46,8 @@ extension MetadataServerSettings {
       values["\(key).path"] = export.path
       values["\(key).pseudo"] = export.pseudo
       values["\(key).mountpoint"] = export.mountPoint
-      values["\(key).access"] = export.access.rawValue
-      values["\(key).squash"] = export.squash.rawValue
-      values["\(key).clients"] = list(export.clients)
-      values["\(key).secure"] = "\(export.isSecure)"
-      values["\(key).xprtsec"] = list(export.transports.map(\.rawValue))
-      values["\(key).sec"] = list(export.flavors.map(\.rawValue))
-      values["\(key).anonuid"] = "\(export.anonymousUID)"
-      values["\(key).anongid"] = "\(export.anonymousGID)"
+      values["\(key).clients"] = list(export.clients.map { $0.text(defaults: export.defaults) })
+      for (option, value) in export.defaults.values { values["\(key).\(option)"] = value }
       values["\(key).manage_gids"] = "\(export.managesGroups)"
       values["\(key).atime"] = export.accessTimes.rawValue
       values["\(key).revalidate_seconds"] = "\(export.revalidateSeconds)"

@@ -108,10 +108,10 @@ public final class PosixObject: FileObject {
     return file.mount.remote != nil
   }
 
-  /// The `sec` option of the object's export.
-  public var flavors: [SecurityFlavor] {
-    guard case .file(let file) = backing else { return [.sys] }
-    return file.export.definition.flavors
+  /// See `ExportDefinition.options(at:)`.
+  public func clientOptions(at address: HostAddress) -> [ClientOptions] {
+    guard case .file(let file) = backing else { return [] }
+    return file.export.definition.options(at: address)
   }
 
   /// See `ExportDefinition.requiresKerberos`.

@@ -198,7 +198,23 @@ extension PosixTree {
   {
     var node = registry.node(of: object)
     if let entry { node = entry.elementsEqual("..".utf8) ? node?.parent : node?.child(entry) }
-    return node?.flavors(for: caller) ?? object.flavors
+    if let node { return node.flavors(for: caller) }
+    guard case .file(let file) = object.backing else { return [.sys] }
+    return file.export.definition.flavors(for: caller)
+  }
+
+  public func clientOptions(of object: PosixObject, for caller: Caller) -> ClientOptions? {
+    guard case .file(let file) = object.backing else { return nil }
+    return file.export.rule(for: caller)
+  }
+
+  public func mapsUsersByClient(_ object: PosixObject) -> Bool {
+    guard case .file(let file) = object.backing else { return false }
+    return file.export.mapsUsersByClient
+  }
+
+  public func isLookingUp(_ address: HostAddress) -> Bool {
+    registry.definitions.contains { $0.match?(address) == .pending }
   }
 
   public func hasExports(for address: HostAddress) -> Bool {

@@ -13,6 +13,15 @@ public protocol ExportPolicy<Object>: Sendable {
   /// - Parameter entry: a name in the directory `object`, or "..", to ask about that instead.
   func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor]
 
+  /// Returns the options of the caller's entry in the object's export, if any. Never blocks.
+  func clientOptions(of object: Object, for caller: Caller) -> ClientOptions?
+
+  /// Whether the entries of the object's export map the same user to different identities.
+  func mapsUsersByClient(_ object: Object) -> Bool
+
+  /// Whether the entry of the host at an address depends on a lookup that is in progress.
+  func isLookingUp(_ address: HostAddress) -> Bool
+
   /// Whether the host at an address may use any export at all.
   func hasExports(for address: HostAddress) -> Bool
 
@@ -31,6 +40,17 @@ public protocol ExportPolicy<Object>: Sendable {
 
 /// The defaults share and delegate nothing. Who may use an export has no default.
 extension ExportPolicy {
+  public func clientOptions(of object: Object, for caller: Caller) -> ClientOptions? { nil }
+
+  /// Whether the caller's changes may be acknowledged before they are on stable storage.
+  public func isAsync(_ object: Object, for caller: Caller) -> Bool {
+    clientOptions(of: object, for: caller)?.isAsync == true
+  }
+
+  public func mapsUsersByClient(_ object: Object) -> Bool { false }
+
+  public func isLookingUp(_ address: HostAddress) -> Bool { false }
+
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }

@@ -14,9 +14,17 @@ public protocol ServePolicy<Object>: Sendable {
   /// Returns a predicate for the peer addresses that may cache and serve files of the object's
   /// export; nil if all may.
   func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)?
+
+  /// Returns a predicate for the peer addresses that a client's reads may entitle to a private
+  /// file; nil if `peersAllowed` is enough.
+  func peersTrusted(with object: Object, readBy client: HostAddress) -> ((HostAddress) -> Bool)?
 }
 
 extension ServePolicy {
+  public func peersTrusted(with object: Object, readBy client: HostAddress)
+    -> ((HostAddress) -> Bool)?
+  { nil }
+
   /// Whether the export allows the peer at an address to cache and serve an object.
   public func mayBeServed(_ object: Object, byPeerAt address: HostAddress) -> Bool {
     mayBeServedByPeers(object) && peersAllowed(for: object)?(address) != false

@@ -32,7 +32,7 @@ import Testing
   func secureExports() throws {
     let fixture = try TreeFixture()
     var insecure = ExportDefinition(path: fixture.export, pseudo: "/insecure")
-    insecure.isSecure = false
+    insecure.clients[0].isSecure = false
     let tree = try fixture.tree([
       ExportDefinition(path: fixture.export, pseudo: "/secure"), insecure,
     ])

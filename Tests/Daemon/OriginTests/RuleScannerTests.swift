@@ -78,7 +78,7 @@ import Testing
     var definition = export(fixture) { path, bytes in
       path?.hasPrefix("private/") == false && bytes < 4096
     }
-    definition.isWritable = true
+    definition.clients[0].access = .readWrite
     let tree = try fixture.tree([definition])
     let serveRules = ServeRules(tree)
     let ids = try distribute(["moved", "grown", "free"], under: serveRules)
@@ -108,7 +108,7 @@ import Testing
     link("pub/twice", as: "pub/again")
     link("pub/moved", as: "pub/name")
     var definition = export(fixture) { path, _ in path?.hasPrefix("pub/") == true }
-    definition.isWritable = true
+    definition.clients[0].access = .readWrite
     let tree = try fixture.tree([definition])
     let serveRules = ServeRules(tree)
     func served() throws -> [String] {

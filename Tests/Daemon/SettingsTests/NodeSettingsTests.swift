@@ -49,11 +49,11 @@ import Testing
     #expect(settings.localities.isEmpty)
     let export = try #require(settings.exports.first)
     #expect(export.pseudo == "/srv")
-    #expect(export.access == .readOnly)
-    #expect(export.squash == .root)
+    #expect(export.defaults.access == .readOnly)
+    #expect(export.defaults.squash == .root)
     #expect(export.accessTimes == .noatime)
-    #expect(export.admits(client: [192, 0, 2, 1]))
-    #expect(export.admits(client: HostAddress(Array(repeating: 7, count: 16))))
+    #expect(export.options(of: [192, 0, 2, 1]) != nil)
+    #expect(export.options(of: HostAddress(Array(repeating: 7, count: 16))) != nil)
     #expect(export.serve.allows("any/file", bytes: .max))
     #expect(export.serve.admits(peer: [192, 0, 2, 1]))
   }
@@ -86,8 +86,8 @@ import Testing
     let export = try #require(settings.exports.first)
     #expect(export.path == "/srv/images")
     #expect(export.pseudo == "/images")
-    #expect(export.admits(client: [127, 0, 0, 1]))
-    #expect(!export.admits(client: [10, 255, 0, 1]))
+    #expect(export.options(of: [127, 0, 0, 1]) != nil)
+    #expect(export.options(of: [10, 255, 0, 1]) == nil)
     #expect(export.serve.maxBytes == 1 << 40)
     #expect(export.serve.allows("lib/libc.so", bytes: 5))
     #expect(!export.serve.allows("lib/tls.key", bytes: 5))
@@ -320,8 +320,8 @@ import Testing
       ),
       (
         "clients: []",
-        "clients: found an empty list, expected 1 to 10000 entries, each a range such as "
-          + "10.0.0.0/8 or 2001:db8::/32, or one address"
+        "clients: found an empty list, expected 1 to 10000 entries, each "
+          + "an address, a range such as 10.0.0.0/8, a host name or a @netgroup"
       ),
       (
         "clients:  # - 10.0.0.0/8",
@@ -330,23 +330,23 @@ import Testing
       ),
       (
         "clients: [10.0.0.1, 10.0.0.256]",
-        "clients[1]: invalid value '10.0.0.256', expected a range such as 10.0.0.0/8 or "
-          + "2001:db8::/32, or one address"
+        "clients[1]: invalid value '10.0.0.256', expected "
+          + "an address, a range such as 10.0.0.0/8, a host name or a @netgroup"
       ),
       (
         "clients: [10.0.0.1, [10.0.0.2]]",
-        "clients[1]: found a list, expected a range such as 10.0.0.0/8 or 2001:db8::/32, or "
-          + "one address"
+        "clients[1]: found a list, expected "
+          + "an address, a range such as 10.0.0.0/8, a host name or a @netgroup"
       ),
       (
-        "clients: [host.example]",
-        "clients[0]: invalid value 'host.example', expected a range such as 10.0.0.0/8 or "
-          + "2001:db8::/32, or one address"
+        "clients: [10.0.0.*]",
+        "clients[0]: invalid value '10.0.0.*', expected "
+          + "an address, a range such as 10.0.0.0/8, a host name or a @netgroup"
       ),
       (
         "clients: [~]",
-        "clients[0]: found nothing, expected a range such as 10.0.0.0/8 or 2001:db8::/32, "
-          + "or one address"
+        "clients[0]: found nothing, expected "
+          + "an address, a range such as 10.0.0.0/8, a host name or a @netgroup"
       ),
       (
         "serve: {include: ['[a']}",
@@ -501,7 +501,7 @@ import Testing
         "node.yml:3: exports: found an empty list, expected a list of 1 to 1000 mappings "
           + "with 'path', 'pseudo', 'mountpoint', 'access', 'clients', 'secure', 'squash', "
           + "'anonuid', 'anongid', 'manage_gids', 'atime', 'xprtsec', 'sec', "
-          + "'revalidate_seconds', 'serve'"
+          + "'async', 'revalidate_seconds', 'serve'"
       ])
   }
 
@@ -552,7 +552,7 @@ import Testing
         - path: /a
           path: /b
           acess: ro
-          clients: [10.0.0.0/8, x]
+          clients: [10.0.0.0/8, x/y]
       lease_seconds: forever
       listen: 0.0.0.0:2
       """

@@ -16,7 +16,7 @@ import Testing
   @Test("a secure export refuses an unprivileged caller by name and by handle; others serve it")
   func secure() throws {
     var insecure = ExportDefinition(path: fixture.export, pseudo: "/insecure", squash: .none)
-    insecure.isSecure = false
+    insecure.clients[0].isSecure = false
     let tree = try fixture.tree([
       ExportDefinition(path: fixture.export, pseudo: "/secure", squash: .none), insecure,
     ])
@@ -36,7 +36,8 @@ import Testing
   func readOnlyRange() throws {
     var export = ExportDefinition(
       path: fixture.export, pseudo: "/", squash: .none, isWritable: true)
-    export.isWriter = { $0 == rootCaller.address }
+    export.clients.append(.init())
+    export.match = { [all = export.clients] in .known([all[$0 == rootCaller.address ? 0 : 1]]) }
     let tree = try fixture.tree([export])
     var reader = rootCaller
     reader.address = [10, 0, 0, 1]

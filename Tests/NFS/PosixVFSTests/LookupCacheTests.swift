@@ -14,7 +14,7 @@ import Testing
     return LookupKey(
       directory: FileIdentity(mountID: 0, inode: 7, birthSeconds: 0, birthNanoseconds: 0),
       device: 1, exportID: 1,
-      caller: CallerIdentity(.sys(uid: uid, gid: uid, gids: []), export.identityRule),
+      caller: CallerIdentity(.sys(uid: uid, gid: uid, gids: []), export.clients[0]),
       name: Array(name.utf8))
   }
 

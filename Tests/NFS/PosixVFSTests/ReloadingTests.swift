@@ -158,7 +158,7 @@ import Testing
       let object = try tree.walk("f")
       var last = try tree.change(of: object)
       var writable = definition
-      writable.isWritable = true
+      writable.clients[0].access = .readWrite
       try tree.registry.reload([writable])
       let file = try tree.open(object, access: .write, ownerOverride: false, for: rootCaller)
       for round in 0..<50 {

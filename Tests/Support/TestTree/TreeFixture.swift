@@ -95,16 +95,20 @@ final class TreeFixture: Sendable {
 }
 
 extension ExportDefinition {
-  /// Creates an export that admits every host.
+  /// Creates an export with one entry, which admits every host by default.
   public init(
     path: String, pseudo: String, squash: Squash = .root, isWritable: Bool = false,
     anonymousUID: UInt32 = 65534, anonymousGID: UInt32 = 65534,
+    isClientAllowed: (@Sendable (HostAddress) -> Bool)? = nil,
     mayServe: (@Sendable (_ path: String?, _ sizeBytes: UInt64) -> Bool)? = nil
   ) {
-    self.init(
-      path: path, pseudo: pseudo, squash: squash, isWritable: isWritable,
-      anonymousUID: anonymousUID, anonymousGID: anonymousGID, isClientAllowed: { _ in true },
-      mayServe: mayServe)
+    var options = ClientOptions()
+    options.squash = squash
+    options.access = isWritable ? .readWrite : .readOnly
+    options.anonymousUID = anonymousUID
+    options.anonymousGID = anonymousGID
+    self.init(path: path, pseudo: pseudo, clients: [options], mayServe: mayServe)
+    if let isClientAllowed { match = { [options] in .known(isClientAllowed($0) ? [options] : []) } }
   }
 }
 

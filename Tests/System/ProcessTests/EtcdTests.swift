@@ -319,7 +319,7 @@ extension ServiceTests {
     func mistypedName() async throws {
       try await EtcdFixture.run { bed in
         let exports = try ["same", "other"].map {
-          ExportDefinition(path: try bed.directory($0), pseudo: "/", isClientAllowed: { _ in true })
+          ExportDefinition(path: try bed.directory($0), pseudo: "/", clients: [.init()])
         }
         _ = try PosixTree(
           exports: [exports[0]], stateDirectory: bed.directory("a"), store: bed.elect().store,
@@ -338,7 +338,7 @@ extension ServiceTests {
       try await EtcdFixture.run { bed in
         let state = try bed.directory("a")
         let export = ExportDefinition(
-          path: try bed.directory("export"), pseudo: "/", isClientAllowed: { _ in true })
+          path: try bed.directory("export"), pseudo: "/", clients: [.init()])
         _ = try PosixTree(exports: [export], stateDirectory: state, logger: quiet)
         let single = SQLiteRecoveryStore(stateDirectory: state, leaseSeconds: 90, logger: quiet)
         #expect(single.commit([.put(sampleRecord(2))]))

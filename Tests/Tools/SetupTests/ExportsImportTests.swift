@@ -65,10 +65,10 @@ import Testing
         #expect(access == match?.access || (reportsLoss && access != "rw"), "\(line)")
         guard access != nil, let export = exports.first else { continue }
         let extra = try #require(match?.extra)
-        #expect(export.flavors == [extra == "sec=krb5" ? .krb5 : .sys], "\(line)")
-        #expect(export.isSecure || extra == "insecure", "\(line)")
-        #expect(export.squash.rawValue != "none" || extra == "no_root_squash", "\(line)")
-        #expect((export.squash == .all) == (extra == "all_squash"), "\(line)")
+        #expect(export.defaults.flavors == [extra == "sec=krb5" ? .krb5 : .sys], "\(line)")
+        #expect(export.defaults.isSecure || extra == "insecure", "\(line)")
+        #expect(export.defaults.squash.rawValue != "none" || extra == "no_root_squash", "\(line)")
+        #expect((export.defaults.squash == .all) == (extra == "all_squash"), "\(line)")
       }
     }
   }
@@ -77,7 +77,8 @@ import Testing
   func sharedOptions() throws {
     let (exports, notes) = try convert("/a 10.0.0.1(no_root_squash) 10.0.0.2(insecure)")
     let export = try #require(exports.first)
-    #expect(export.isSecure && export.squash == .root && export.clients.count == 2)
+    #expect(
+      export.defaults.isSecure && export.defaults.squash == .root && export.clients.count == 2)
     #expect(notes.map { $0.kind.rawValue } == ["restricted", "restricted"])
   }
 
@@ -85,9 +86,9 @@ import Testing
   func options() throws {
     let (exports, notes) = try convert("/a *(insecure,all_squash,anonuid=5,anongid=6,xprtsec=mtls)")
     let export = try #require(exports.first)
-    #expect(!export.isSecure && export.squash == .all && notes.isEmpty)
-    #expect([export.anonymousUID, export.anonymousGID] == [5, 6])
-    #expect(export.transports.map { $0.rawValue } == ["mtls"])
+    #expect(!export.defaults.isSecure && export.defaults.squash == .all && notes.isEmpty)
+    #expect([export.defaults.anonymousUID, export.defaults.anonymousGID] == [5, 6])
+    #expect(export.defaults.transports.map { $0.rawValue } == ["mtls"])
   }
 
   @Test(
@@ -99,7 +100,7 @@ import Testing
     ])
   func flavors(options: String, expected: String, isWritable: Bool, isReported: Bool) throws {
     let (exports, notes) = try convert("/a *(\(options))")
-    #expect(exports.first?.flavors.map(\.rawValue).joined(separator: " ") == expected)
+    #expect(exports.first?.defaults.flavors.map(\.rawValue).joined(separator: " ") == expected)
     #expect(exports.first?.hasWriters == isWritable)
     #expect(notes.contains { $0.kind == .restricted } == isReported)
   }
@@ -131,5 +132,11 @@ import Testing
   @Test("a syntax error stops the import", arguments: ["a *", "\"/a *", "/a *(rw, all_squash)"])
   func syntax(text: String) {
     #expect(throws: SetupError.self) { _ = try convert(text) }
+  }
+}
+
+extension ExportSettings {
+  fileprivate func access(ofClient host: HostAddress) -> ClientOptions.Access? {
+    ClientList(clients).options(of: host).value?.first?.access
   }
 }

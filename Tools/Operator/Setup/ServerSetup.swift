@@ -61,8 +61,10 @@ public enum ServerSetup {
 
     LocalHost.report("")
     for (export, lines) in zip(server.exports, findings) {
-      let clients = export.clients.map(\.description).joined(separator: ", ")
-      LocalHost.report("Export \(export.pseudo) (\(export.access.rawValue)) admits \(clients)")
+      let clients = export.clients.map { $0.text(defaults: export.defaults) }.joined(
+        separator: ", ")
+      LocalHost.report(
+        "Export \(export.pseudo) (\(export.defaults.access.rawValue)) admits \(clients)")
       for line in lines { LocalHost.report("  " + line) }
     }
     if hasChanged, running != nil, server.exports.contains(where: \.serve.metadata) {
@@ -138,7 +140,7 @@ public enum ServerSetup {
   static func joinHost(_ server: MetadataServerSettings, addresses: [IPAddress]) -> String {
     if let advertised = server.advertise { return advertised.address.description }
     guard server.listen.isEverywhere else { return server.listen.host }
-    let ranges = server.exports.flatMap(\.clients).map(\.cidr)
+    let ranges = server.exports.flatMap(\.clients).flatMap(\.host.ranges)
     func distance(_ address: IPAddress) -> UInt128 {
       ranges.filter { $0.network.isIPv4 == address.isIPv4 }
         .map { $0.contains(address) ? 0 : $0.network.number ^ address.number }.min() ?? .max
@@ -179,14 +181,15 @@ public enum ServerSetup {
     guard let mode = LocalHost.status(of: export.path)?.st_mode, mode & S_IFMT == S_IFDIR else {
       throw SetupError("\(export.path) is not a directory; create or mount it, or correct the path")
     }
-    if mode & 0o111 != 0o111, !export.serve.privateFiles, export.squash != .all {
+    if mode & 0o111 != 0o111, !export.serve.privateFiles, !export.squashesAll {
       LocalHost.report(
         "Warning: not every user may enter \(export.path), so peers will not cache its files. "
           + "Add --private (serve.private), or run 'chmod a+rx' on it.")
     }
-    if export.hasWriters, export.squash == .root, mode & 0o002 == 0 {
+    let writers = export.clients.map(\.options).filter { $0.access == .readWrite }
+    if let writer = writers.first, writers.allSatisfy({ $0.squash == .root }), mode & 0o002 == 0 {
       LocalHost.report(
-        "Note: root on a client acts as user \(export.anonymousUID) (squash: root). To write to "
+        "Note: root on a client acts as user \(writer.anonymousUID) (squash: root). To write to "
           + "\(export.path), use an account that its permissions allow.")
     }
   }

@@ -45,7 +45,7 @@ struct TreeSample {
         if status.st_mode & S_IFMT == S_IFDIR {
           pending.append((directory + name + "/", isOpen && status.st_mode & 0o111 == 0o111))
         } else if status.st_mode & S_IFMT == S_IFREG {
-          let isPublic = isOpen && status.st_mode & 0o444 == 0o444 || export.squash == .all
+          let isPublic = isOpen && status.st_mode & 0o444 == 0o444 || export.squashesAll
           add(directory + name, bytes: UInt64(clamping: status.st_size), isPublic: isPublic)
         }
       }

@@ -23,7 +23,9 @@ struct KerberosExplainer {
 
   /// Whether a mount without `sec=` would use Kerberos. It takes the first flavor that works.
   func isUsed(for object: PosixObject) -> Bool {
-    object.requiresKerberos || object.flavors.first != .sys && hasAuthenticated
+    let flavors = object.clientOptions(at: client.host).flatMap(\.flavors)
+    guard let first = flavors.first else { return object.requiresKerberos }
+    return !flavors.contains(.sys) || first != .sys && hasAuthenticated
   }
 
   /// Lists the faults at the client, at the MDS, and at the peer that the client should read from.
@@ -32,7 +34,7 @@ struct KerberosExplainer {
     -> [String]?
   {
     let flavors = try FileSelection.object(at: choice.path, in: service.operations.fileSystem)
-      .object.flavors
+      .object.clientOptions(at: client.host).flatMap(\.flavors)
     guard flavors.contains(where: { $0 != .sys }) else { return nil }
     let local = choice.candidates.filter { ["same address", "same node"].contains($0.distance) }
     let peers = Set((local + choice.candidates.prefix(1)).map(\.name))

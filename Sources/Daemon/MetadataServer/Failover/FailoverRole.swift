@@ -154,7 +154,7 @@ public struct FailoverRole: Service {
   private func checkExports() async throws {
     try await NIOThreadPool.singleton.runIfActive {
       let store = EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix)
-      let exports = reloadedSettings.exports.map(ExportDefinition.init)
+      let exports = reloadedSettings.exports.map { ExportDefinition($0) }
       try EtcdStorage.checkStandby(store, stateDirectory: settings.stateDirectory)
       try EtcdStorage.checkNewCluster(store, exports: exports)
       try PosixTree.checkPortability(of: exports, store: store)
@@ -234,7 +234,7 @@ public struct FailoverRole: Service {
     while (try? await Task.sleep(for: .seconds(5))) != nil {
       let found = try? await NIOThreadPool.singleton.runIfActive {
         EtcdStorage.otherCluster(
-          than: store, exporting: reloadedSettings.exports.map(ExportDefinition.init))
+          than: store, exporting: reloadedSettings.exports.map { ExportDefinition($0) })
       }
       guard let (name, path) = found else { continue }
       node.tracker.report(

@@ -239,11 +239,13 @@ package final class BlockAccess: Sendable {
     return reply
   }
 
-  /// Adds the withdrawn files and the rules for uploads to a reply to KEEP. Never blocks.
+  /// Adds the exports, the withdrawn files and the rules for uploads to a reply to KEEP. Never
+  /// blocks.
   func complete(
     _ reply: inout KEEP1res, to arguments: KEEP1args, from member: MemberID, at host: HostAddress
   ) {
     let distributed = self.distributed
+    reply.exports = tree.registry.exportIDs(keptByPeerAt: host)
     reply.withdrawals = distributed.position
     reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, member) }
     for id in reply.exports {

@@ -222,8 +222,7 @@ package final class BlockOrigin: MemberCallHandler {
 
   private func rules(_ arguments: KEEP1args, for call: MemberCall) -> KEEP1res {
     guard let access else { return KEEP1res(rules: 0, forbidden: [], exports: []) }
-    var reply = KEEP1res(
-      rules: ruleScanner.version, forbidden: [], exports: exports(call.connection.remoteHost))
+    var reply = KEEP1res(rules: ruleScanner.version, forbidden: [], exports: [])
     reply.secure = secureExports()
     access.complete(&reply, to: arguments, from: call.member, at: call.address)
     return reply

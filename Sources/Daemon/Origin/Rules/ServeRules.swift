@@ -183,6 +183,18 @@ extension ServeRules: ServePolicy {
     object.servesPrivateFiles && !isPublic(object)
   }
 
+  /// A peer must not receive what only the users of a more trusted entry can read.
+  public func peersTrusted(with object: PosixObject, readBy client: HostAddress)
+    -> ((HostAddress) -> Bool)?
+  {
+    guard tree.mapsUsersByClient(object), isServedPrivately(object) else { return nil }
+    let reader = object.clientOptions(at: client)
+    return { address in
+      let peer = object.clientOptions(at: address)
+      return !reader.isEmpty && reader.allSatisfy { peer.contains(where: $0.mapsUsers(within:)) }
+    }
+  }
+
   public func peersAllowed(for object: PosixObject) -> (@Sendable (HostAddress) -> Bool)? {
     tree.peersAllowed(for: object)
   }

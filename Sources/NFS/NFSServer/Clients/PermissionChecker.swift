@@ -1,6 +1,7 @@
 import NFSSessions
 import NFSState
 import NFSv4
+import ONCRPC
 import Support
 import VFS
 
@@ -44,7 +45,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     var isSpecial = false
     switch use {
     case .open(let openFile, let opener):
-      if opener == context.caller.principal {
+      if try isOpener(opener, of: object, access, context) {
         return (try lockedFile(for: openFile, of: file, stateid, context), false, false)
       }
       // The writer's identity affects set-user-ID bits and reserved space, so reopen the file as
@@ -53,7 +54,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     case .readDelegation(let openFile, let opener):
       // A delegation outlasts the replacement of its file system until the client returns it.
       guard !fileSystem.isReplaced(openFile) else { break }
-      if opener == context.caller.principal { return (openFile, false, false) }
+      if try isOpener(opener, of: object, access, context) { return (openFile, false, false) }
       if try mayRead(object, context) { return (openFile, false, false) }
     case .delegation: break
     case .special:
@@ -70,6 +71,19 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
       throw [.NFS4ERR_PERM, .NFS4ERR_SHARE_DENIED].contains(error) ? .NFS4ERR_ACCESS : error
     }
     return (opened, isSpecial, true)
+  }
+
+  /// Whether the caller may use a file with the rights with which `opener` has opened it.
+  ///
+  /// A host can join the session of a client of another entry, where the same user ID may have more
+  /// rights. Such exports check each request, as the kernel's server does.
+  func isOpener(
+    _ opener: RPCPrincipal?, of object: FileSystem.Object, _ access: FileAccess, _ context: Context
+  ) throws(Nfsstat4) -> Bool {
+    guard opener == context.caller.principal else { return false }
+    guard fileSystem.mapsUsersByClient(object) else { return true }
+    if try access == .read ? mayRead(object, context) : mayModify(object, context) { return true }
+    return try capabilities.writing.isOwner(context.caller, of: object)
   }
 
   /// Returns the file that holds the locks of a stateid if they can be revoked, or else `open`.

@@ -20,6 +20,8 @@ struct ListingCache: Sendable {
   struct Question: Hashable, Sendable {
     var directory: NfsFh4
     var principal: RPCPrincipal
+    /// The options of the client's entry, which map the principal to an identity.
+    var options: ClientOptions?
     var cookie: UInt64
     var mask: Bitmap4
     var dircount: UInt32

@@ -29,8 +29,10 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     for object: FileSystem.Object, _ client: ClientLocation, usesKerberos: Bool = false,
     at generation: UInt64
   ) -> (ranked: [RankedCandidate], generation: UInt64) {
+    let isTrusted = servePolicy.peersTrusted(with: object, readBy: client.address)
     let question = RankingCache.Question(
-      client: client, exportID: object.exportID, usesKerberos: usesKerberos)
+      client: client, exportID: object.exportID, usesKerberos: usesKerberos,
+      needsTrust: isTrusted != nil)
     if let known = rankings.withLock({ $0.ranking(for: question, at: generation) }) {
       return (known, generation)
     }
@@ -40,11 +42,11 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     }
     // Read the rules after the generation, because a reload changes the rules first.
     let isAllowed = servePolicy.peersAllowed(for: object)
-    let allowed = isAllowed.map { isAllowed in
-      all.filter { isAllowed($0.addresses.first ?? []) }
-    }
+    var allowed = all
+    if let isAllowed { allowed.removeAll { !isAllowed($0.addresses.first ?? []) } }
+    if let isTrusted { allowed.removeAll { !isTrusted($0.addresses.first ?? []) } }
     let ranked = Ranking.ranked(
-      allowed ?? all, for: question.client, hysteresis: hysteresis,
+      allowed, for: question.client, hysteresis: hysteresis,
       limit: RankingCache.choiceCount)
     rankings.withLock { $0.record(ranked, to: question, at: current) }
     return (ranked, current)

@@ -10,6 +10,8 @@ struct RankingCache: Sendable {
     let client: ClientLocation
     let exportID: UInt32
     var usesKerberos = false
+    /// Whether `ServePolicy.peersTrusted` limits the choice.
+    var needsTrust = false
   }
 
   /// The number of candidates that LAYOUTGET needs: the best, and a fallback if that one failed.

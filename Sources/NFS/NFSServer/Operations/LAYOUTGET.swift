@@ -163,6 +163,7 @@ extension MetadataOperations {
     }
     guard let server, let origin = server.origin,
       servePolicy.peersAllowed(for: object)?(origin) != false,
+      servePolicy.peersTrusted(with: object, readBy: context.caller.address)?(origin) != false,
       sessions.withTable({ $0.hasBackchannel(server.clientid) })
     else { return nil }
     try admission.admitDataServer(server.clientid, context)

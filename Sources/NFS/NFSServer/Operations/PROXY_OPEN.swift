@@ -37,6 +37,9 @@ extension MetadataOperations {
     guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
+    // The peer can forge the caller, which must not gain it the rights of another entry.
+    let isTrusted = servePolicy.peersTrusted(with: object, readBy: caller.address)
+    guard isTrusted?(context.caller.address) != false else { throw .NFS4ERR_PNFS_NO_LAYOUT }
     let isRemote = fileSystem.revalidateTime(of: object) != nil
     let openFile =
       isRemote ? try sharedOpen(of: object, for: caller) : try fileSystem.open(object, for: caller)

@@ -6,6 +6,11 @@ extension MetadataOperations {
     let root = try fileSystem.root()
     defer { if context.current?.handle == root.handle { recordMount(of: root, nil, context) } }
     defer { context.isAtRoot = true }
+    if root.exportID != 0, fileSystem.clientOptions(of: root, for: context.caller) == nil,
+      fileSystem.isLookingUp(context.caller.address)
+    {
+      throw .NFS4ERR_DELAY
+    }
     // The root may belong to a secure export, which PUTFH checks.
     guard context.caller.isPrivileged else {
       return try putfh(PUTFH4args(object: root.handle), &context)

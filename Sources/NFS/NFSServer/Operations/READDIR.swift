@@ -104,6 +104,7 @@ extension MetadataOperations {
     guard !withState({ $0.index.clients.hasRecalled(clientid) }) else { return nil }
     return ListingCache.Question(
       directory: directory.handle.detached(), principal: context.caller.principal,
+      options: fileSystem.clientOptions(of: directory, for: context.caller),
       cookie: arguments.cookie, mask: mask, dircount: arguments.dircount,
       limitBytes: min(Int(arguments.maxcount), replyLimitBytes), version: version)
   }

@@ -27,7 +27,9 @@ extension MetadataOperations {
     }
     guard policy.grantsLayouts else { throw .NFS4ERR_NOTSUPP }
     // A host without access to any export may not serve one.
-    guard fileSystem.hasExports(for: caller.address) else { throw .NFS4ERR_ACCESS }
+    guard fileSystem.hasExports(for: caller.address) else {
+      throw fileSystem.isLookingUp(caller.address) ? .NFS4ERR_DELAY : .NFS4ERR_ACCESS
+    }
     guard arguments.flags.isSubset(of: [.READ_ONLY, .HAS_CACHE]), arguments.member != 0 else {
       throw .NFS4ERR_INVAL
     }

@@ -1,3 +1,4 @@
+import Glibc
 import NFSSessions
 import NFSState
 import NFSv4
@@ -66,10 +67,17 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
         intents[Key(call: call, position: position)]?.outcome = outcome
       }
     }
+    // The lookup of a client's name may only just have started. All intents share one second.
+    var pauses = 100
     let done = intents.values.compactMap { stored -> Intent? in
       var intent = stored
       intent.takeovers += 1
       if intent.outcome == .unknown {
+        let hosts = [intent.caller.address, intent.caller.relay?.address].compactMap(\.self)
+        while pauses > 0, hosts.contains(where: fileSystem.isLookingUp) {
+          pauses -= 1
+          usleep(10_000)
+        }
         intent.outcome = (try? Self.observe(intent, in: fileSystem)) ?? .failed
       }
       return intent.outcome != .failed && intent.takeovers <= Self.takeoverLimit ? intent : nil

@@ -11,11 +11,12 @@ import VFS
 public final class Export: Sendable {
   private final class Rules: Sendable {
     let definition: ExportDefinition
-    let identityRule: ExportDefinition.IdentityRule
+    let mapsUsersByClient: Bool
 
     init(_ definition: ExportDefinition) {
       self.definition = definition
-      identityRule = definition.identityRule
+      let clients = definition.clients
+      mapsUsersByClient = zip(clients, clients.dropFirst()).contains { !$0.mapsUsers(like: $1) }
     }
   }
 
@@ -94,21 +95,25 @@ public final class Export: Sendable {
 
   var updatesAccessTimes: Bool { rules.withLock { $0 }.definition.updatesAccessTimes }
 
-  func isWritable(for caller: Caller) -> Bool {
-    let rules = rules.withLock { $0 }
-    return rules.definition.isWritable && rules.definition.isWriter(caller.address)
-      && caller.relay.map { rules.definition.isWriter($0.address) } != false
+  var mapsUsersByClient: Bool { rules.withLock { $0 }.mapsUsersByClient }
+
+  func rule(for caller: Caller) -> ClientOptions? {
+    rules.withLock { $0 }.definition.rule(for: caller)
   }
+
+  func isWritable(for caller: Caller) -> Bool { rule(for: caller)?.access == .readWrite }
 
   /// The identity under which a caller's requests are carried out.
-  /// - Throws: see `NameService.user`.
+  /// - Throws: NFS4ERR_ACCESS if it has no entry, and the errors of `NameService.user`.
   func identity(of caller: Caller, accounts: NameService) throws(Nfsstat4) -> CallerIdentity {
-    let rule = rules.withLock { $0 }.identityRule
+    let rules = rules.withLock { $0 }
+    guard let rule = rules.definition.rule(for: caller) else { throw .NFS4ERR_ACCESS }
     guard rule.squash != .all else { return identity(of: .none, rule) }
-    return identity(of: try accounts.user(caller, managesGroups: rule.managesGroups), rule)
+    let user = try accounts.user(caller, managesGroups: rules.definition.managesGroups)
+    return identity(of: user, rule)
   }
 
-  func identity(of user: RPCPrincipal, _ rule: ExportDefinition.IdentityRule) -> CallerIdentity {
+  func identity(of user: RPCPrincipal, _ rule: ClientOptions) -> CallerIdentity {
     var identity = CallerIdentity(user, rule)
     if rootMount.type == .nfs || hasFilerBelow.load(ordering: .relaxed) { identity.salt = 0 }
     return identity

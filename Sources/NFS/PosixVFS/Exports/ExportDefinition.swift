@@ -5,14 +5,7 @@ import VFS
 /// The configuration of one exported directory.
 public struct ExportDefinition: Sendable {
   /// Which callers are mapped to the anonymous user.
-  public enum Squash: String, Sendable, CaseIterable {
-    /// User 0 and group 0 are mapped to the anonymous user and group.
-    case root
-    /// Every caller is mapped to the anonymous user and group.
-    case all
-    /// No caller is mapped, so root on a client is root on the server.
-    case none
-  }
+  public typealias Squash = ClientOptions.Squash
 
   /// The directory's absolute path on this host.
   public var path: String
@@ -21,20 +14,17 @@ public struct ExportDefinition: Sendable {
   /// `path` or a directory above it, on which a file system must be mounted before the export is
   /// served; nil if there is no such condition.
   public var mountPoint: String?
-  public var squash: Squash
+  /// The distinct options of the entries in the list of clients.
+  public var clients: [ClientOptions]
+  /// Returns the members of `clients` that apply to the host at an address. There are none if it
+  /// may not use the export, and several if they vary by flavor. It must not block. If it is nil,
+  /// all of them apply to every host.
+  public var match: (@Sendable (_ address: HostAddress) -> Resolution<[ClientOptions]>)?
   /// Whether at least some clients may modify the export.
-  public var isWritable: Bool
-  /// Whether the client at an address may write, provided that `isWritable` is set.
-  public var isWriter: @Sendable (_ address: HostAddress) -> Bool = { _ in true }
-  /// Whether only privileged callers may use the export: see `Caller.isPrivileged`.
-  public var isSecure = true
-  /// The transport security modes that clients may use.
-  public var transports = TransportSecurity.allCases
-  /// The security flavors that clients may use, in order of preference.
-  public var flavors: [SecurityFlavor] = [.sys]
+  public var isWritable: Bool { clients.contains { $0.access == .readWrite } }
   /// Whether no host is trusted to state user IDs. All files are then private, and a peer gets
   /// only those that its clients have open.
-  public var requiresKerberos: Bool { !flavors.contains(.sys) }
+  public var requiresKerberos: Bool { !clients.contains { $0.flavors.contains(.sys) } }
   /// Whether supplementary groups come from this host's user database instead of the request.
   public var managesGroups = false
   /// Whether reads by clients update the atime as the `relatime` mount option does.
@@ -44,11 +34,6 @@ public struct ExportDefinition: Sendable {
   /// Whether changes to names and attributes are on stable storage before they are acknowledged.
   /// Clients rely on this and never resend them. File content is covered by COMMIT instead.
   public var isSynchronous = true
-  /// The identity of squashed callers, of AUTH_NONE and of unknown Kerberos principals.
-  public var anonymousUID: UInt32
-  public var anonymousGID: UInt32
-  /// Whether the client at an address (4 or 16 bytes in network order) may use the export.
-  public var isClientAllowed: @Sendable (_ address: HostAddress) -> Bool
   /// Whether peers may cache and serve a file, given its path relative to the export ("a/b.so") and
   /// its size. The path is nil if the server does not know it, and then only rules that do not
   /// depend on it can allow the file.
@@ -74,54 +59,78 @@ public struct ExportDefinition: Sendable {
   ///   - mayServe: nil allows all files.
   ///   - pseudo: an absolute path without `.`, `..` or empty components.
   public init(
-    path: String, pseudo: String, squash: Squash = .root, isWritable: Bool = false,
-    anonymousUID: UInt32 = 65534, anonymousGID: UInt32 = 65534,
-    isClientAllowed: @escaping @Sendable (_ address: HostAddress) -> Bool,
+    path: String, pseudo: String, clients: [ClientOptions],
     mayServe: (@Sendable (_ path: String?, _ sizeBytes: UInt64) -> Bool)? = nil
   ) {
     self.path = path
     self.pseudo = pseudo
-    self.squash = squash
-    self.isWritable = isWritable
-    self.anonymousUID = anonymousUID
-    self.anonymousGID = anonymousGID
-    self.isClientAllowed = isClientAllowed
+    self.clients = clients
     self.mayServe = mayServe ?? { _, _ in true }
     hasServeRules = mayServe != nil
   }
 
+  /// Returns the options of the host at an address; none unless it is known to have an entry.
+  public func options(at address: HostAddress) -> [ClientOptions] {
+    match.map { $0(address).value ?? [] } ?? clients
+  }
+
+  func isClientAllowed(_ address: HostAddress) -> Bool { !options(at: address).isEmpty }
+
+  /// Whether the entry of a caller, or of the peer that relays it, is `pending` or has `failed`.
+  func hasLookup(_ state: Resolution<[ClientOptions]>, for caller: Caller) -> Bool {
+    match?(caller.address) == state || caller.relay.flatMap { match?($0.address) } == state
+  }
+
+  /// Returns the options for a caller's requests, whether or not they accept its port, transport
+  /// and flavor; nil if it has no entry.
+  func rule(for caller: Caller) -> ClientOptions? {
+    let flavor = caller.flavor
+    let own = options(at: caller.address)
+    guard var rule = own.first(where: { $0.flavors.contains(flavor) }) ?? own.first else {
+      return nil
+    }
+    guard let relay = caller.relay, relay.address != caller.address else { return rule }
+    // A peer can forge its client's address, so the client gets no more than the peer would.
+    guard let limit = options(at: relay.address).first(where: { $0.flavors.contains(flavor) })
+    else { return nil }
+    if limit.access == .readOnly { rule.access = .readOnly }
+    if rule.mapsUsers(within: limit) { return rule }
+    guard limit.mapsUsers(within: rule) else { return nil }
+    rule.squash = limit.squash
+    rule.anonymousUID = limit.anonymousUID
+    rule.anonymousGID = limit.anonymousGID
+    return rule
+  }
+
   /// Whether the caller's address, source port, transport and flavor may use the export.
   func admits(_ caller: Caller) -> Bool {
-    let flavor = caller.flavor
-    // As in the kernel's server, only AUTH_SYS depends on a reserved port.
-    let admitsPort = caller.isPrivileged || !isSecure || flavor != .sys || requiresKerberos
-    return admitsPort && isClientAllowed(caller.address)
-      && (caller.ignoresFlavor || flavors.contains(flavor)) && acceptsTransport(of: caller)
-      && caller.relay.map { isClientAllowed($0.address) } != false
+    guard let rule = rule(for: caller) else { return false }
+    return rule.accepts(caller) || caller.ignoresFlavor && !flavors(for: caller).isEmpty
   }
 
-  func acceptsTransport(of caller: Caller) -> Bool {
-    caller.transport.map { transports.contains($0) } ?? true
-  }
-
-  /// The rule that maps callers to local identities.
-  struct IdentityRule: Sendable {
-    let squash: Squash
-    let anonymousUID: UInt32
-    let anonymousGID: UInt32
-    var managesGroups = false
-  }
-
-  var identityRule: IdentityRule {
-    IdentityRule(
-      squash: squash, anonymousUID: anonymousUID, anonymousGID: anonymousGID,
-      managesGroups: managesGroups)
+  /// The flavors that a caller may use from its address, port and transport, best first.
+  func flavors(for caller: Caller) -> [SecurityFlavor] {
+    options(at: caller.address).filter { $0.accepts(caller.withAnyFlavor) }.flatMap(\.flavors)
   }
 
   /// The export's ID in filehandles and fsids. It depends only on the pseudo path, so it is stable
   /// when exports are added, removed or moved to another directory. Never 0, which is the pseudo
   /// file system.
   public var exportID: UInt32 { max(1, UInt32(truncatingIfNeeded: stableHash(pseudo))) }
+}
+
+extension ClientOptions {
+  fileprivate func accepts(_ caller: Caller) -> Bool {
+    let flavor = caller.flavor
+    // As in the kernel's server, only AUTH_SYS depends on a reserved port.
+    let acceptsPort = caller.isPrivileged || !isSecure || flavor != .sys || !flavors.contains(.sys)
+    return acceptsPort && (caller.ignoresFlavor || flavors.contains(flavor))
+      && acceptsTransport(of: caller)
+  }
+
+  func acceptsTransport(of caller: Caller) -> Bool {
+    caller.transport.map { transports.contains($0) } ?? true
+  }
 }
 
 /// An error that prevents serving the exports. The description names the export and the remedy.

@@ -87,6 +87,15 @@ public final class ExportRegistry: Sendable {
     exportIDs { $0.isPeerAllowed?(address) != false }
   }
 
+  /// Also returns the exports in which the peer's entry is unknown. It gets no new blocks of those,
+  /// but an outage of the name service must not empty its cache.
+  public func exportIDs(keptByPeerAt address: HostAddress) -> [UInt32] {
+    exportIDs { export in
+      export.match.map { $0(address).value == nil } == true
+        || export.isPeerAllowed?(address) != false
+    }
+  }
+
   func exportIDs(where isIncluded: (ExportDefinition) -> Bool) -> [UInt32] {
     let table = table
     return zip(table.ids, table.definitions).filter { isIncluded($1) }.map(\.0)

@@ -123,6 +123,17 @@ package struct PseudoNode: Sendable {
   /// Whether the caller may use any export here or below, with a suitable flavor.
   func isVisible(to caller: Caller) -> Bool { exports.contains { $0.admits(caller.withAnyFlavor) } }
 
+  /// - Throws: `status` if the caller's entry is `pending` or has `failed` in the export here, or
+  ///   in one below on which it depends whether the caller sees this directory.
+  func checkLookups(
+    _ state: Resolution<[ClientOptions]>, for caller: Caller, else status: Nfsstat4 = .NFS4ERR_DELAY
+  ) throws(Nfsstat4) {
+    if definition?.hasLookup(state, for: caller) == true { throw status }
+    if exports.contains(where: { $0.hasLookup(state, for: caller) }), !isVisible(to: caller) {
+      throw status
+    }
+  }
+
   /// Returns the flavors for this directory, best first.
   ///
   /// Linux takes the first flavor of the root that works, and keeps it until an export refuses it.
@@ -130,9 +141,9 @@ package struct PseudoNode: Sendable {
   /// unless an export that accepts `sys` prefers something else.
   func flavors(for caller: Caller) -> [SecurityFlavor] {
     let admitting = exports.filter { $0.admits(caller.withAnyFlavor) }
-    let own = admitting.first { $0.pseudo == definition?.pseudo }?.flavors
+    let own = admitting.first { $0.pseudo == definition?.pseudo }?.flavors(for: caller)
     if let own, !isRoot { return own }
-    let below = admitting.map(\.flavors)
+    let below = admitting.map { $0.flavors(for: caller) }
     let preferred = below.filter { $0.contains(.sys) }.flatMap { $0.prefix { $0 != .sys } }
     var seen = Set<SecurityFlavor>()
     return ((own ?? preferred + [.sys]) + below.joined()).filter { seen.insert($0).inserted }

@@ -117,6 +117,7 @@ final class DirectoryReader: Sendable {
     }
     while position < children.count {
       let child = children[position]
+      try child.checkLookups(.pending, for: caller)
       if child.isVisible(to: caller) {
         let attributes: FileAttributes
         do throws(Nfsstat4) {

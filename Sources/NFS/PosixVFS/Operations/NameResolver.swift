@@ -34,6 +34,8 @@ final class NameResolver: Sendable {
     }
     try NFS4.checkName(name)
     if let child = registry.node(of: directory)?.child(name) {
+      try child.checkLookups(.pending, for: caller)
+      try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
       guard child.isVisible(to: caller) else {
         try permissions.checkPort(of: caller, for: child.exports)
         try permissions.checkTransport(of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)

@@ -35,12 +35,14 @@ final class AccessControl: Sendable {
   func checkAllowed(_ object: PosixObject, _ caller: Caller) throws(Nfsstat4) {
     switch object.backing {
     case .pseudo(let node):
+      try node.checkLookups(.pending, for: caller)
       if node.isVisible(to: caller) { return }
       try checkPort(of: caller, for: node.exports)
       guard node.isRoot else { throw .NFS4ERR_ACCESS }
     case .file(let file):
       guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
       if file.export.admits(caller) { return }
+      if file.export.definition.hasLookup(.pending, for: caller) { throw .NFS4ERR_DELAY }
       // Clients must pass through the root export's root to reach the other exports.
       if let node = registry.node(of: object), node.isRoot,
         node.exports.contains(where: { $0.admits(caller) })
@@ -52,8 +54,14 @@ final class AccessControl: Sendable {
   }
 
   /// - Throws: NFS4ERR_ACCESS if the export does not admit the caller's address, port or transport,
-  ///   or NFS4ERR_WRONGSEC if it would admit the caller with another flavor.
+  ///   or NFS4ERR_WRONGSEC if it would admit the caller with another flavor. NFS4ERR_DELAY while
+  ///   its entry is unknown, because a refusal would lose the writes that it has cached.
   func checkAdmitted(_ caller: Caller, to export: Export) throws(Nfsstat4) {
+    if export.admits(caller) { return }
+    if [.pending, .failed].contains(where: { export.definition.hasLookup($0, for: caller) }) {
+      throw .NFS4ERR_DELAY
+    }
+    // The lookup may have ended since the first check.
     if export.admits(caller) { return }
     if export.admits(caller.withAnyFlavor) { throw .NFS4ERR_WRONGSEC }
     try checkPort(of: caller, for: [export.definition])
@@ -66,9 +74,7 @@ final class AccessControl: Sendable {
   func checkTransport(
     of caller: Caller, for exports: some Sequence<ExportDefinition>, else status: Nfsstat4
   ) throws(Nfsstat4) {
-    let export = exports.first {
-      $0.isClientAllowed(caller.address) && !$0.acceptsTransport(of: caller)
-    }
+    let export = exports.first { $0.rule(for: caller)?.acceptsTransport(of: caller) == false }
     guard let export else { return }
     problems.reportTransport(of: caller, using: "export \(export.pseudo)")
     throw status
@@ -83,7 +89,7 @@ final class AccessControl: Sendable {
       problems.logger.audit(.hostRefused, by: caller, object: "export \(paths)")
     }
     guard !caller.isPrivileged, !caller.usesKerberos,
-      let export = exports.first(where: { $0.isSecure && $0.isClientAllowed(caller.address) })
+      let export = exports.first(where: { $0.rule(for: caller)?.isSecure == true })
     else { return }
     problems.reportUnprivileged(caller, using: "export \(export.pseudo)")
     throw .NFS4ERR_ACCESS
@@ -173,7 +179,8 @@ final class AccessControl: Sendable {
         == (isExecutable ? [.read, .execute] : .read)
     else { return 0 }
     // The mount's options and the server of a network file system can still withhold rights.
-    let anonymous = try identity(of: .server(for: .unknown), in: file.export)
+    guard let rule = file.export.definition.clients.first else { return 0 }
+    let anonymous = file.export.identity(of: .none, rule)
     guard try isGranted(R_OK, to: anonymous, object, file, seen: status) else { return 0 }
     let read = Access.read | Access.readXattr | Access.listXattr
     guard try isGranted(X_OK, to: anonymous, object, file, seen: status) else {

@@ -4,7 +4,7 @@ import NFSv4
 import ONCRPC
 import Support
 
-/// A caller's credentials after applying the export's squash rule.
+/// A caller's credentials after applying its entry's squash rule.
 struct CallerIdentity: Hashable, Sendable {
   var uid: UInt32
   var gid: UInt32
@@ -14,7 +14,7 @@ struct CallerIdentity: Hashable, Sendable {
 
   /// - Parameter principal: mapped to the anonymous user if it is not AUTH_SYS or has the reserved
   ///   ID 2^32-1. Root's group is squashed together with root.
-  init(_ principal: RPCPrincipal, _ rule: ExportDefinition.IdentityRule) {
+  init(_ principal: RPCPrincipal, _ rule: ClientOptions) {
     guard case .sys(let uid, let gid, let gids) = principal, rule.squash != .all, uid != .max
     else {
       self.uid = rule.anonymousUID

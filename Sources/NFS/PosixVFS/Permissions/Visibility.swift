@@ -267,10 +267,13 @@ package final class Visibility: Sendable {
   private func allowsEveryUser(
     _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus, _ export: Export
   ) throws(Nfsstat4) -> Bool {
-    let rule = export.definition.identityRule
-    // The anonymous user is the export's only user.
-    if rule.squash == .all {
-      return try allows(export.identity(of: .none, rule), wanted, descriptor, status, export)
+    let rules = export.definition.clients
+    // The anonymous users are the export's only users.
+    if rules.allSatisfy({ $0.squash == .all }) {
+      for user in Set(rules.map { export.identity(of: .none, $0) }) {
+        guard try allows(user, wanted, descriptor, status, export) else { return false }
+      }
+      return true
     }
     return try WorldRights(of: descriptor, status, in: export, host).isSuperset(
       of: WorldRights(rawValue: wanted))

@@ -1,0 +1,110 @@
+import Glibc
+import Support
+import Synchronization
+
+/// Looks up hosts and netgroups through the name service switch, and tells a missing name from a
+/// failure. Every function may block.
+public enum SystemHosts {
+  /// The C library has one position in a netgroup for the whole process.
+  private static let netgroupLock = Mutex(())
+
+  /// - Returns: nil if the name service fails.
+  @Sendable public static func lookUp(_ question: HostNames.Question) -> Set<String>? {
+    switch question {
+    case .addresses(let name): addresses(of: name)
+    case .names(let address): names(of: address)
+    case .members(let group):
+      netgroupLock.withLock { _ in
+        // If the service fails meanwhile, the C library skips nested groups without an error.
+        members(of: group).flatMap { $0 == members(of: group) ? $0 : nil }
+      }
+    }
+  }
+
+  private static func addresses(of name: String) -> Set<String>? {
+    var hints = addrinfo()
+    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+    var list: UnsafeMutablePointer<addrinfo>?
+    let status = getaddrinfo(name, nil, &hints, &list)
+    guard status == 0, let list else {
+      let noData: Int32 = -5  // EAI_NODATA
+      return [EAI_NONAME, noData].contains(status) && !hidesFailure(name, type: 1) ? [] : nil
+    }
+    defer { freeaddrinfo(list) }
+    let found = sequence(first: list.pointee) { $0.ai_next?.pointee }.map { entry in
+      var text = [CChar](repeating: 0, count: 128)
+      getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, 128, nil, 0, NI_NUMERICHOST)
+      return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+    }
+    return Set(found)
+  }
+
+  private static func names(of address: String) -> Set<String>? {
+    let family = address.contains(":") ? AF_INET6 : AF_INET
+    var bytes = [UInt8](repeating: 0, count: family == AF_INET ? 4 : 16)
+    guard inet_pton(family, address, &bytes) == 1 else { return [] }
+    let size = 65_536
+    let strings = UnsafeMutablePointer<CChar>.allocate(capacity: size)
+    defer { strings.deallocate() }
+    var host = hostent()
+    var found: UnsafeMutablePointer<hostent>?
+    var error: Int32 = 0
+    let status = gethostbyaddr_r(
+      bytes, socklen_t(bytes.count), family, &host, strings, size, &found, &error)
+    guard found != nil, let name = host.h_name else {
+      let labels =
+        family == AF_INET
+        ? bytes.map { "\($0)" }
+        : bytes.flatMap { [$0 >> 4, $0 & 15] }.map { String($0, radix: 16) }
+      let zone = family == AF_INET ? ".in-addr.arpa." : ".ip6.arpa."
+      let reverse = labels.reversed().joined(separator: ".") + zone
+      return status == 0 && [HOST_NOT_FOUND, NO_DATA].contains(error)
+        && !hidesFailure(reverse, type: 12)
+        ? [] : nil
+    }
+    var names = [name]
+    while names.count < 32, let alias = host.h_aliases?[names.count - 1] { names.append(alias) }
+    return Set(names.map { String(cString: $0).lowercased() })
+  }
+
+  /// Whether DNS fails for a name that was not found. The switch returns the result of its last
+  /// source, so with `hosts: files dns myhostname` an outage looks like a missing name.
+  /// - Parameter type: the record type (RFC 1035 §3.2.2).
+  private static func hidesFailure(_ name: String, type: Int32) -> Bool {
+    typealias Search =
+      @convention(c) (UnsafePointer<CChar>, Int32, Int32, UnsafeMutablePointer<UInt8>, Int32) ->
+      Int32
+    guard sources.dropLast().contains("dns") else { return false }
+    // The Glibc module does not include <resolv.h>.
+    guard let search = dlsym(nil, "res_search") else { return true }
+    var reply = [UInt8](repeating: 0, count: 512)
+    return unsafeBitCast(search, to: Search.self)(name, 1, type, &reply, 512) >= 0
+      || ![HOST_NOT_FOUND, NO_DATA].contains(__h_errno_location().pointee)
+  }
+
+  /// The words of the `hosts` line in nsswitch.conf(5).
+  private static var sources: [Substring] {
+    guard let file = fopen("/etc/nsswitch.conf", "re") else { return [] }
+    defer { fclose(file) }
+    var bytes = [UInt8](repeating: 0, count: 65_536)
+    let count = fread(&bytes, 1, 65_536, file)
+    return String(decoding: bytes[..<count], as: UTF8.self).split(separator: "\n")
+      .map { $0.prefix { $0 != "#" }.split { $0.isWhitespace || $0 == ":" } }
+      .last { $0.first == "hosts" } ?? []
+  }
+
+  /// innetgr(3) reports a failure as "not a member", so this lists the group instead. A group that
+  /// does not exist cannot be told from a failure.
+  private static func members(of group: String) -> Set<String>? {
+    defer { endnetgrent() }
+    guard setnetgrent(group) == 1 else { return nil }
+    var host: UnsafeMutablePointer<CChar>?
+    var user = host
+    var domain = host
+    var members = Set<String>()
+    while getnetgrent(&host, &user, &domain) == 1 {
+      members.insert(host.map { String(cString: $0).lowercased() } ?? "")
+    }
+    return members
+  }
+}

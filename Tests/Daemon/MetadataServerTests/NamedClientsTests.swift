@@ -1,0 +1,163 @@
+import Dispatch
+import Logging
+import NFSv4
+import Origin
+import Settings
+import Support
+import Synchronization
+import Telemetry
+import Testing
+import VFS
+
+@testable import MetadataServer
+@testable import PosixVFS
+@testable import TestTree
+
+@Suite(.timeLimit(.minutes(2))) struct NamedClientsTests {
+  /// A name service and a clock. A question without an answer fails, and 10.0.0.9 hangs.
+  private final class FakeService: Sendable {
+    let gate = DispatchSemaphore(value: 0)
+    let now = Mutex(Instant.zero)
+    let answers = Mutex<[HostNames.Question: Set<String>]>([
+      .names(of: "10.0.0.1"): ["a.lan"], .addresses(of: "a.lan"): ["10.0.0.1"],
+      .addresses(of: "a"): ["10.0.0.1"], .members(of: "nodes"): ["a"],
+      .names(of: "10.0.0.2"): ["a.lan"],
+      .names(of: "10.0.0.3"): ["a.other"], .addresses(of: "a.other"): ["10.0.0.3"],
+    ])
+  }
+
+  private let fixture: TreeFixture
+  private let service = FakeService()
+  private let problems = ProblemTracker(
+    logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+  private let named: NamedClients
+
+  init() throws {
+    fixture = try TreeFixture()
+    try fixture.file("export/public", "text", mode: 0o644)
+    try fixture.file("export/secret", "text", mode: 0o600)
+    let now: @Sendable () -> Instant = { [service] in service.now.withLock { $0 } }
+    let names = HostNames(problems: problems, metrics: MetricRegistry(), now: now) {
+      [service] question in
+      if question == .names(of: "10.0.0.9") { service.gate.wait() }
+      return service.answers.withLock { $0[question] }
+    }
+    named = NamedClients(names: names, now: now)
+  }
+
+  private func export(_ clients: String) throws -> ExportDefinition {
+    let text = """
+      role: mds
+      state_dir: /state
+      exports:
+        - {path: \(fixture.export), pseudo: /e, serve: {private: true}, clients: [\(clients)]}
+      """
+    var export: ExportSettings?
+    if case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml") {
+      export = settings.exports.first
+    }
+    return ExportDefinition(try #require(export), named: named)
+  }
+
+  private func root(_ host: UInt8) -> Caller {
+    Caller(principal: rootCaller.principal, address: [10, 0, 0, host], isPrivileged: true)
+  }
+
+  private func admits(_ host: UInt8, to export: ExportDefinition) async -> Bool {
+    while export.hasLookup(.pending, for: root(host)) { await Task.yield() }
+    return export.admits(root(host))
+  }
+
+  /// Returns whether the first host has lost its options by the end of the lookups that are due.
+  private func isChanged(after time: Duration) async -> Bool {
+    service.now.withLock { $0 += time }
+    let early = named.review(keeping: [root(1).address])
+    while named.names.pendingCount > 0 { await Task.yield() }
+    return !early.union(named.review(keeping: [root(1).address])).isEmpty
+  }
+
+  @Test(
+    "neither a forged name nor the same name in another domain matches",
+    arguments: ["A.lan", "'*.LAN'", "'[a-c].l?n'", "'@nodes'"])
+  func forwardCheck(pattern: String) async throws {
+    let export = try export(pattern)
+    for host in UInt8(1)...3 { #expect(await admits(host, to: export) == (host == 1)) }
+  }
+
+  @Test("a lookup that hangs delays only its host, which gets no laxer entry and keeps its cache")
+  func hang() async throws {
+    defer { service.gate.signal() }
+    let export = try export("'*.lan', {host: '*', access: rw}")
+    let tree = try fixture.tree([export])
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("e", for: root(9)) }
+    #expect(await admits(1, to: export))
+    let handle = try tree.walk("e/public", for: root(1)).handle
+    service.now.withLock { $0 += .seconds(10) }
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.walk("e", for: root(9)) }
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.object(handle, for: root(9)) }
+    #expect(problems.active.map(\.subject) == ["client 10.0.0.9"])
+    #expect(tree.registry.exportIDs(forPeerAt: root(9).address).isEmpty)
+    #expect(tree.registry.exportIDs(keptByPeerAt: root(9).address) == [export.exportID])
+  }
+
+  @Test(
+    "a host loses its entry a minute after its removal, or an hour into an outage",
+    arguments: [false, true])
+  func lifetime(isOutage: Bool) async throws {
+    let export = try export("'@nodes'")
+    #expect(await admits(1, to: export))
+    service.answers.withLock { $0[.members(of: "nodes")] = isOutage ? nil : [] }
+    #expect(await !isChanged(after: .seconds(59)))
+    #expect(await isChanged(after: .seconds(1)) == !isOutage)
+    #expect(await isChanged(after: .seconds(3540)) == isOutage)
+    #expect(await !admits(1, to: export))
+  }
+
+  @Test("a relayed client has no more rights than its peer")
+  func relayed() throws {
+    let export = try export("{host: 10.0.0.1, access: rw, squash: none}, 10.0.0.2")
+    for (client, peer) in [(UInt8(1), UInt8(2)), (2, 1), (1, 3)] {
+      var caller = root(client)
+      caller.relay = Caller.Relay(member: MemberID(1), address: root(peer).address)
+      #expect(export.rule(for: caller) == (peer == 3 ? nil : ClientOptions()))
+    }
+  }
+
+  @Test("flavors, ports and options are those of the caller's entry and flavor")
+  func flavors() throws {
+    let export = try export(
+      """
+      {host: 10.0.0.1, sec: krb5p, access: rw}, {host: 10.0.0.1, async: true}, \
+      {host: 10.0.0.2, sec: krb5}, {host: 10.0.0.0/8, secure: false}
+      """)
+    let tree = try fixture.tree([export])
+    let callers = [1, 2, 3].map(root)
+    let top = try tree.root()
+    let offered = callers.map { tree.flavors(of: top, entry: Array("e".utf8), for: $0) }
+    #expect(offered == [[.krb5p, .sys], [.krb5], [.sys]])
+    #expect(throws: Nfsstat4.NFS4ERR_WRONGSEC) { try tree.walk("e", for: root(2)) }
+    let file = try tree.walk("e/public", for: root(1))
+    #expect(tree.writer.isReadOnly(file, for: root(1)))
+    #expect(callers.map { tree.isAsync(file, for: $0) } == [true, false, false])
+    let users = callers.map { Caller(principal: .none, address: $0.address, isPrivileged: false) }
+    #expect(users.map(export.admits) == [false, false, true])
+    #expect(callers.map { export.isPeerAllowed?($0.address) } == [true, false, true])
+    #expect(export.peerPrefixBits(root(3).address) >= 32)
+  }
+
+  @Test("a private file goes to no peer that is squashed more than its reader")
+  func trustedPeers() throws {
+    let tree = try fixture.tree([
+      export("{host: 10.0.0.1, squash: none}, 10.0.0.2, {host: 10.0.0.3, squash: all, anonuid: 9}")
+    ])
+    let rules = ServeRules(tree)
+    let hosts = [1, 2, 3].map { root($0).address }
+    for (name, expected) in ["secret": [1, 2, 3], "public": [3, 3, 3]] {
+      let file = try tree.walk("e/" + name, for: root(1))
+      let peers = hosts.map { reader in
+        hosts.filter { rules.peersTrusted(with: file, readBy: reader)?($0) != false }
+      }
+      #expect(peers == expected.map { Array(hosts.prefix($0)) })
+    }
+  }
+}
