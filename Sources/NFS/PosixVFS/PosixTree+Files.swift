@@ -163,7 +163,7 @@ extension PosixTree: LocalWriterDetection {
   public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
     guard case .file(let file) = object.backing else { return }
     // NFS grants a lease only under a delegation, which keeps the cached attributes current.
-    if file.mount.type == .nfs, maxAge < RemoteMount.cacheTime,
+    if file.mount.type == .nfs, maxAge < RemoteMount.cacheTime, !options.isTrial,
       let reader = cache.objects.withLock({ $0.reader(of: object) }),
       WriterWatch.hasNoWriter(reader)
     {
@@ -175,13 +175,13 @@ extension PosixTree: LocalWriterDetection {
   public func isBeingWritten(_ file: PosixFile) -> Bool {
     // A remote file system reveals its writers only through its own delegations, if at all.
     guard file.backing.mount.showsWriters, let reading = file.reading else { return false }
-    return WriterWatch.isBeingWritten(reading)
+    return !options.isTrial && WriterWatch.isBeingWritten(reading)
   }
 
   public func takeReadLease(on file: PosixFile) -> PosixFile? {
     let backing = file.backing
     // Kernel leases do not cover other clients of a remote file system.
-    guard backing.mount.isLocal, let reading = file.reading,
+    guard backing.mount.isLocal, !options.isTrial, let reading = file.reading,
       let onBreak = localWriters.onLeaseBreak,
       let lease = WriterWatch.lease(on: reading, of: file.object.handle, onBreak)
     else { return nil }

@@ -40,6 +40,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     public var problems: ProblemTracker?
     /// The path of the server's keytab; nil for the system's.
     public var keytab: String?
+    /// Whether another server exports the same files. No kernel lease is then taken, not even to
+    /// test for writers, because nfsd makes an NFSv3 writer that meets one wait for five seconds.
+    public var isTrial = false
     /// The process's descriptor budget.
     public var descriptors = DescriptorBudget(limit: .max)
     /// Returns the wall-clock time in seconds and nanoseconds since 1970.

@@ -67,6 +67,39 @@ import Testing
     mapping.end()
   }
 
+  @Test(
+    "a trial takes no lease, and ends versions without changing a ctime",
+    arguments: FileSystemKind.available)
+  func trial(kind: FileSystemKind) throws {
+    let fixture = try TreeFixture(on: kind)
+    try fixture.file("export/f", "old")
+    var options = PosixTree.Options()
+    options.isTrial = true
+    let tree = try fixture.tree(nil, options)
+    tree.localWriters.onLeaseBreak = { _ in }
+    let file = try tree.openUnchecked(tree.walk("f"))
+    #expect(tree.takeReadLease(on: file) == nil)
+
+    let writer = open(fixture.path("export/f"), O_WRONLY | O_CLOEXEC)
+    let root = try tree.root()
+    let times = {
+      try [root, file.object].map {
+        try tree.attributes(of: $0, mask: Bitmap4(attributes: [FATTR4.TIME_METADATA])).timeMetadata
+      }
+    }
+    let before = try times()
+    // Only a lease would reveal the writer, and keep the file from being shared.
+    let shared = try share(in: tree)
+    tree.trackLocalWriter(of: file)
+    close(writer)
+    tree.localWriters.settle()
+    #expect(try change(in: tree) > shared)
+    let listed = try tree.change(of: root)
+    try DirectoryInspector(root, in: tree).advanceChange()
+    #expect(try tree.change(of: root) > listed)
+    #expect(try times() == before)
+  }
+
   @Test("a restart ends the versions on tmpfs, and repeats no earlier one", .needs(.tmpfs))
   func unwatched() throws {
     let fixture = try TreeFixture(on: .tmpfs)

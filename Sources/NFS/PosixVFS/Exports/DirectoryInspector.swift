@@ -144,7 +144,13 @@ public struct DirectoryInspector {
   }
 
   /// Gives the directory a new change attribute, so that clients look its names up again.
-  public func advanceChange() { _ = try? tree.changes.changing(file.descriptor, file.mount) {} }
+  public func advanceChange() {
+    if isWritable {
+      _ = try? tree.changes.changing(file.descriptor, file.mount) {}
+    } else {
+      file.mount.generation.directories?.update { $0.end(inode: status.ino, ctime: status.change) }
+    }
+  }
 
   /// Looks up a name.
   /// - Throws: NFS4ERR_NOENT; I/O errors.
@@ -184,7 +190,7 @@ public struct DirectoryInspector {
       } catch {
         throw Nfsstat4(error)
       }
-    } else if object.type == .NF4REG, entry.mount.showsWriters {
+    } else if object.type == .NF4REG, entry.mount.showsWriters, !tree.options.isTrial {
       let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
       if WriterWatch.isBeingWritten(reading) { return nil }

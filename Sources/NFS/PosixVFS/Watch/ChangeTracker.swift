@@ -17,8 +17,8 @@ final class ChangeTracker: Sendable {
   private let host: HostFiles
   private let options: PosixTree.Options
   let inFlight = ChangesInFlight()
-  let closes = CloseWatch()
   let names: NameWatch
+  let closes: CloseWatch
   private let timeFloor = TimeFloor()
   private let settling = SettlingClock()
 
@@ -26,6 +26,7 @@ final class ChangeTracker: Sendable {
     self.host = host
     self.options = options
     names = NameWatch(limit: options.watchedDirectoryLimit, problems: problems)
+    closes = CloseWatch(replacesLeases: options.isTrial)
     settling.record(options.now(), uptime: HostClock.uptime)
   }
 
@@ -67,7 +68,7 @@ final class ChangeTracker: Sendable {
   func consistentStatus(
     _ first: FileStatus, _ mount: FileSystemMount, _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> (status: FileStatus, change: Changeid4) {
-    if mount.type.isInMemory { closes.check(first) }
+    if mount.type.isInMemory || options.isTrial { closes.check(first) }
     var status = try settled(first, mount, read)
     var reported = changeTime(status, mount)
     var readings = 0
@@ -243,7 +244,7 @@ final class ChangeTracker: Sendable {
 
   /// Ends the shared version of a file on tmpfs that has a writer. See ``CloseWatch``.
   func checkWriters(_ status: FileStatus, _ mount: FileSystemMount, _ file: () -> Descriptor?) {
-    guard mount.type.isInMemory else { return }
+    guard mount.type.isInMemory, !options.isTrial else { return }
     closes.check(status) { file().map(hasNoWriter) != true }
   }
 
@@ -266,7 +267,7 @@ final class ChangeTracker: Sendable {
       return seconds * 1_000_000_000 + Int64(now.nanoseconds) - Int64(status.ctime.nanoseconds)
         >= 10_000_000
     }
-    return hasPassed && hasNoWriter(file)
+    return hasPassed && !options.isTrial && hasNoWriter(file)
   }
 
   func isSettled(_ status: FileStatus, _ mount: FileSystemMount) -> Bool {

@@ -6,6 +6,10 @@ import Synchronization
 /// These file systems never write a page back, so a store through a mapping need not move any
 /// timestamp. A version therefore lasts only while an inotify watch on its file is unbroken. The
 /// watch holds no descriptor, and ends with the version or the file.
+///
+/// A trial cannot test for writers, so it watches the files of every local file system, and also
+/// ends a version after each write. That covers a write that was in progress during the hashing,
+/// and one under a delegation of nfsd, which moves no ctime.
 final class CloseWatch: Sendable {
   private struct Entry {
     let watch: InodeWatch.Watch
@@ -25,8 +29,15 @@ final class CloseWatch: Sendable {
     }
   }
 
-  private let inotify = InodeWatch(for: .closesOfWriters)
+  /// Whether this is a trial, which has no other way to detect writers.
+  let replacesLeases: Bool
+  private let inotify: InodeWatch
   private let state = Mutex(State())
+
+  init(replacesLeases: Bool) {
+    self.replacesLeases = replacesLeases
+    inotify = InodeWatch(for: replacesLeases ? .writes : .closesOfWriters)
+  }
 
   /// The maximum number of watches: a quarter of those that the server's user may have.
   private static var limit: Int { InodeWatch.userLimit / 4 }

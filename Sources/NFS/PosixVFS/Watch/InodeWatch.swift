@@ -11,6 +11,8 @@ public final class InodeWatch: Sendable {
     case changesInDirectories
     /// The close of a file that was open for writing, under any of its names.
     case closesOfWriters
+    /// The same, and the end of each write.
+    case writes
     /// Changes to the names in directories, and to attributes.
     case names
   }
@@ -94,6 +96,7 @@ public final class InodeWatch: Sendable {
       switch purpose {
       case .changesInDirectories: Self.changeEvents
       case .closesOfWriters: UInt32(IN_CLOSE_WRITE)
+      case .writes: UInt32(IN_CLOSE_WRITE | IN_MODIFY)
       case .names: UInt32(Self.namingEvents | IN_ATTRIB)
       }
   }

@@ -93,12 +93,14 @@ public final class SilentChanges: Sendable {
 
   private func protect(local file: PosixFile, _ status: FileStatus) throws(Nfsstat4) {
     let mount = file.backing.mount
-    let hasWriter = WriterWatch.hasWriter(file.descriptor)
+    let hasWriter = closes.replacesLeases ? nil : WriterWatch.hasWriter(file.descriptor)
     guard hasWriter != true else { throw .NFS4ERR_DELAY }
-    guard !mount.type.isInMemory else {
-      guard hasWriter != nil else { throw refusal(of: file, "the kernel refuses leases") }
+    if mount.type.isInMemory || closes.replacesLeases {
+      guard hasWriter != nil || closes.replacesLeases else {
+        throw refusal(of: file, "the kernel refuses leases")
+      }
       guard closes.add(file) else { throw refusal(of: file, "no inotify watch is left") }
-      return
+      if mount.type.isInMemory { return }
     }
     let isRecent = mount.flushes.withLock { flushes in
       guard status.change >= flushes.cleanBefore else { return false }
@@ -237,10 +239,10 @@ extension Problem.Kind {
     remedy: "check the kernel log and the volume's free space, then verify recently written files")
   static let writersUndetectable = Problem.Kind(
     "writers_undetectable",
-    summary: "peers do not get some files on tmpfs, because a mapped writer could go unnoticed",
+    summary: "peers do not get some files, because a writer on the server could go unnoticed",
     remedy: """
-      move the files to a disk or, if they are not in an overlay, give the MDS CAP_LEASE and raise \
-      fs.inotify.max_user_watches to four times their number
+      raise fs.inotify.max_user_watches to four times the number of files, and give the MDS \
+      CAP_LEASE; or move the files from tmpfs to a disk
       """)
   static let versionsNotSaved = Problem.Kind(
     .stateNotSaved,
