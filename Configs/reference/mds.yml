@@ -14,6 +14,14 @@ role: mds
 # 0.0.0.0:2049.
 listen: 0.0.0.0:2049
 
+# Another port at that address, for nodes that joined when listen had this port. Default: none.
+# second_port: 2051
+
+# true while the kernel's NFS server exports the same files. All exports are then read-only, and
+# this server takes no kernel lease, which would delay the other's writers. false accepts those
+# delays. Default: like false, but a shared directory is reported as a problem.
+# trial: false
+
 # The ADDRESS or ADDRESS:PORT at which peers reach this server, if it is behind NAT or has several
 # networks. It is announced in gossip. Forward the port of gossip.listen under the same number.
 # With "failover", set it to the service address that clients mount instead. The server's

@@ -76,6 +76,7 @@ public struct MetadataRole: Service {
     let epoch = leadership?.epoch ?? 0
     var options = PosixTree.Options()
     options.problems = problems
+    options.isTrial = settings.isTrial
     options.keytab = settings.kerberos.keytab
     let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
     options.descriptors = descriptors
@@ -139,11 +140,12 @@ public struct MetadataRole: Service {
     let listener: RPCListener
     do {
       listener = try await RPCListener.bind(
-        host: settings.listen.host, port: settings.listen.port, group: group, service: service,
+        host: settings.listen.host, port: settings.listen.port, secondPort: settings.secondPort,
+        group: group, service: service,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
         problems: problems, security: credentials, kerberos: kerberos, logger: logger)
     } catch {
-      throw StartError.listen(settings.listen, error)
+      throw StartError.listen(settings.listen, or: settings.secondPort, error)
     }
     if store.isShared {
       try await listener.sharePort()
@@ -165,6 +167,9 @@ public struct MetadataRole: Service {
     let applied = Mutex(settings.exports)
     live.onReload(of: ["exports"]) { settings, isChanged in
       guard case .mds(let settings) = settings else { return }
+      guard settings.isTrial == self.settings.isTrial else {
+        throw StartError("a change of 'trial' needs a restart; run 'p2pnfs init'")
+      }
       tree.accounts.invalidate()
       named.names.refresh()
       applyFlavors(of: settings, to: kerberos)
@@ -199,6 +204,14 @@ public struct MetadataRole: Service {
         kerberos.keys.watchKDC(), ordering: .relaxed)
       if status.health() == .healthy { onBeat() }
     }
+    let loop = group.next()
+    let kernelChecks = loop.scheduleRepeatedAsyncTask(
+      initialDelay: .zero, delay: .seconds(KernelServer.checkSeconds)
+    ) { [live] _ in
+      pool.runIfActive(eventLoop: loop) {
+        if case .mds(let now) = live.settings { KernelServer.check(against: now, problems) }
+      }
+    }
     // Stores what the next leader would otherwise lack. It runs before a planned handover.
     let flush: @Sendable () -> Void = {
       service.maintenance.flush()
@@ -223,6 +236,7 @@ public struct MetadataRole: Service {
     await gossip.stop()
     await listener.close()
     ticks.cancel()
+    kernelChecks.cancel()
     documents.flush(cluster)
     // Stop the worker threads first, because they send their replies on the event loops.
     await threads.stop()
@@ -302,7 +316,8 @@ public struct MetadataRole: Service {
 }
 
 extension StartError {
-  static func listen(_ endpoint: Endpoint, _ error: any Error) -> StartError {
+  static func listen(_ first: Endpoint, or port: Int? = nil, _ error: any Error) -> StartError {
+    let endpoint = first.description + (port.map { " or second_port \($0)" } ?? "")
     let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
     if (error as? IOError)?.errnoCode == EADDRNOTAVAIL {
       return StartError("listen \(endpoint): no interface of this host has this address")

@@ -109,6 +109,7 @@ struct MetadataStatus: ServingLeader {
       detail: [
         "gossip": JSONValue(service.gossipMetrics, without: "p2pnfs_gossip_"),
         "policy": JSONValue(localPolicy()),
+        "trial": .bool(isTrial),
       ])
     let versions = versions()
     document.protocolVersion = versions.protocol
@@ -116,6 +117,10 @@ struct MetadataStatus: ServingLeader {
     document.sharing = service.sharing.documents
     document.filers = service.sharing.filers
     return document
+  }
+
+  private var isTrial: Bool {
+    if case .mds(let settings) = live.settings { settings.isTrial } else { false }
   }
 
   private static func state(of server: RegisteredDataServer) -> String {

@@ -45,6 +45,13 @@ public struct ExportSettings: Hashable, Sendable {
   /// The flavors that at least one entry may use.
   public var flavors: Set<SecurityFlavor> { Set(clients.flatMap(\.options.flavors)) }
 
+  /// Removes every option that lets the server change the directory.
+  mutating func makeReadOnly() {
+    defaults.access = .readOnly
+    accessTimes = .noatime
+    for index in clients.indices { clients[index].options.access = .readOnly }
+  }
+
   init(_ section: Section) {
     path =
       section.required(

@@ -29,6 +29,11 @@ public struct MetadataServerSettings: Hashable, Sendable {
 
   /// The NFS listen address, 0.0.0.0:2049 by default. Port 0 selects a free port.
   public var listen: Endpoint
+  /// Another port at the address of `listen`, for nodes that joined when `listen` had that port.
+  public var secondPort: Int?
+  /// Whether the kernel's NFS server exports the same files and must not be delayed; nil if the
+  /// file does not say. In a trial, all of `exports` are read-only.
+  public var trial: Bool?
   /// The address at which peers reach this server, if NAT makes it differ from the local one. By
   /// default, the local address of the first peer's connection is announced.
   public var advertise: AdvertisedAddress?
@@ -67,7 +72,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
 
   static let keys = [
     "role", "listen", "advertise", "exports", "state_dir", "lease_seconds", "layouts", "placement",
-    "locality", "localities", "peer_addresses", "failover",
+    "locality", "localities", "peer_addresses", "failover", "second_port", "trial",
     "gossip", "tls", "kerberos", "admin", "limits", "log_level", "log_format",
   ]
 
@@ -85,6 +90,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
     let hasFailover = root.has("failover")
     failover =
       hasFailover ? FailoverSettings(root.section("failover", keys: FailoverSettings.keys)) : nil
+    secondPort = root.optional("second_port", .number("a port", 1...65_535))
+    trial = root.optional("trial", .boolean)
     leaseSeconds = root.optional("lease_seconds", .seconds(5...3600)) ?? (hasFailover ? 20 : 90)
     let words = Kind<Layouts>.word(
       reserved: ["flexfiles": "'files' or 'none' (flexfiles is not supported yet)"])
@@ -124,6 +131,10 @@ public struct MetadataServerSettings: Hashable, Sendable {
     if !root.has("exports") {
       root.missing("exports", "a list of at least one mapping with 'path' and 'clients'")
     }
+    if let secondPort, [listen.port, admin.listen.port].contains(secondPort) {
+      root.refuse("second_port", expected: "a port that no other key uses")
+    }
+    for index in exports.indices where isTrial { exports[index].makeReadOnly() }
     checkPseudoPaths(exportSections)
     checkMetadataExports(exportSections, hasPeers: layouts != .none && admitsPeers)
   }
@@ -139,6 +150,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
       ("placement", placement.values != other.placement.values),
       ("locality", locality != other.locality), ("localities", localities != other.localities),
       ("peer_addresses", peerAddresses != other.peerAddresses),
+      ("second_port", secondPort != other.secondPort), ("trial", trial != other.trial),
       ("gossip", gossip != other.gossip), ("tls", tls != other.tls),
       ("kerberos", kerberos != other.kerberos),
       ("admin", admin != other.admin),
@@ -147,6 +159,9 @@ public struct MetadataServerSettings: Hashable, Sendable {
     ]
     return keys.filter(\.1).map(\.0)
   }
+
+  /// Whether `trial` is switched on.
+  public var isTrial: Bool { trial == true }
 
   /// Whether any export lists a Kerberos flavor.
   public var usesKerberos: Bool { exports.contains { $0.flavors.contains { $0 != .sys } } }

@@ -30,6 +30,8 @@ extension MetadataServerSettings {
     values.add(locality, under: "locality")
     values.add(tls.files)
     values["kerberos.keytab"] = kerberos.keytab
+    values["second_port"] = secondPort?.description
+    values["trial"] = trial?.description
     values["tls.join"] = "\(tls.allowsJoining)"
     values["tls.certificate_lifetime"] = "\(tls.lifetime.components.seconds)s"
     values["tls.names"] = list(tls.names)

@@ -94,9 +94,10 @@ public enum LastConfiguration {
     guard case .mds(let last) = saved else { return RuntimeDirectory.hasWaitingMounts }
     guard let text = try? text(of: file) else { return false }
     // A server that was to move its state, or to enter or leave an election, could otherwise
-    // serve from outdated state or at the same time as another.
+    // serve from outdated state or at the same time as another. A trial must not become writable.
     if case .mds(let next) = try? NodeSettings.read(text, file: file) {
       return next.stateDirectory == last.stateDirectory && next.failover == last.failover
+        && (last.isTrial || !next.isTrial)
     }
     let hasFailover = text.split(separator: UInt8(ascii: "\n")).contains { line in
       line.drop { $0 == UInt8(ascii: " ") }.starts(with: "failover".utf8)

@@ -23,16 +23,19 @@ extension Problem.Kind {
 /// unaffected. See `ConnectionSlots`.
 public final class RPCListener: Sendable {
   private let channel: any Channel
+  private let second: (any Channel)?
   public let localAddress: SocketAddress?
   private static let backlog: Int32 = 1024
 
-  private init(channel: any Channel) {
+  private init(channel: any Channel, second: (any Channel)? = nil) {
+    self.second = second
     self.channel = channel
     self.localAddress = channel.localAddress
   }
 
   /// - Parameters:
   ///   - port: 0 for any free port, which `localAddress` then reports.
+  ///   - secondPort: another port, whose connections count against the same limits.
   ///   - socket: a socket that is already bound to the address. The listener will close it.
   ///   - connectionLimit: lowered if the process's descriptor limit does not allow that many.
   ///   - budget: the memory budget of all connections.
@@ -44,8 +47,8 @@ public final class RPCListener: Sendable {
   ///     reply, and is closed after a second.
   /// - Throws: `IOError` if the address cannot be bound.
   public static func bind(
-    host: String, port: Int, socket: Int32? = nil, group: any EventLoopGroup,
-    service: any RPCService,
+    host: String, port: Int, secondPort: Int? = nil, socket: Int32? = nil,
+    group: any EventLoopGroup, service: any RPCService,
     limits: RPCConnectionLimits, connectionLimit: Int,
     budget: ConnectionBudget = ConnectionBudget(), problems: ProblemTracker? = nil,
     security: (any ConnectionSecurity)? = nil,
@@ -102,7 +105,11 @@ public final class RPCListener: Sendable {
       )
       .childChannelOption(.maxMessagesPerRead, value: 4)
     guard let socket else {
-      return RPCListener(channel: try await bootstrap.bind(host: host, port: port).get())
+      let first = try await bootstrap.bind(host: host, port: port).get()
+      guard let secondPort else { return RPCListener(channel: first) }
+      let second = bootstrap.bind(host: host, port: secondPort)
+      second.whenFailure { _ in first.close(promise: nil) }
+      return RPCListener(channel: first, second: try await second.get())
     }
     let channel = try await bootstrap.withBoundSocket(socket).get()
     // NIO starts to listen on such a socket before it applies the backlog option.
@@ -115,10 +122,14 @@ public final class RPCListener: Sendable {
   public func sharePort() async throws {
     let option = NIOBSDSocket.Option(rawValue: SO_REUSEPORT)
     try await channel.setOption(.socketOption(option), value: 1).get()
+    try await second?.setOption(.socketOption(option), value: 1).get()
   }
 
   /// Stops listening. Existing connections stay open.
-  public func close() async { try? await channel.close() }
+  public func close() async {
+    try? await channel.close()
+    try? await second?.close()
+  }
 }
 
 /// Opens connections to other nodes.

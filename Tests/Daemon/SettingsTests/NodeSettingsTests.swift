@@ -291,8 +291,8 @@ import Testing
         "colour: red",
         "colour: unknown key, expected one of 'role', 'listen', 'advertise', 'exports', "
           + "'state_dir', 'lease_seconds', 'layouts', 'placement', 'locality', 'localities', "
-          + "'peer_addresses', 'failover', 'gossip', 'tls', 'kerberos', 'admin', 'limits', "
-          + "'log_level', 'log_format'"
+          + "'peer_addresses', 'failover', 'second_port', 'trial', 'gossip', 'tls', 'kerberos', "
+          + "'admin', 'limits', 'log_level', 'log_format'"
       ),
       (
         "state_dir: /other",

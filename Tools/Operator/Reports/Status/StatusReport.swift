@@ -71,6 +71,9 @@ public struct StatusReport: Sendable {
     var lines = [healthLine] + problemLines
     let uptime = Quantity.duration(document.uptimeSeconds)
     lines += ["", "listening on \(document.nfs), up \(uptime), version \(document.version)"]
+    if case .object(let detail) = document.detail, detail["trial"] == .bool(true) {
+      lines.append("read-only trial; 'p2pnfs init --take-over' replaces the kernel's NFS server")
+    }
     if let version = document.protocolVersion {
       let peers = (document.peerVersions ?? [:]).sorted { $0.key < $1.key }
       let list = peers.map { "\($0.value) of version \($0.key)" }.joined(separator: ", ")

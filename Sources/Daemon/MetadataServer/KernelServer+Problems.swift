@@ -1,0 +1,32 @@
+import Settings
+import Telemetry
+
+extension Problem.Kind {
+  static let kernelServerStopped = Self(
+    "kernel_server_stopped",
+    summary: "this MDS is a read-only trial, and the kernel's NFS server is not running",
+    remedy: "run 'p2pnfs init --take-over' to serve its clients, or 'systemctl start nfs-server'")
+  static let kernelServerDelayed = Self(
+    "kernel_server_delayed",
+    summary: "the kernel's NFS server exports the same files, and this MDS can delay its writers",
+    remedy: "stop nfs-server, or set 'trial: true' and restart; 'trial: false' accepts the delays")
+}
+
+extension KernelServer {
+  /// The number of seconds between two checks.
+  static let checkSeconds: Int64 = 5
+
+  /// Reports where the settings do not suit the state of the kernel's server. Blocks on the disk.
+  static func check(against settings: MetadataServerSettings, _ problems: ProblemTracker) {
+    guard settings.trial != false else { return }
+    let kernel = KernelServer()
+    if settings.isTrial {
+      guard kernel == nil else { return problems.resolve(.kernelServerStopped) }
+      problems.report(Problem(.kernelServerStopped, subject: "port 2049"))
+    } else if let export = settings.exports.first(where: { kernel?.shares($0.path) == true }) {
+      problems.report(Problem(.kernelServerDelayed, subject: export.path))
+    } else {
+      problems.resolve(.kernelServerDelayed)
+    }
+  }
+}

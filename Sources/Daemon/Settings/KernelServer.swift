@@ -1,0 +1,53 @@
+import Support
+
+/// The kernel's NFS server (nfsd) on this machine, while it is running.
+public struct KernelServer: Sendable {
+  /// The directories that it exports, according to exportfs(8).
+  public let paths: Set<String>
+
+  /// Returns nil if the server has no threads. Blocks on the disk.
+  public init?() {
+    guard let threads = Self.rows(of: "/proc/net/rpc/nfsd").first(where: { $0.first == "th" }),
+      threads.dropFirst().first != "0"
+    else { return nil }
+    paths = Set(Self.rows(of: "/var/lib/nfs/etab").compactMap(\.first))
+  }
+
+  /// Whether it exports a directory, or one above or below it.
+  public func shares(_ directory: String) -> Bool {
+    let names = directory.split(separator: "/")
+    return paths.contains { zip($0.split(separator: "/"), names).allSatisfy(==) }
+  }
+
+  /// The addresses that are connected to it, or that mountd(8) lists with an NFSv3 mount.
+  public var clients: Set<String> {
+    // An idle NFSv3 client closes its connection.
+    let listed = Self.rows(of: "/var/lib/nfs/rmtab").compactMap { $0.first?.prefix { $0 != ":" } }
+    return Self.hosts(connectedTo: 2049).union(listed.map { $0 + " (NFSv3)" })
+  }
+
+  /// The addresses that have a connection to a TCP port of this machine.
+  public static func hosts(connectedTo port: Int) -> Set<String> {
+    let established = "01"
+    let sockets = (rows(of: "/proc/net/tcp") + rows(of: "/proc/net/tcp6")).filter {
+      $0.count > 3 && $0[3] == established && Int($0[1].suffix(4), radix: 16) == port
+    }
+    return Set(
+      sockets.compactMap { fields in
+        // The address is written as words of 32 bits in the host's byte order.
+        let digits = fields[2].dropLast(5)
+        let bytes = stride(from: 0, to: digits.count, by: 8).flatMap { start in
+          withUnsafeBytes(of: UInt32(digits.dropFirst(start).prefix(8), radix: 16) ?? 0, Array.init)
+        }
+        return IPAddress(bytes: bytes)?.description
+      })
+  }
+
+  private static func rows(of file: String) -> [[String]] {
+    let bytes = (try? FileContents.read(file, limit: 64 << 20).bytes) ?? []
+    return bytes.split(separator: UInt8(ascii: "\n")).map { line in
+      line.split { $0 <= UInt8(ascii: " ") }
+        .map { String(decoding: $0.octalUnescaped, as: UTF8.self) }
+    }
+  }
+}
