@@ -1,7 +1,6 @@
 """Follows docs/guides/filer.md in front of the kernel's NFS server. The tests run in order."""
 
 import json
-import re
 
 import pytest
 from guests import Guest
@@ -45,7 +44,7 @@ def test_init_mounts_the_filer_once_and_reports_squashing(hosts):
     output = server.output(INIT)
     print(output)
     assert "The filer squashes root." in output and "omits 1 directory" in output
-    assert re.sub(r"--key \S+", "--key KEY", join_command(output)) == commands("2.", "filer.md")
+    assert commands("2.", "filer.md") + "\n" in output
     before = server.output(STATE)
     server.run(f"{INIT}; p2pnfs init")
     assert "differs" in refusal(server, INIT.replace("/data", "/data/out"))

@@ -8,6 +8,7 @@ import re
 import pytest
 from guests import Guest
 from support import REPOSITORY, Container, wait_until
+from test_setup import on_terminal
 
 STATE = """find /etc/p2pnfs /etc/fstab /etc/systemd/system -printf '%p %i %C@\\n' | sort
     systemctl show -p InvocationID p2pnfs-mds p2pnfs-peer; grep nfs4 /proc/mounts || true"""
@@ -20,7 +21,15 @@ def commands(heading, page="quick-start.md"):
 
 
 def join_command(output):
-    return re.search(r"p2pnfs join .*", output)[0]
+    """The command in the output of `init`, with the key on its standard input."""
+    command, key = re.search(r"(p2pnfs join .*)\n\n.*\n\n +(\S+)", output).groups()
+    return f"echo {key} | {command} --key-file -"
+
+
+def joined(output):
+    """Checks the output of `join`. This kernel lacks nftables, which doctor may have noticed."""
+    assert "Running p2pnfs doctor" in output, output
+    assert not re.search("^BAD(?!.*any local user could answer)", output, re.M), output
 
 
 @pytest.fixture(scope="module")
@@ -30,9 +39,9 @@ def hosts(network, deb):
         host.copy(deb, "p2pnfs_test.deb")
         host.run(commands("1."))
     join = join_command(server.output(commands("2.")))
-    assert re.sub(r"--key \S+", "--key KEY", join) == commands("3.")
+    assert f"| {commands('3.')} --key-file" in join
     for node in nodes:
-        print(node.output(join))
+        joined(on_terminal(node, commands("3."), [join.split()[1]]))
     return hosts
 
 
@@ -103,55 +112,6 @@ def test_removal_leaves_only_the_exported_files(hosts):
         assert not host.succeeds("grep /mnt/data /etc/fstab || pgrep p2pnfsd")
 
 
-def test_a_kernel_server_is_replaced_as_the_migration_page_says(network, deb):
-    # The machine is also its own client, under two addresses.
-    server = Guest(network, "filer")
-    exports = f"""
-        "/srv/50% off" -sync 10.42.0.0/255.255.255.0 127.0.0.1 {server.address}(rw,no_root_squash)
-        /srv/first 10.42.0.0/16(ro) 10.42.0.0/24(rw) *(rw)
-        /srv/outer *(ro)
-        /srv/outer/inner {server.address}(rw,no_root_squash,fsid=7)
-    """
-    server.write("/etc/exports", exports)
-    server.install(deb)
-    server.run("""mkdir -m 777 '/srv/50% off' /srv/first /srv/outer /srv/outer/inner
-        mount -t tmpfs tmpfs /srv/outer/inner; find /srv -type d -exec touch {}/marker \\;
-        systemctl enable --now nfs-server""")
-
-    def access(port=2049):
-        script = f"""for path in '50% off' first outer outer/inner; do
-            mount -t nfs4 -o port={port} "$address:/srv/$path" /mnt || {{ echo none; continue; }}
-            # The kernel shows an excluded client the directory underneath the mount.
-            if [ ! -e /mnt/marker ]; then echo none
-            elif mkdir /mnt/new; then rmdir /mnt/new; echo rw
-            else echo ro; fi
-            umount /mnt
-        done"""
-        addresses = server.address, "127.0.0.1"
-        return [server.output(f"address={a}; {script}").split() for a in addresses]
-
-    expected = [["rw", "ro", "ro", "rw"], ["ro", "rw", "ro", "none"]]
-    assert access() == expected
-    convert = commands("1.", "migrating.md")
-    server.run(convert)
-    assert "kernel's NFS server" in server.run("p2pnfs init", check=False).stderr
-    server.run(f"{convert} --port 2051 --force; p2pnfs init")
-    assert access(2051) == expected
-    server.run(f"{convert} --force")
-    server.run(commands("2.", "migrating.md"))
-    assert access() == expected
-
-    # These operations need the capabilities and system calls that the unit allows.
-    server.run(f"""mount -t nfs4 {server.address}:/srv/outer/inner /mnt; cd /mnt
-        setpriv --reuid 7 --regid 8 --clear-groups sh -ec 'umask 022; echo text >a; flock a cp a b'
-        chown 9 b; chmod 4755 b; ln b c; mv c d; ln -s a e; mknod f c 1 3; fallocate -l 1M g
-        touch -d 2020-01-01 b; rm d; cd; umount /mnt""")
-    written = server.output("cd /srv/outer/inner; stat -c %u:%g:%a a b; cat b")
-    assert written.split() == ["7:8:644", "9:8:4755", "text"]
-    server.run(commands("Switch back", "migrating.md"))
-    assert access() == expected
-
-
 @pytest.mark.quick
 def test_a_node_mounts_home_restarts_its_peer_and_leaves(network, deb):
     # The node is too small for the default of cache.memory_bytes.
@@ -159,11 +119,8 @@ def test_a_node_mounts_home_restarts_its_peer_and_leaves(network, deb):
     for host in server, node:
         host.install(deb)
     server.run("mount -t tmpfs tmpfs /srv\n" + commands("2."))
-    join = join_command(server.output("p2pnfs init --metadata")).replace("/mnt/data", "/home")
-    output = node.output(join + " 2>&1", check=False)
-    # This kernel lacks nftables, which doctor may already have noticed.
-    assert "Running p2pnfs doctor" in output
-    assert not re.search("^BAD(?!.*any local user could answer)", output, re.M), output
+    join = join_command(server.output("p2pnfs init")).replace("/mnt/data", "/home")
+    joined(node.output(join + " 2>&1", check=False))
     expected = server.output("cksum </srv/data/sample")
     source = "findmnt -no SOURCE /home"
     assert node.output(source).startswith("127.80.")

@@ -34,17 +34,17 @@ def node(network, deb):
     node = PC(network, "node", 1536, packages=("e2fsprogs", "libnss-extrausers"))
     for host in server, node:
         host.install(deb)
-    output = server.output(f"""
+    server.run(f"""
         mkdir -p /srv/home; mount -t tmpfs tmpfs /srv/home; cd /srv/home; mkdir files below names
         for number in $(seq 0 19); do echo $number >files/$number; done
         printf '127.0.0.1 localhost node\\n{server.address} server\\n' >names/hosts
         echo 'staff2:x:2000:' >names/group
         p2pnfs init /srv/home --clients {network.cidr} --writable --metadata --private""")
-    key = re.search(r"--key \S+", output)[0]
+    key = server.output("cat /etc/p2pnfs/key")
     node.write("/etc/job.py", JOB)
     node.run(f"""
         echo {server.address} server >>/etc/hosts
-        p2pnfs join server {key} --export /srv/home --mount /home
+        p2pnfs join server --key {key} --export /srv/home --mount /home
         grep ' /home .*addr=127.80' /proc/mounts
         systemd-run -u job --uid daemon -p StandardOutput=append:/run/rounds python3 /etc/job.py""")
     return node

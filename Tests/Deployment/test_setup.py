@@ -1,7 +1,6 @@
 """p2pnfs init, join and config import, and the systemd units. The tests run in order."""
 
 import json
-import re
 
 import pytest
 import yaml
@@ -102,7 +101,7 @@ def test_a_wrong_range_is_explained_and_can_be_corrected(server, node):
     assert "[192.0.2.0/24] -> [10.42.0.0/24]" in error
     output = on_terminal(server, "p2pnfs init --writable --force", ["/srv/data", ""])
     print(output)
-    assert "admits 10.42.0.0/24" in output and f"join {server.address} --key {key}" in output
+    assert "admits 10.42.0.0/24" in output and f"\n  {key}" in output and "--key" not in output
 
 
 def test_join_explains_mistakes_before_it_writes(server, node):
@@ -164,8 +163,8 @@ def test_no_other_user_can_answer_on_port_2049_while_the_peer_is_stopped(node):
 
 
 def test_a_node_moves_to_a_new_cluster_only_with_force(server, node):
-    output = server.output(f"systemctl stop p2pnfs-mds; rm -r {KEY} /var/lib/p2pnfs; p2pnfs init")
-    join = re.search(r"p2pnfs join \S+ --key \S+", output)[0]
+    server.run(f"systemctl stop p2pnfs-mds; rm -r {KEY} /var/lib/p2pnfs; p2pnfs init")
+    join = f"p2pnfs join {server.address} --key {server.output(f'cat {KEY}')}"
     assert "another cluster" in refusal(node, join)
     # Doctor fails on a kernel without an NFS client.
     assert "The peer is serving" in node.output(f"{join} --force", check=False)
@@ -178,6 +177,9 @@ def test_init_adds_the_options_that_it_recommends_to_imported_exports(server):
 
     server.write("/root/exports", "/srv/data 10.42.0.0/24(rw)\n/opt 10.42.0.0/24(insecure)\n")
     server.run("p2pnfs config import /root/exports --force --output /etc/p2pnfs/mds.yml")
+    server.run("p2pnfs init --private")
+    assert options() == [{"metadata", "private"}] * 2
+    server.run("p2pnfs init --no-metadata --no-private; systemctl stop p2pnfs-mds")
     assert "--metadata" in server.output("p2pnfs init")
     assert "--metadata" not in server.output("p2pnfs init --metadata")
     assert "Restarted" in server.output("p2pnfs init /opt --private")

@@ -13,8 +13,7 @@ import Testing
 
   private func configuration(_ clients: String) throws -> ServerConfiguration {
     try ServerConfiguration(
-      directory: "/srv/50% off/", clients: [clients], isWritable: true, servesMetadata: false,
-      port: 2049)
+      directory: "/srv/50% off/", clients: [clients], isWritable: true)
   }
 
   @Test("a sample of a tree names the share that needs --private", arguments: [false, true])
@@ -23,11 +22,11 @@ import Testing
     try LocalHost.makeDirectory(folder + "/tree/group", mode: 0o750)
     _ = try LocalHost.write("1", to: folder + "/tree/open", mode: 0o644)
     _ = try LocalHost.write("123", to: folder + "/tree/group/file", mode: 0o644)
-    let settings = try ServerConfiguration(
-      directory: folder + "/tree", clients: ["10.0.0.0/8"], isWritable: true, servesMetadata: true,
-      servesPrivate: servesPrivate, port: 2049
-    ).settings()
-    guard case .mds(let server) = settings else { throw SetupError("not a metadata server") }
+    let text = try ServerConfiguration(
+      directory: folder + "/tree", clients: ["10.0.0.0/8"], isWritable: true
+    ).text
+    let server = try ServerFile(text)
+      .serving(export: 0, metadata: true, privateFiles: servesPrivate).settings
     let lines = TreeSample(of: server.exports[0], timeLimit: .seconds(600)).lines
     let expected = servesPrivate ? "all sampled files (2)" : "50% of the files, 75% of the bytes"
     #expect(lines.map { $0.contains(expected) } == [true])
@@ -65,8 +64,8 @@ import Testing
   func quoting() throws {
     let settings = try server("fd00::/64")
     #expect(
-      ServerSetup.joinCommand(settings, host: "fd00::1", key: "a+/=")
-        == "p2pnfs join '[fd00::1]:2049' --key a+/= --export '/srv/50% off' --mount '/mnt/50% off'")
+      ServerSetup.joinCommand(settings, host: "fd00::1")
+        == "p2pnfs join '[fd00::1]:2049' --export '/srv/50% off' --mount '/mnt/50% off'")
     #expect(ServerSetup.dropIn(settings).hasSuffix("ReadWritePaths=\"/srv/50%% off\"\n"))
   }
 
@@ -74,7 +73,7 @@ import Testing
   func filer() throws {
     let configuration = try ServerConfiguration(
       directory: "[fd00::2]:/vol/a b/", clients: ["10.0.0.0/8"], isWritable: true,
-      servesMetadata: true, mountOptions: "vers=3", port: 2049)
+      mountOptions: "vers=3")
     guard case .mds(let settings) = try configuration.settings() else { throw SetupError("role") }
     #expect(settings.exports.map(\.pseudo) == ["/vol/a b"])
     #expect(

@@ -361,7 +361,10 @@ public struct PeerSetup: Sendable {
       LocalHost.report("The metadata server \(server) accepts the key.")
       return (authority, status)
     } catch JoinRefusal1.wrongKey {
-      reason = "it does not accept the key. Run 'p2pnfs init' on it to print the current command."
+      reason = """
+        it does not accept the key. 'p2pnfs init' on it prints the current one. To replace this \
+        node's key, add '--force --key-file -', paste the key and press Ctrl-D.
+        """
     } catch let refusal as JoinRefusal1 {
       reason = "\(refusal)."
     } catch ConnectionFault.wrongKey {

@@ -70,8 +70,8 @@ extension ServerConfiguration {
   /// - Parameter clients: addresses or ranges. Each element may be a comma-separated list.
   /// - Throws: ``SetupError`` if a relative path does not exist or a range is malformed.
   public init(
-    directory: String, clients: [String], isWritable: Bool, servesMetadata: Bool,
-    servesPrivate: Bool = false, flavors: String? = nil, mountOptions: String? = nil, port: Int
+    directory: String, clients: [String], isWritable: Bool, flavors: String? = nil,
+    mountOptions: String? = nil
   ) throws {
     let filer = FilerMount(directory, options: mountOptions)
     guard filer != nil || mountOptions == nil else {
@@ -97,9 +97,6 @@ extension ServerConfiguration {
       let list = names.map { String($0).yamlScalar }.joined(separator: ", ")
       export.options.append("sec: [\(list)]")
     }
-    let serve =
-      (servesMetadata ? ["metadata: true"] : []) + (servesPrivate ? ["private: true"] : [])
-    if !serve.isEmpty { export.options.append("serve: {\(serve.joined(separator: ", "))}") }
-    self.init(exports: [export], port: port, filer: filer)
+    self.init(exports: [export], port: 2049, filer: filer)
   }
 }

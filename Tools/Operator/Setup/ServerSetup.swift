@@ -8,7 +8,28 @@ import Settings
 import Support
 
 /// Sets this machine up as a metadata server, and prints each step on standard output.
-public enum ServerSetup {
+public struct ServerSetup {
+  /// The file to write; nil to use the existing one, or else the kernel server's exports.
+  public var configuration: ServerConfiguration?
+  /// The exported directory to which `metadata` and `privateFiles` apply; nil for all.
+  public var directory: String?
+  /// The value of `serve.metadata`; nil to switch it on for new exports that do not decline it.
+  public var metadata: Bool?
+  /// The value of `serve.private`; nil to keep it.
+  public var privateFiles: Bool?
+  /// The port of `listen`; nil to keep it.
+  public var port: Int?
+  /// The host in the printed command; nil to choose an address of this machine.
+  public var address: String?
+
+  private let kernel = KernelServer()
+
+  /// Creates a setup that keeps the existing settings.
+  public init() {}
+
+  /// Whether this machine has exports that can be used without a `configuration`.
+  public var hasExports: Bool { Self.isConfigured || kernel?.paths.isEmpty == false }
+
   /// Whether this machine has a metadata server's configuration file.
   public static var isConfigured: Bool { LocalHost.exists(ServiceUnit.mds.configurationFile) }
 
@@ -21,105 +42,204 @@ public enum ServerSetup {
 
   /// Writes the missing files, starts the service and prints the command for the nodes.
   /// - Parameters:
-  ///   - configuration: nil to use the existing file.
-  ///   - address: the host in the printed command; nil to choose an address of this machine.
-  ///   - force: whether a file with other settings is replaced. Keys are never replaced.
+  ///   - force: whether a file with other settings is replaced, and whether a trial imports the
+  ///     kernel server's exports again. Keys are never replaced.
   ///   - starts: whether the service is started.
   /// - Throws: ``SetupError``, `ConfigurationError`, or the reason why writing a file failed.
-  public static func run(
-    _ configuration: ServerConfiguration?, address: String?, force: Bool, starts: Bool
-  ) async throws {
-    let unit = ServiceUnit.mds
-    let settings = try configuration?.settings() ?? NodeSettings.load(file: unit.configurationFile)
-    guard case .mds(let server) = settings, server.failover == nil, let keyFile = settings.keyFile
-    else {
-      throw SetupError(
-        "\(unit.configurationFile) must have 'role: mds' and gossip.key_file, and no failover "
-          + "section; set up other servers as described in docs/guides/deployment.md")
+  public func run(force: Bool, starts: Bool) async throws {
+    let current = try? ServerFile.installed()
+    let imports =
+      configuration == nil && kernel != nil
+      && (!Self.isConfigured || force && directory == nil && current?.settings.isTrial == true)
+    let new = imports ? try Self.importExports() : configuration
+    var file = try new.map { try ServerFile($0.text) } ?? ServerFile.installed()
+    let running = await Self.runningValues(of: current ?? file)
+    file = try withOptions(file, running: new == nil ? running : nil)
+    file = try withPorts(file, after: current?.settings, running: running)
+    if imports { file = try Trial.beginning(file) }
+    let server = file.settings
+    if new != nil, try !LocalHost.needsWriting(ServerFile.path, for: .mds(server), force: force),
+      let current
+    {
+      // The settings of a trial do not show who may write after the takeover.
+      if try Trial.ending(current).settings == Trial.ending(file).settings {
+        file = current
+      } else if !force {
+        throw SetupError("\(ServerFile.path) differs in 'access'; edit it, or add --force")
+      }
     }
-    let admin = AdminClient(local: server.admin)
-    let body = (try? await admin.get("/v1/settings"))?.body ?? []
-    let running = try? JSONDecoder().decode([String: String].self, from: Data(body))
-    if starts { try await checkPort(of: server, running: running) }
-    if let filer = configuration?.filer {
-      // A configuration that will be refused must not leave a mount behind.
-      _ = try LocalHost.needsWriting(unit.configurationFile, for: settings, force: force)
-      try await filer.install()
+    if starts {
+      guard !server.isTrial || kernel != nil else {
+        throw SetupError(
+          "this is a read-only trial on port \(server.listen.port), and the kernel's NFS server "
+            + "is not running, so port 2049 is closed. Nothing was changed. Run "
+            + "'p2pnfs init --take-over', or 'systemctl enable --now nfs-server'.")
+      }
+      try await Self.checkPort(of: server, running: running)
     }
+    try await configuration?.filer?.install()
     // This precedes the start, or the sample would count as the server's requests at a filer.
     let findings = try server.exports.map {
-      try examine($0, timeLimit: .seconds(3) / server.exports.count)
+      try Self.examine($0, timeLimit: .seconds(3) / server.exports.count)
     }
-
-    var hasChanged = try configuration?.write(to: unit.configurationFile, force: force) ?? false
-    for file in [keyFile] + server.admin.tokenFiles where !LocalHost.exists(file) {
-      hasChanged = try LocalHost.write(KeyFile.newKey() + "\n", to: file, mode: 0o600)
-    }
-    if let running, running != settings.values { hasChanged = true }
-    let key = Data(try KeyFile.load(file: keyFile).first).base64EncodedString()
-    _ = try await unit.activate(dropIn: dropIn(server), hasChanged: hasChanged, starts: starts)
+    try await Self.activate(file, starts: starts)
 
     LocalHost.report("")
     for (export, lines) in zip(server.exports, findings) {
-      let clients = export.clients.map { $0.text(defaults: export.defaults) }.joined(
-        separator: ", ")
-      LocalHost.report(
-        "Export \(export.pseudo) (\(export.defaults.access.rawValue)) admits \(clients)")
+      let clients = export.clients.map { $0.text(defaults: export.defaults) }
+        .joined(separator: ", ")
+      let access = export.defaults.access.rawValue
+      LocalHost.report("Export \(export.pseudo) (\(access)) admits \(clients)")
       for line in lines { LocalHost.report("  " + line) }
     }
-    if hasChanged, running != nil, server.exports.contains(where: \.serve.metadata) {
-      LocalHost.report("Mounts made before serve.metadata was set use it only after a new mount.")
+    for line in Self.steps(from: running ?? current?.values ?? [:], to: server) {
+      LocalHost.report(line)
     }
-    let host = address ?? joinHost(server, addresses: LocalHost.addresses().map { $0.address })
+    if server.isTrial {
+      let differences = new == nil ? Trial.differences(file, kernel) : []
+      for line in differences { LocalHost.report("Warning: " + line) }
+      LocalHost.report(
+        """
+
+        This is a read-only trial on port \(server.listen.port), beside the kernel's NFS server.
+        'p2pnfs init --force' imports \(Trial.exportsFile) again, and replaces mds.yml.
+        'p2pnfs init --take-over' replaces the kernel's server.
+        """)
+    }
+    try printJoinCommand(file)
+  }
+
+  private static func importExports() throws -> ServerConfiguration {
+    let result = try ExportsImport(file: Trial.exportsFile, port: Trial.port)
+    for note in result.notes { LocalHost.report(note.description) }
+    guard let configuration = result.configuration else {
+      throw SetupError(
+        "\(Trial.exportsFile) has no export that can be converted; give a directory and --clients")
+    }
+    return configuration
+  }
+
+  /// Applies `metadata` and `privateFiles`.
+  /// - Parameter running: the daemon's settings. What it serves without metadata stays so.
+  func withOptions(_ original: ServerFile, running: [String: String]?) throws -> ServerFile {
+    var file = original
+    let path = directory.map { FilerMount($0, options: nil)?.directory ?? $0.normalizedPath }
+    if let path, !file.settings.exports.contains(where: { $0.path == path }) {
+      throw SetupError("\(path) is not exported; to export only that directory, add --clients")
+    }
+    let values = running ?? [:]
+    let plain = values.filter { $0.key.hasSuffix(".serve.metadata") && $0.value == "false" }
+      .map { values[$0.key.replacing("serve.metadata", with: "path")] }
+    for (index, export) in original.settings.exports.enumerated() {
+      if !file.choosesMetadata(export: index), !plain.contains(export.path),
+        export.flavors.contains(.sys)
+      {
+        // Where this is impossible, the export's findings say that metadata is off.
+        file = (try? file.serving(export: index, metadata: true, privateFiles: nil)) ?? file
+      }
+      guard path == nil || export.path == path else { continue }
+      file = try file.serving(export: index, metadata: metadata, privateFiles: privateFiles)
+    }
+    return file
+  }
+
+  /// Keeps the ports on which nodes have joined, and begins a trial beside the kernel's server.
+  private func withPorts(
+    _ original: ServerFile, after before: MetadataServerSettings?, running: [String: String]?
+  ) throws -> ServerFile {
+    let file = try original.listening(
+      on: port ?? (before ?? original.settings).listen.port, and: before?.secondPort,
+      trial: before?.trial)
+    // Clients may be writing to a running server, which only reports the problem.
+    guard let kernel, file.settings.trial == nil, running == nil || running?["trial"] == "true",
+      file.settings.exports.contains(where: {
+        kernel.shares($0.mountPoint == nil ? LocalHost.canonical($0.path) : $0.path)
+      })
+    else { return file }
+    return try Trial.beginning(file)
+  }
+
+  /// The settings of the daemon; nil if it does not reply.
+  private static func runningValues(of file: ServerFile) async -> [String: String]? {
+    let body = (try? await AdminClient(local: file.settings.admin).get("/v1/settings"))?.body ?? []
+    return try? JSONDecoder().decode([String: String].self, from: Data(body))
+  }
+
+  /// Writes the configuration and the missing secrets, and makes the service use them.
+  static func activate(_ file: ServerFile, starts: Bool) async throws {
+    var hasChanged = try file.install()
+    if let running = await runningValues(of: file) { hasChanged = running != file.values }
+    for path in [file.keyFile] + file.settings.admin.tokenFiles where !LocalHost.exists(path) {
+      hasChanged = try LocalHost.write(KeyFile.newKey() + "\n", to: path, mode: 0o600)
+    }
+    let unit = ServiceUnit.mds
+    if try await unit.activate(
+      dropIn: dropIn(file.settings), hasChanged: hasChanged, starts: starts),
+      let running = await runningValues(of: file), running != file.values
+    {
+      throw SetupError("\(unit.name) did not accept the new settings. \(unit.logHint)")
+    }
+  }
+
+  /// Says what is left to do after a change of the settings, mostly on the nodes.
+  static func steps(from old: [String: String], to server: MetadataServerSettings) -> [String] {
+    var lines: [String] = []
+    let ports = [
+      old["listen"].flatMap { Endpoint($0)?.port }, old["second_port"].flatMap(Int.init),
+    ]
+    for case let port? in ports where port != server.listen.port && port != server.secondPort {
+      guard port != 2049 || !server.isTrial else { continue }
+      lines.append(
+        "Port \(port) is now closed. If nodes have joined or mounted there, add "
+          + "'second_port: \(port)' to \(ServerFile.path) and run 'p2pnfs init'.")
+    }
+    for index in 0... {
+      func value(_ key: String) -> String { old["exports[\(index)].\(key)"] ?? "" }
+      let pseudo = value("pseudo")
+      let path = value("path")
+      guard !pseudo.isEmpty else { break }
+      guard let export = server.exports.first(where: { $0.pseudo == pseudo && $0.path == path })
+      else {
+        lines.append("\(pseudo) was withdrawn. Unmount it on the nodes, and edit their /etc/fstab.")
+        if path.isWithin(FilerMount.parent) {
+          lines.append("If \(path) is unused, unmount it here and remove it from /etc/fstab.")
+        }
+        continue
+      }
+      if export.hasWriters, value("access") == "ro", !value("clients").contains("access: rw") {
+        lines.append(
+          "\(pseudo) is now writable. Repeat 'p2pnfs join' on the nodes, or remove 'ro' from "
+            + "their /etc/fstab and mount again.")
+      }
+      if value("serve.metadata") != "\(export.serve.metadata)" {
+        lines.append(
+          "serve.metadata has changed. Unmount \(pseudo) on the nodes, and mount it again.")
+      }
+    }
+    return lines
+  }
+
+  private func printJoinCommand(_ file: ServerFile) throws {
+    let server = file.settings
+    let key = Data(try KeyFile.load(file: file.keyFile).first).base64EncodedString()
+    let host = address ?? Self.joinHost(server, addresses: LocalHost.addresses().map { $0.address })
     let sudo = getenv("SUDO_USER") == nil ? "" : "sudo "
+    let second = server.secondPort.map { ", TCP port \($0)" } ?? ""
     LocalHost.report(
       """
 
-      Run this as root on each node. It contains the cluster key, so keep it secret.
+      Run this as root on each node:
 
-        \(sudo)\(joinCommand(server, host: host, key: key))
+        \(sudo)\(Self.joinCommand(server, host: host))
 
-      Firewalls must allow TCP port \(server.listen.port) and UDP port \
-      \(server.gossip.listen.port) to this server.
+      Paste this cluster key at its prompt, and keep it secret:
+
+        \(key)
+
+      Firewalls must allow TCP port \(server.listen.port)\(second) and UDP port \
+      \(server.gossip.listen.port) to this server (firewalld: the service p2pnfs).
       'p2pnfs peers' lists the nodes that have joined, and 'p2pnfs init' prints this again.
       """)
-  }
-
-  /// Switches options of `serve` on in the existing file, and keeps the rest of its text.
-  /// - Parameter directory: the path of the exports to change; nil for all.
-  /// - Throws: ``SetupError`` if the file is not laid out as `init` and `config import` write it.
-  public static func serve(metadata: Bool, privateFiles: Bool, of directory: String?) throws {
-    let file = ServiceUnit.mds.configurationFile
-    guard case .mds(var server) = try NodeSettings.load(file: file) else { return }
-    let path = directory.map { FilerMount($0, options: nil)?.directory ?? $0.normalizedPath }
-    if let path, !server.exports.contains(where: { $0.path == path }) {
-      throw SetupError("\(file) does not export \(path); to replace that file, add --clients")
-    }
-    var lines = (try PrivateFile.read(file) ?? "")
-      .split(separator: "\n", omittingEmptySubsequences: false)
-    let starts = lines.indices.filter { lines[$0].hasPrefix("  - path:") }
-    for index in server.exports.indices.reversed()
-    where path == nil || server.exports[index].path == path {
-      var serve = server.exports[index].serve
-      serve.metadata = serve.metadata || metadata
-      serve.privateFiles = serve.privateFiles || privateFiles
-      guard serve != server.exports[index].serve else { continue }
-      server.exports[index].serve = serve
-      guard index < starts.count else { continue }
-      let keys = lines[(starts[index] + 1)...].prefix { $0.hasPrefix("    ") }
-      let line = "    serve: {metadata: \(serve.metadata), private: \(serve.privateFiles)}"
-      lines.replaceSubrange(
-        keys.indices, with: keys.filter { !$0.hasPrefix("    serve:") } + [line[...]])
-    }
-    let text = lines.joined(separator: "\n")
-    let result = try? NodeSettings.read(Array(text.utf8), file: file)
-    guard result == .mds(server) else {
-      throw SetupError(
-        "\(file) was edited by hand, so nothing was changed. Set serve.metadata or serve.private "
-          + "in it, and run 'p2pnfs init'.")
-    }
-    try LocalHost.write(
-      text, to: file, mode: (LocalHost.status(of: file)?.st_mode ?? 0o644) & 0o777)
   }
 
   static func dropIn(_ server: MetadataServerSettings) -> String {
@@ -149,13 +269,17 @@ public enum ServerSetup {
     return usable.min { distance($0) < distance($1) }?.description ?? localHostName
   }
 
-  static func joinCommand(_ server: MetadataServerSettings, host: String, key: String) -> String {
+  static func joinCommand(_ server: MetadataServerSettings, host: String) -> String {
     let port = server.advertise?.port ?? server.listen.port
     let endpoint = Endpoint(host, defaultPort: port) ?? Endpoint(host: host, port: port)
     let isPlain = endpoint.port == 2049 && !endpoint.host.contains(":")
-    var words = ["p2pnfs", "join", isPlain ? endpoint.host : endpoint.description, "--key", key]
+    var words = ["p2pnfs", "join", isPlain ? endpoint.host : endpoint.description]
     if server.exports.count == 1, let path = server.exports.first?.pseudo {
-      words += ["--export", path, "--mount", "/mnt/\(path.split(separator: "/").last ?? "p2pnfs")"]
+      // During a trial, a node may have the kernel's server mounted under the export's name.
+      let name = server.isTrial ? nil : path.split(separator: "/").last
+      words += ["--export", path, "--mount", "/mnt/\(name ?? "p2pnfs")"]
+    } else if server.isTrial {
+      words += ["--mount", "/mnt/p2pnfs"]
     }
     return words.map(\.shellWord).joined(separator: " ")
   }
@@ -201,7 +325,7 @@ public enum ServerSetup {
   ) async throws {
     let port = server.listen.port
     if let address = running?["listen"] {
-      if address.hasSuffix(":\(port)") { return }
+      if address.hasSuffix(":\(port)") || running?["second_port"] == "\(port)" { return }
     } else if ServiceUnit.mds.isAvailable, try await ServiceUnit.mds.query("is-active") {
       return
     }
@@ -214,8 +338,8 @@ public enum ServerSetup {
       let kernelPorts = (try? PrivateFile.read("/proc/fs/nfsd/portlist")) ?? ""
       let cause =
         kernelPorts.contains(" \(port)\n")
-        ? "the kernel's NFS server is using port \(port). To replace it, convert its exports with "
-          + "'p2pnfs config import' and run 'systemctl disable --now nfs-server'."
+        ? "the kernel's NFS server is using port \(port). To replace it, run 'p2pnfs init' "
+          + "without arguments and then with --take-over, or 'systemctl disable --now nfs-server'."
         : "another program is using port \(port); 'ss -ltnp sport = :\(port)' names it."
       throw SetupError(cause + " To run both, choose another port (--port, or the key 'listen').")
     } catch {

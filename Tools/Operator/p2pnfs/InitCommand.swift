@@ -18,12 +18,16 @@ struct InitCommand: AsyncParsableCommand {
       Given a filer's export, it mounts that below /srv/p2pnfs, adds it to /etc/fstab, and says \
       whether the filer squashes root.
 
-        p2pnfs init filer:/data --clients 10.0.0.0/24 --metadata
+        p2pnfs init filer:/data --clients 10.0.0.0/24
 
-      Running it again changes nothing. Without arguments it uses the existing mds.yml, such as \
-      one from 'p2pnfs config import', and restarts the server only if it runs with other \
-      settings or needs access to other directories. It never replaces a key or a token. If you \
-      omit --clients, it applies --metadata and --private to the export DIR, or to all exports.
+      Beside the kernel's NFS server, it needs no arguments. It then starts a trial, which offers \
+      that server's exports read-only on port 2051. --take-over and --switch-back move port 2049 \
+      between the two servers.
+
+      Running it again changes nothing. Without --clients it uses the existing mds.yml, applies \
+      --port, and applies the options for metadata and private files to the export DIR or to all. \
+      It restarts the server only if that runs with other settings or needs access to other \
+      directories. It never replaces a key or a token.
       """)
 
   @Argument(
@@ -40,13 +44,15 @@ struct InitCommand: AsyncParsableCommand {
   @Flag(help: "Let clients write. Without it, the export is read-only.")
   var writable = false
 
-  @Flag(help: "Let peers also serve names and attributes (serve.metadata).")
-  var metadata = false
+  @Flag(
+    inversion: .prefixedNo,
+    help: "Let peers also serve names and attributes (serve.metadata). It is on for new exports.")
+  var metadata: Bool?
 
   @Flag(
-    name: .customLong("private"),
+    name: .customLong("private"), inversion: .prefixedNo,
     help: "Let peers also serve and store files that not every user may read (serve.private).")
-  var servesPrivate = false
+  var servesPrivate: Bool?
 
   @Option(
     help: ArgumentHelp(
@@ -59,7 +65,7 @@ struct InitCommand: AsyncParsableCommand {
       "Further options for the mount of a filer, such as vers=3,nconnect=4.", valueName: "LIST"))
   var mountOptions: String?
 
-  @Option(help: "The TCP port for NFS. (default: 2049)")
+  @Option(help: "The TCP port for NFS. (default: the current one, or 2049, or 2051 in a trial)")
   var port: UInt16?
 
   @Option(
@@ -68,7 +74,17 @@ struct InitCommand: AsyncParsableCommand {
         + "nearest to the clients)", valueName: "HOST"))
   var address: String?
 
-  @Flag(help: "Replace a configuration that differs, and save it as mds.yml.bak.")
+  @Flag(help: "End the trial: stop and disable the kernel's NFS server, and serve its clients.")
+  var takeOver = false
+
+  @Flag(help: "Undo --take-over: start the kernel's NFS server, and return to the trial.")
+  var switchBack = false
+
+  @Flag(
+    help: """
+      Replace a configuration that differs, after a backup. With --take-over or --switch-back, \
+      proceed although clients are mounted or the two servers' exports differ.
+      """)
   var force = false
 
   @Flag(help: "Write the files, but do not start or restart the service.")
@@ -76,22 +92,25 @@ struct InitCommand: AsyncParsableCommand {
 
   private static var missingExport: ValidationError {
     ValidationError(
-      "give a directory and its clients, as in: p2pnfs init /srv/data --clients 10.0.0.0/24")
+      "give a directory and its clients, as in: p2pnfs init /srv/data --clients 10.0.0.0/24"
+        + (ServerSetup.isConfigured ? "\nOr edit /etc/p2pnfs/mds.yml and run 'p2pnfs init'." : ""))
   }
 
-  /// Whether the arguments only add --metadata or --private to the existing exports.
-  private var amendsExports: Bool {
-    (metadata || servesPrivate) && clients.isEmpty && !writable && mountOptions == nil
-      && port == nil && sec == nil && ServerSetup.isConfigured
-  }
+  private var choosesSharing: Bool { metadata != nil || servesPrivate != nil }
 
+  /// Whether the arguments describe a new export, as opposed to changing the existing ones.
   private var describesExport: Bool {
-    guard !amendsExports else { return false }
-    return directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
-      || mountOptions != nil || sec != nil
+    !clients.isEmpty || writable || mountOptions != nil || sec != nil
+      || directory != nil && !(choosesSharing && ServerSetup.isConfigured)
   }
 
   func validate() throws {
+    if takeOver || switchBack,
+      takeOver == switchBack || describesExport || choosesSharing || port != nil || address != nil
+        || noStart
+    {
+      throw ValidationError("--take-over and --switch-back can be combined only with --force")
+    }
     if describesExport, directory == nil || clients.isEmpty, isatty(STDIN_FILENO) != 1 {
       throw Self.missingExport
     }
@@ -100,23 +119,27 @@ struct InitCommand: AsyncParsableCommand {
 
   func run() async throws {
     try ServerSetup.checkMachine()
-    if amendsExports {
-      try ServerSetup.serve(metadata: metadata, privateFiles: servesPrivate, of: directory)
-    }
-    var requested: ServerConfiguration?
-    if describesExport || port != nil || !ServerSetup.isConfigured {
+    if takeOver { return try await Trial.takeOver(force: force) }
+    if switchBack { return try await Trial.switchBack(force: force) }
+    var setup = ServerSetup()
+    setup.metadata = metadata
+    setup.privateFiles = servesPrivate
+    setup.port = port.map { Int($0) }
+    setup.address = address
+    if describesExport || !setup.hasExports {
       let path = try directory ?? ask("Directory to export", suggesting: nil)
       var ranges = clients
       if ranges.isEmpty {
         let network = ServerSetup.localNetwork?.description
         ranges = [try ask("Address range of the nodes", suggesting: network)]
       }
-      requested = try ServerConfiguration(
-        directory: path, clients: ranges, isWritable: writable, servesMetadata: metadata,
-        servesPrivate: servesPrivate, flavors: sec, mountOptions: mountOptions,
-        port: Int(port ?? 2049))
+      setup.configuration = try ServerConfiguration(
+        directory: path, clients: ranges, isWritable: writable, flavors: sec,
+        mountOptions: mountOptions)
+    } else {
+      setup.directory = directory
     }
-    try await ServerSetup.run(requested, address: address, force: force, starts: !noStart)
+    try await setup.run(force: force, starts: !noStart)
   }
 
   private func ask(_ question: String, suggesting suggestion: String?) throws -> String {

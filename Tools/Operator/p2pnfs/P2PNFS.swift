@@ -19,7 +19,7 @@ struct P2PNFS: AsyncParsableCommand {
 
       Getting started:
         p2pnfs init                                 # on the server
-        p2pnfs join HOST --key KEY                  # on each node, as init prints it
+        p2pnfs join HOST                            # on each node, as init prints it
         p2pnfs peers                                # list the peers that joined
         p2pnfs status                               # show any node's health
         p2pnfs drain --wait                         # before maintenance on a peer
