@@ -34,9 +34,14 @@ listen: 0.0.0.0:2049
 exports:
   - # The absolute path of the directory on this machine. Required.
     path: /srv/images
-    # The path that clients mount, as in mds:/images. It must be unique. It may be
-    # directly below another export, where it hides the entry of that name. Default: same as path.
+    # The path that clients mount, as in mds:/images. It must be unique. Default: same as path.
     pseudo: /images
+    # If "pseudo" is below another export, which of the two applies to that export's clients:
+    # exclusive (only this one), inner_first or outer_first. Default exclusive.
+    nesting: exclusive
+    # Whether file systems that are mounted below the path are exported too. With false, each
+    # appears as an empty directory. Default true.
+    crossmnt: true
     # The export's path or a directory above it. Until a file system is mounted there, the export's
     # clients wait, and the other exports are served. Default: none.
     # mountpoint: /srv/images
@@ -100,8 +105,7 @@ exports:
       # peers: [10.1.0.0/16]
       # Whether the peer on a client's node also serves names and attributes, so that programs that
       # open many small files do not load this server. Such a mount waits while its peer is down.
-      # The export must be below the root, and have no export below it. See "Metadata on
-      # peers" in docs/reference/exports.md. Default false.
+      # See "Metadata on peers" in docs/reference/exports.md. Default false.
       # metadata: true
       # Whether peers also serve files that not every user may read. They are then stored
       # unencrypted on the cache disks. See "Private files" in docs/guides/securing-a-cluster.md. Default false.

@@ -360,6 +360,13 @@ extension ExportDefinition {
     mountPoint = export.mountPoint
     servesMetadata = serve.metadata && !requiresKerberos
     servesPrivateFiles = serve.privateFiles
+    crossesMounts = export.crossesMounts
+    nesting =
+      switch export.nesting {
+      case .exclusive: .exclusive
+      case .innerFirst: .innerFirst
+      case .outerFirst: .outerFirst
+      }
     checksEachFile = serve.checksEachFile
     revalidateTime = .seconds(export.revalidateSeconds)
     peerPrefixBits = { address in

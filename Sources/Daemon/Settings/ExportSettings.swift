@@ -10,10 +10,25 @@ public struct ExportSettings: Hashable, Sendable {
     case relatime
   }
 
+  /// What the clients of an enclosing export find at this export's place.
+  public enum Nesting: String, CaseIterable, Hashable, Sendable {
+    /// This export if it admits them, and otherwise nothing.
+    case exclusive
+    /// This export if it admits them, and otherwise the directory of the enclosing export.
+    case innerFirst = "inner_first"
+    /// The directory of the enclosing export.
+    case outerFirst = "outer_first"
+  }
+
   /// The absolute path of the local directory, without a trailing slash.
   public var path: String
   /// The absolute path that clients mount, `path` by default. It is unique among the exports.
   public var pseudo: String
+  /// Whether file systems that are mounted below `path` are exported too (key `crossmnt`); true by
+  /// default.
+  public var crossesMounts: Bool
+  /// The precedence over an enclosing export; `exclusive` by default.
+  public var nesting: Nesting
   /// `path` or a directory above it (key `mountpoint`). If it is set, the export waits until a file
   /// system is mounted there.
   public var mountPoint: String?
@@ -34,6 +49,7 @@ public struct ExportSettings: Hashable, Sendable {
   static let keys = [
     "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
     "manage_gids", "atime", "xprtsec", "sec", "async", "revalidate_seconds", "serve",
+    "crossmnt", "nesting",
   ]
 
   /// Whether at least one entry may write.
@@ -59,6 +75,8 @@ public struct ExportSettings: Hashable, Sendable {
     pseudo =
       section.optional(
         "pseudo", .absolutePath("the absolute path clients mount, such as /images")) ?? path
+    crossesMounts = section.optional("crossmnt", .boolean) ?? true
+    nesting = section.optional("nesting", .word()) ?? .exclusive
     let above = "the export's path or a directory above it"
     mountPoint = section.optional("mountpoint", .absolutePath(above))
     if let mountPoint, !path.split(separator: "/").starts(with: mountPoint.split(separator: "/")) {

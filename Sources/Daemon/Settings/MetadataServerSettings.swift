@@ -170,12 +170,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
   private func checkMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
     for (export, section) in zip(exports, exportSections) where export.serve.metadata {
       let reason: String
-      if export.pseudo == "/" {
-        reason = "only an export below the root can be referred to peers; set 'pseudo'"
-      } else if let inner = exports.firstIndex(where: { $0.pseudo.hasPrefix(export.pseudo + "/") })
-      {
-        reason = "the pseudo path of exports[\(inner)] is below this export"
-      } else if export.serve.peers.isEmpty {
+      if export.serve.peers.isEmpty {
         reason = "'serve.peers' admits no peer"
       } else if !hasPeers {
         reason = "peers cannot register without gossip.key_file or with 'layouts: none'"

@@ -46,6 +46,8 @@ extension MetadataServerSettings {
     for (index, export) in exports.enumerated() {
       let key = "exports[\(index)]"
       values["\(key).path"] = export.path
+      values["\(key).crossmnt"] = "\(export.crossesMounts)"
+      values["\(key).nesting"] = export.nesting.rawValue
       values["\(key).pseudo"] = export.pseudo
       values["\(key).mountpoint"] = export.mountPoint
       values["\(key).clients"] = list(export.clients.map { $0.text(defaults: export.defaults) })

@@ -96,6 +96,12 @@ public final class PosixObject: FileObject {
     }
   }
 
+  /// False for an export's root and for a directory of the pseudo file system.
+  var isBelowExportRoot: Bool {
+    guard case .file(let file) = backing else { return false }
+    return !file.isExportRoot
+  }
+
   /// Whether the object is in an export with `serve.metadata`.
   public var isMetadataServedByPeers: Bool {
     guard case .file(let file) = backing else { return false }

@@ -198,6 +198,13 @@ extension PosixTree {
   {
     var node = registry.node(of: object)
     if let entry { node = entry.elementsEqual("..".utf8) ? node?.parent : node?.child(entry) }
+    if case .file(let file) = object.backing {
+      // The directories on the way to a nested export belong to the enclosing one.
+      let isChild = entry?.elementsEqual("..".utf8) == false
+      if isChild ? node?.yields(to: file.export, for: caller) == true : !file.isExportRoot {
+        node = nil
+      }
+    }
     if let node { return node.flavors(for: caller) }
     guard case .file(let file) = object.backing else { return [.sys] }
     return file.export.definition.flavors(for: caller)
@@ -270,11 +277,20 @@ extension PosixTree {
   public func hasWriters(_ export: UInt32) -> Bool { registry.hasWriters(export) }
 
   public func referralPaths(
-    of object: PosixObject, foundIn directory: PosixObject
+    of object: PosixObject, foundIn directory: PosixObject, for caller: Caller
   ) -> ReferralPaths? {
-    guard case .file(let file) = object.backing, file.isExportRoot,
-      case let definition = file.export.definition, definition.servesMetadata,
-      registry.node(of: directory)?.directory.isDirect == false
+    // A client that mounts its peer could not enter a nested export that needs Kerberos.
+    func isReferred(_ node: PseudoNode) -> Bool {
+      guard let export = node.definition, export.isReferred, export.admits(caller) else {
+        return false
+      }
+      return node.exports.allSatisfy { $0.admits(caller) || !$0.admits(caller.withAnyFlavor) }
+    }
+    guard !object.isBelowExportRoot, object.exportID != 0, let node = registry.node(of: object),
+      let definition = node.definition, isReferred(node),
+      let above = registry.node(of: directory), !above.directory.isDirect,
+      // A client that has stayed here for an enclosing export may have come through "/.direct".
+      !sequence(first: above, next: \.parent).contains(where: isReferred)
     else { return nil }
     let path = definition.pseudo.split(separator: "/").map(String.init)
     return ReferralPaths(path: path, directPath: [PseudoFileSystem.directName] + path)

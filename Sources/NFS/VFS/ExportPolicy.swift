@@ -35,7 +35,8 @@ public protocol ExportPolicy<Object>: Sendable {
 
   /// Returns the paths of an export with `serve.metadata`, if `object` is its root and was found
   /// under its pseudo path. Never blocks.
-  func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths?
+  func referralPaths(of object: Object, foundIn directory: Object, for caller: Caller)
+    -> ReferralPaths?
 }
 
 /// The defaults share and delegate nothing. Who may use an export has no default.
@@ -57,5 +58,7 @@ extension ExportPolicy {
 
   public func hasWriters(_ export: UInt32) -> Bool { true }
 
-  public func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? { nil }
+  public func referralPaths(of object: Object, foundIn directory: Object, for caller: Caller)
+    -> ReferralPaths?
+  { nil }
 }

@@ -18,15 +18,16 @@ import Testing
     #expect(NodeSettings.mds(settings).values["exports[0].serve.metadata"] == "true")
   }
 
-  @Test(
-    "an export that cannot be referred is rejected with the reason",
-    arguments: [
-      (["path: /srv, serve: {metadata: true, peers: []}"], "admits no peer"),
-      ([served + ", pseudo: /"], "below the root"),
-      ([served, "path: /other, pseudo: /srv/inner"], "exports[1] is below this export"),
-    ])
-  func rejected(exports: [String], reason: String) {
-    let found = problems(text(exports))
+  @Test("an export at the root and nested exports are accepted")
+  func nested() {
+    let exports = ["/", "/a", "/a/b/c"].map { Self.served + ", pseudo: " + $0 }
+    #expect(problems(text(exports)).isEmpty)
+  }
+
+  @Test("an export that admits no peer is rejected with the reason")
+  func rejected() {
+    let reason = "admits no peer"
+    let found = problems(text(["path: /srv, serve: {metadata: true, peers: []}"]))
     #expect(found.count == 1)
     #expect(found.allSatisfy { $0.contains("exports[0].serve.metadata") && $0.contains(reason) })
   }

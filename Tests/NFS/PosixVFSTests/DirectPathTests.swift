@@ -25,10 +25,12 @@ import VFS
     #expect(try tree.names(tree.root()) == ["a"])
     #expect(try tree.names(parent) == ["env"])
     #expect(
-      tree.referralPaths(of: root, foundIn: try tree.walk("a"))
+      tree.referralPaths(of: root, foundIn: try tree.walk("a"), for: rootCaller)
         == ReferralPaths(path: ["a", "env"], directPath: [".direct", "a", "env"]))
-    #expect(tree.referralPaths(of: root, foundIn: parent) == nil)
-    #expect(tree.referralPaths(of: try tree.walk("a/rw"), foundIn: try tree.walk("a")) == nil)
+    #expect(tree.referralPaths(of: root, foundIn: parent, for: rootCaller) == nil)
+    #expect(
+      tree.referralPaths(of: try tree.walk("a/rw"), foundIn: try tree.walk("a"), for: rootCaller)
+        == nil)
   }
 
   @Test("only admitted peers may serve metadata, and a reload changes the setting")

@@ -436,7 +436,9 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     servesMetadata.withLock { $0 } && refusedPeer.withLock { $0 } != address ? [1] : []
   }
 
-  package func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? {
+  package func referralPaths(of object: Object, foundIn directory: Object, for caller: Caller)
+    -> ReferralPaths?
+  {
     guard servesMetadata.withLock({ $0 }), object.type == .NF4DIR else { return nil }
     return ReferralPaths(path: ["env"], directPath: [".direct", "env"])
   }

@@ -104,7 +104,8 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     let now = now()
     let key = Key(clientid: context.clientid, export: root.exportID)
     let previous = mounts.withLock { $0[key] }
-    guard let paths = serverState.fileSystem.referralPaths(of: root, foundIn: directory) else {
+    let tree = serverState.fileSystem
+    guard let paths = tree.referralPaths(of: root, foundIn: directory, for: context.caller) else {
       // A client that comes to "/.direct" right after a referral is trying the last location.
       if case .referred(let time, let path) = previous, now - time < Self.absentLimit {
         set(key, .unreferred(UnreferredMount(client: address, path: path, reason: .peerNotReached)))

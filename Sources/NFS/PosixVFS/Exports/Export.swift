@@ -39,6 +39,8 @@ public final class Export: Sendable {
   /// The filehandle of the export's root, once it is known.
   let rootHandle = Mutex<NfsFh4?>(nil)
   private let mounts: Mutex<[UInt32: FileSystemMount]>
+  /// Whether a subdirectory may lead to another export.
+  let hasDeepExports = Atomic<Bool>(false)
   private let hasFilerBelow = Atomic<Bool>(false)
 
   init(

@@ -9,6 +9,10 @@ public struct ExportDefinition: Sendable {
 
   /// The directory's absolute path on this host.
   public var path: String
+  /// Whether the file systems that are mounted below it are exported too. If not, each appears as
+  /// an empty directory.
+  public var crossesMounts = true
+  public var nesting = Nesting.exclusive
   /// The path at which clients see it, such as "/" or "/a/b".
   public var pseudo: String
   /// `path` or a directory above it, on which a file system must be mounted before the export is
@@ -46,6 +50,8 @@ public struct ExportDefinition: Sendable {
   public var hasServeRules: Bool
   /// Whether the peer on a client's node also serves names and attributes.
   public var servesMetadata = false
+  /// Whether clients are referred to their peers. Linux follows no referral at a server's root.
+  var isReferred: Bool { servesMetadata && pseudo != "/" }
   /// Whether peers also serve files that not every user of the export may read.
   public var servesPrivateFiles = false
   /// Whether objects with the same owner, group, mode and ACL can give a user different rights.
@@ -117,6 +123,18 @@ public struct ExportDefinition: Sendable {
   /// when exports are added, removed or moved to another directory. Never 0, which is the pseudo
   /// file system.
   public var exportID: UInt32 { max(1, UInt32(truncatingIfNeeded: stableHash(pseudo))) }
+}
+
+extension ExportDefinition {
+  /// What the clients of an enclosing export find at this export's place.
+  public enum Nesting: Sendable {
+    /// This export if it admits them, and otherwise nothing.
+    case exclusive
+    /// This export if it admits them, and otherwise the directory of the enclosing export.
+    case innerFirst
+    /// The directory of the enclosing export.
+    case outerFirst
+  }
 }
 
 extension ClientOptions {

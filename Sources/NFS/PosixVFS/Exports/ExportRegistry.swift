@@ -5,6 +5,7 @@ import NFSv4
 import Support
 import Synchronization
 import Telemetry
+import VFS
 
 /// The exports in service, which a reload replaces.
 public final class ExportRegistry: Sendable {
@@ -101,15 +102,36 @@ public final class ExportRegistry: Sendable {
     return zip(table.ids, table.definitions).filter { isIncluded($1) }.map(\.0)
   }
 
-  /// Returns the pseudo directory that an object is, or that it covers as an export's root.
+  /// Returns the pseudo directory that an object is, or whose place it has as an export's root or
+  /// on the way to a nested export. Never blocks.
   func node(of object: PosixObject) -> PseudoNode? {
     switch object.backing {
-    case .pseudo(let node): node
-    case .file(let file): file.isExportRoot ? table.node(of: file.export) : nil
+    case .pseudo(let node): return node
+    case .file(let file):
+      if file.isExportRoot { return table.node(of: file.export) }
+      guard object.type == .NF4DIR, file.export.hasDeepExports.load(ordering: .acquiring),
+        let path = file.export.relativePath(of: file.descriptor, procFD)
+      else { return nil }
+      return path.split(separator: UInt8(ascii: "/"))
+        .reduce(table.node(of: file.export)) { $0?.child(Array($1)) }
     }
   }
 
-  /// Whether a nested export covers this name.
+  /// Whether the caller finds a pseudo directory or an export instead of the entry of that name.
+  /// - Parameter caller: nil for the server itself.
+  func covers(_ child: PseudoNode, in directory: PosixObject, for caller: Caller?) -> Bool {
+    guard case .file(let file) = directory.backing, child.yields(to: file.export, for: caller)
+    else { return true }
+    do throws(Errno) {
+      let status = try Linux.status(of: child.directory.name, in: file.descriptor)
+      return !status.isDirectory
+        || mountTracker.isUnexported(status, in: file) && caller.map(child.isVisible) != false
+    } catch {
+      return error.code == ENOENT
+    }
+  }
+
+  /// Whether a name leads to a nested export, so that clients must not change it.
   func isCovered(_ name: [UInt8], in directory: PosixObject) -> Bool {
     node(of: directory)?.child(name) != nil
   }
@@ -236,6 +258,7 @@ public final class ExportRegistry: Sendable {
     generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for (entry, definition) in zip(next.entries, definitions) { entry.export?.adopt(definition) }
+    for export in kept { mountTracker.retireUnexportedMounts(of: export) }
     events.observer?.exportsWillChange()
     served.withLock { $0 = next }
     events.permissionsChanged(of: nil)

@@ -1,4 +1,3 @@
-import Glibc
 import NFSv4
 import Support
 import VFS
@@ -53,26 +52,8 @@ final class ExportTable: Sendable {
     ids = definitions.map(\.exportID)
     exports = entries.compactMap(\.export)
     self.byID = byID
-    for (_, node) in byID.values { try checkAncestors(to: PseudoNode(table: self, index: node)) }
-  }
-
-  /// Checks the intermediate directories of an export's pseudo path, which exist only in the pseudo
-  /// file system.
-  /// - Throws: if one of them would hide a real directory of the enclosing export.
-  private func checkAncestors(to inner: PseudoNode) throws(PosixTreeError) {
-    var outer = inner.parent
-    while let node = outer, node.entry == nil { outer = node.parent }
-    guard let outer, let around = outer.export?.definition else { return }
-    var ancestor = inner.parent
-    while let node = ancestor, node.index != outer.index {
-      let below = node.directory.path.dropFirst(outer.isRoot ? 1 : outer.directory.path.count + 1)
-      let hidden = "\(around.path)/\(below)"
-      guard access(hidden, F_OK) != 0 else {
-        throw PosixTreeError(
-          "pseudo path \(inner.directory.path): would hide the contents of \(hidden) in export "
-            + "\(around.pseudo); choose a path directly below that export, or mount it there")
-      }
-      ancestor = node.parent
+    for export in exports where node(of: export)?.children.allSatisfy(\.children.isEmpty) == false {
+      export.hasDeepExports.store(true, ordering: .releasing)
     }
   }
 
@@ -84,9 +65,11 @@ final class ExportTable: Sendable {
 
   var root: PseudoNode { PseudoNode(table: self, index: 0) }
 
-  /// Returns the pseudo directory with this fileid.
+  /// Returns the pseudo directory with this `PseudoNode.handleID`.
   func node(fileid: UInt64) -> PseudoNode? {
-    pseudo.index(ofFileid: fileid).map { PseudoNode(table: self, index: $0) }
+    let signed = Int(truncatingIfNeeded: fileid)
+    let index = signed < 0 ? signed : pseudo.index(ofFileid: fileid)
+    return index.map { PseudoNode(table: self, index: $0) }
   }
 
   /// Returns the pseudo directory of an export; nil if it is no longer served.
@@ -99,9 +82,15 @@ final class ExportTable: Sendable {
 /// A directory of the pseudo file system of one table.
 package struct PseudoNode: Sendable {
   let table: ExportTable
+  /// The index in `PseudoFileSystem.directories`. The empty directory that replaces an unexported
+  /// mount is not stored, and has the complement of its fileid here, which is negative.
   let index: Int
 
-  var directory: PseudoDirectory { table.pseudo.directories[index] }
+  var directory: PseudoDirectory {
+    index < 0 ? table.pseudo.empty(fileid: UInt64(~index)) : table.pseudo.directories[index]
+  }
+  /// The number in its filehandle.
+  var handleID: UInt64 { index < 0 ? UInt64(truncatingIfNeeded: index) : directory.fileid }
   var isRoot: Bool { index == 0 }
   /// The export that is mounted here.
   var entry: ExportTable.Entry? { directory.export.map { table.entries[$0] } }
@@ -112,7 +101,28 @@ package struct PseudoNode: Sendable {
   var children: [PseudoNode] { directory.children.map { PseudoNode(table: table, index: $0) } }
 
   func child(_ name: [UInt8]) -> PseudoNode? {
-    table.pseudo.child(name, of: index).map { PseudoNode(table: table, index: $0) }
+    guard index >= 0 else { return nil }
+    return table.pseudo.child(name, of: index).map { PseudoNode(table: table, index: $0) }
+  }
+
+  /// The exports above this directory, from the nearest one on.
+  var enclosingExports: [ExportDefinition] {
+    sequence(first: self, next: \.parent).dropFirst().compactMap(\.definition)
+  }
+
+  /// Whether the caller gets the directory that an enclosing export has here, if there is one.
+  /// - Parameter caller: nil for the server itself.
+  func yields(to outer: Export, for caller: Caller?) -> Bool {
+    guard !directory.isDirect else { return false }
+    if let caller, !outer.admits(caller), !outer.definition.hasLookup(.pending, for: caller) {
+      return false
+    }
+    switch definition?.nesting {
+    case .exclusive: return false
+    // Neither a refused port nor an outage of the name service may select the other export.
+    case .innerFirst: return caller.flatMap { definition?.match?($0.address) } == .known([])
+    case .outerFirst, nil: return true
+    }
   }
 
   /// The exports at and below this directory.

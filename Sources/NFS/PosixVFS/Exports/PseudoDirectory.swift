@@ -46,9 +46,8 @@ struct PseudoFileSystem: Sendable {
     directories.append(Self.directory(name: "", path: "/", parent: nil))
     byPath["/"] = 0
     // Add the "/.direct" paths last, so that an export's first directory is at its pseudo path.
-    let places =
-      definitions.indices.map { ($0, false) }
-      + definitions.indices.filter { definitions[$0].servesMetadata }.map { ($0, true) }
+    let referred = definitions.indices.filter { definitions[$0].isReferred }
+    let places = definitions.indices.map { ($0, false) } + referred.map { ($0, true) }
     for (exportIndex, isDirect) in places {
       let definition = definitions[exportIndex]
       let names = try Self.components(definition.pseudo)
@@ -106,6 +105,13 @@ struct PseudoFileSystem: Sendable {
   }
 
   func index(ofFileid fileid: UInt64) -> Int? { byFileid[fileid] }
+
+  /// Returns a directory without entries, which the clients of every export may see.
+  func empty(fileid: UInt64) -> PseudoDirectory {
+    var empty = PseudoDirectory(name: [], path: "", fileid: fileid, parent: nil)
+    empty.exportsBelow = directories[0].exportsBelow
+    return empty
+  }
 
   /// Returns the index of the child with that name.
   func child(_ name: [UInt8], of index: Int) -> Int? {

@@ -209,9 +209,19 @@ final class ObjectResolver: Sendable {
             identity: export.rootIdentity))))
   }
 
+  /// Returns an empty directory if an entry is a mount that is not exported. The kernel's server
+  /// shows the covered directory, which only a process with CAP_SYS_ADMIN can open.
+  func placeholder(for name: [UInt8], _ status: FileStatus, in directory: PosixObject.File)
+    -> PosixObject?
+  {
+    guard status.isDirectory, mountTracker.isUnexported(status, in: directory) else { return nil }
+    let hash = stableHash("\(directory.export.id)/\(directory.identity.inode)/".utf8 + name)
+    return pseudoObject(PseudoNode(table: registry.table, index: ~Int(hash >> 1)))
+  }
+
   func pseudoObject(_ node: PseudoNode) -> PosixObject {
     let filehandle = Filehandle(
-      exportID: 0, mountID: 0, body: .pseudo(fileid: node.directory.fileid))
+      exportID: 0, mountID: 0, body: .pseudo(fileid: node.handleID))
     return PosixObject(
       handle: codec.encode(filehandle), type: .NF4DIR, backing: .pseudo(node))
   }

@@ -59,6 +59,40 @@ public final class MountTracker: Sendable {
     return try find(export, isWritable: false) { $0.kernelID == status.mnt_id }
   }
 
+  /// Whether an entry of a directory is a mount that `crossmnt: false` excludes.
+  func isUnexported(_ entry: FileStatus, in directory: PosixObject.File) -> Bool {
+    let export = directory.export
+    guard entry.mnt_id != directory.mount.kernelID, !export.definition.crossesMounts else {
+      return false
+    }
+    guard entry.device == export.rootMount.device else { return true }
+    do throws(Nfsstat4) {
+      _ = try transientMount(of: entry, export)
+      return false
+    } catch {
+      return error == .NFS4ERR_ACCESS
+    }
+  }
+
+  /// Whether an export includes a mount below it. A directory that is bound to itself, as for
+  /// systemd's `ReadWritePaths=`, does not count as another file system.
+  private func includes(device: UInt64, inode: UInt64, covering: UInt64?, _ export: Export) -> Bool
+  {
+    export.definition.crossesMounts || device == export.rootMount.device && inode == covering
+  }
+
+  /// Stops serving the mounts that a reload has excluded.
+  func retireUnexportedMounts(of export: Export) {
+    for mount in export.knownMounts
+    where mount.id != 0
+      && !includes(
+        device: mount.device, inode: mount.rootInode, covering: mount.coveredFileid, export)
+    {
+      export.remove(mount)
+      retire(mount)
+    }
+  }
+
   /// Returns the nested mounts of an export that have not been accessed, without keeping them busy.
   private func unusedMounts(of export: Export) -> [FileSystemMount] {
     MountInfo.all().filter {
@@ -108,8 +142,12 @@ public final class MountTracker: Sendable {
       throw Nfsstat4(error)
     }
     guard status.mnt_id == info.kernelID else { throw .NFS4ERR_STALE }
+    let covered = coveredFileid(path, export)
+    guard includes(device: status.device, inode: status.ino, covering: covered, export) else {
+      throw .NFS4ERR_ACCESS
+    }
     return FileSystemMount(
-      id: id, root: root, status: status, coveredFileid: coveredFileid(path, export),
+      id: id, root: root, status: status, coveredFileid: covered,
       forcesIndex: options.forcesIndex, isWritable: isWritable, export: export.definition,
       generations: fileSystemGenerations)
   }

@@ -99,9 +99,10 @@ final class AttributeReader: Sendable {
 
   /// Returns the attributes of a directory entry.
   /// - Parameter seen: collects the entries that must be added to the path index.
+  /// - Parameter placeholder: returns the object that is shown instead of the entry, if any.
   func attributes(
     of record: DirectoryRecord, _ name: [UInt8], in directory: PosixObject.File, mask: Bitmap4,
-    seen: inout [PathIndex.Entry]
+    seen: inout [PathIndex.Entry], placeholder: (FileStatus) -> PosixObject?
   ) throws(Nfsstat4) -> FileAttributes {
     guard !mask.isSubset(of: Self.withoutStatus) else {
       var attributes = FileAttributes()
@@ -119,6 +120,9 @@ final class AttributeReader: Sendable {
       }
     }
     let first = try read()
+    if let empty = placeholder(first) {
+      return try self.attributes(of: empty, mask: mask, asLastSeen: true)
+    }
     let mount = try mountTracker.mount(of: first, directory.export, near: directory.mount)
     let (status, change) = try changes.consistentStatus(first, mount, read)
     let isCrossing = mount.kernelID != directory.mount.kernelID

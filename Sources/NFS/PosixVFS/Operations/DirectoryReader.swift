@@ -43,8 +43,9 @@ final class DirectoryReader: Sendable {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     var cookie = cookie
     let node = registry.node(of: directory)
-    if let node, cookie == 0 || cookie >= Self.pseudoCookies {
-      guard try listPseudoChildren(node, after: cookie, mask: mask, for: caller, body) else {
+    let covering = node?.children.filter { registry.covers($0, in: directory, for: caller) } ?? []
+    if node != nil, cookie == 0 || cookie >= Self.pseudoCookies {
+      guard try listPseudoChildren(covering, after: cookie, mask: mask, for: caller, body) else {
         return false
       }
       cookie = 0
@@ -70,9 +71,8 @@ final class DirectoryReader: Sendable {
       }
       stream = try openStream(file, at: cookie, as: identity)
     }
-    let hidden = node?.children.map(\.directory.name)
     var listing = Listing(
-      reader: self, file: file, mask: mask, hidden: hidden ?? [],
+      reader: self, file: file, mask: mask, hidden: covering.map(\.directory.name),
       isSearchable: try permissions.isGranted(X_OK, to: identity, directory, file), cookie: cookie)
     let isEnd = try listing.run(&stream, body)
     // Do not cache the stream of a recently changed directory, where another change could go
@@ -102,12 +102,11 @@ final class DirectoryReader: Sendable {
     return DirectoryStream(descriptor: descriptor)
   }
 
-  /// Lists the pseudo directories and nested exports below a pseudo directory or an export's root.
+  /// Lists the pseudo directories and nested exports in a directory.
   private func listPseudoChildren(
-    _ node: PseudoNode, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
+    _ children: [PseudoNode], after cookie: UInt64, mask: Bitmap4, for caller: Caller,
     _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
-    let children = node.children
     var position = 0
     if cookie != 0 {
       guard let last = Int(exactly: cookie - Self.pseudoCookies), last < children.count else {
@@ -186,7 +185,8 @@ final class DirectoryReader: Sendable {
       do throws(Nfsstat4) {
         guard isSearchable else { throw .NFS4ERR_ACCESS }
         attributes = try reader.attributeReader.attributes(
-          of: record, name, in: file, mask: mask, seen: &seen)
+          of: record, name, in: file, mask: mask, seen: &seen
+        ) { reader.resolver.placeholder(for: name, $0, in: file) }
       } catch {
         // The entry was removed after the directory was read.
         if error == .NFS4ERR_NOENT { return nil }

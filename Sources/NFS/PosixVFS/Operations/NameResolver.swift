@@ -33,7 +33,9 @@ final class NameResolver: Sendable {
       throw directory.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
     try NFS4.checkName(name)
-    if let child = registry.node(of: directory)?.child(name) {
+    if let child = registry.node(of: directory)?.child(name),
+      registry.covers(child, in: directory, for: caller)
+    {
       try child.checkLookups(.pending, for: caller)
       try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
       guard child.isVisible(to: caller) else {
@@ -78,6 +80,7 @@ final class NameResolver: Sendable {
       child = try host.open(name, file, as: identity, flags: O_DIRECTORY)
       status = try host.status(of: child)
     }
+    if let empty = resolver.placeholder(for: name, status, in: file) { return empty }
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     let found = try resolver.object(
       child, status, file.export, mount,
@@ -127,9 +130,9 @@ final class NameResolver: Sendable {
     guard directory.type == .NF4DIR else {
       throw directory.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
-    if let node = registry.node(of: directory) {
+    if !directory.isBelowExportRoot, let node = registry.node(of: directory) {
       guard let above = node.parent else { throw .NFS4ERR_NOENT }
-      return try resolver.objectAt(above, for: caller)
+      return try object(at: above, for: caller)
     }
     guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
     try permissions.checkAdmitted(caller, to: file.export)
@@ -147,6 +150,14 @@ final class NameResolver: Sendable {
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     let parent = try resolver.object(above, status, file.export, mount, seenAs: nil)
     return parent
+  }
+
+  /// Returns what the caller finds at a pseudo path, which may be in an enclosing export.
+  private func object(at node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> PosixObject {
+    guard node.definition?.nesting != .exclusive, !node.enclosingExports.isEmpty,
+      let above = node.parent
+    else { return try resolver.objectAt(node, for: caller) }
+    return try lookup(node.directory.name, in: object(at: above, for: caller), for: caller)
   }
 
   func expire(now: Instant) { lookups.withLock { $0.expire(now: now) } }

@@ -135,12 +135,15 @@ public struct PathResolver: Sendable {
   ) throws(Nfsstat4) -> PosixObject {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     try NFS4.checkName(name)
-    if let node = registry.node(of: directory)?.child(name) {
+    if let node = registry.node(of: directory)?.child(name),
+      registry.covers(node, in: directory, for: nil)
+    {
       return try resolver.objectAt(node)
     }
     guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
     let descriptor = try host.open(name, file, as: nil)
     let status = try host.status(of: descriptor)
+    if let empty = resolver.placeholder(for: name, status, in: file) { return empty }
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     return try resolver.object(
       descriptor, status, file.export, mount,

@@ -1,0 +1,90 @@
+import NFSv4
+import Support
+import Testing
+import VFS
+
+@testable import PosixVFS
+@testable import TestTree
+
+@Suite struct NestedExportTests {
+  private let fixture: TreeFixture
+
+  init() throws {
+    fixture = try TreeFixture()
+    for name in ["export/p", "export/p/a", "export/p/b"] { try fixture.directory(name) }
+  }
+
+  /// Hosts 1 and 2 may use /data, and hosts 2 and 3 may use /data/p/a.
+  private func tree(_ nesting: ExportDefinition.Nesting) throws -> PosixTree {
+    var outer = ExportDefinition(
+      path: fixture.export, pseudo: "/data", isClientAllowed: { $0.last != 3 })
+    var inner = ExportDefinition(
+      path: fixture.path("export/p/a"), pseudo: "/data/p/a", isClientAllowed: { $0.last != 1 })
+    inner.nesting = nesting
+    inner.servesMetadata = true
+    outer.servesMetadata = true
+    return try fixture.tree([outer, inner])
+  }
+
+  private func host(_ number: UInt8) -> Caller { caller(0, 0, address: [10, 0, 0, number]) }
+
+  @Test(
+    "nesting decides which export a client finds, and the directories above stay whole",
+    arguments: [
+      (ExportDefinition.Nesting.exclusive, ["none", "inner", "inner"]),
+      (.innerFirst, ["outer", "inner", "inner"]), (.outerFirst, ["outer", "outer", "inner"]),
+    ])
+  func precedence(nesting: ExportDefinition.Nesting, expected: [String]) throws {
+    let tree = try tree(nesting)
+    let outer = try tree.walk("data", for: host(1)).exportID
+    for (number, export) in zip(UInt8(1)..., expected) {
+      let above = try tree.walk("data/p", for: host(number))
+      let found = try? tree.walk("data/p/a", for: host(number))
+      #expect(found.map { $0.exportID == outer ? "outer" : "inner" } ?? "none" == export)
+      let names = (found == nil ? [] : ["a"]) + (number == 3 ? [] : ["b"])
+      #expect(try tree.names(above, for: host(number)).sorted() == names)
+      #expect(tree.containsExports(above))
+      if let found { #expect(try tree.parent(of: found, for: host(number)).handle == above.handle) }
+    }
+  }
+
+  @Test("a client is referred only at the first export on its way")
+  func referral() throws {
+    let tree = try tree(.exclusive)
+    for (number, isReferred) in [(UInt8(2), false), (3, true)] {
+      let above = try tree.walk("data/p", for: host(number))
+      let root = try tree.walk(".direct/data/p/a", for: host(number))
+      let paths = tree.referralPaths(of: root, foundIn: above, for: host(number))
+      #expect((paths != nil) == isReferred)
+    }
+  }
+
+  @Test("without crossmnt, each mount is an empty directory and its old handles fail", .needsRoot)
+  func unexportedMounts() throws {
+    let mounts = ["a", "b"].compactMap { TestMount("tmpfs", on: fixture.path("export/p/" + $0)) }
+    defer { for mount in mounts { mount.unmount() } }
+    try fixture.file("export/p/a/secret")
+    var export = ExportDefinition(path: fixture.export, pseudo: "/")
+    let tree = try fixture.tree([export])
+    let secret = try tree.walk("p/a/secret").handle
+    export.crossesMounts = false
+    try tree.registry.reload([export])
+    #expect(throws: Nfsstat4.self) { try tree.object(secret, for: rootCaller) }
+    let handles = try ["p/a", "p/b"].map { try tree.walk($0).handle }
+    #expect(handles[0] != handles[1])
+    #expect(try tree.names(tree.object(handles[0], for: rootCaller)).isEmpty)
+    let listed = try tree.list(tree.walk("p"), mask: Bitmap4(.max, .max))
+    #expect(Set(listed.compactMap(\.attributes.filehandle)) == Set(handles))
+  }
+
+  @Test("a directory that a sandbox binds to itself needs no crossmnt", .needsRoot)
+  func selfBound() throws {
+    let path = fixture.path("export/p")
+    try fixture.shell("mount --bind \(path) \(path)")
+    defer { try? fixture.shell("umount -l \(path)") }
+    var export = ExportDefinition(path: fixture.export, pseudo: "/")
+    export.crossesMounts = false
+    let tree = try fixture.tree([export])
+    #expect(try tree.names(tree.walk("p")).sorted() == ["a", "b"])
+  }
+}
