@@ -154,6 +154,18 @@ def test_a_changed_export_restarts_the_mds_only_if_it_becomes_writable(site):
     mds.run(write)
 
 
+def test_an_export_with_a_mountpoint_is_writable_after_a_late_mount(site):
+    mds = site.servers[0]
+    mds.run("mkdir /srv/late")
+    site.mds["exports"].append(
+        {"path": "/srv/late/data", "mountpoint": "/srv/late", "access": "rw", "clients": ["*"]})
+    site.play("--limit mds")
+    assert "late" not in mds.output("systemctl show -P RequiresMountsFor p2pnfs-mds")
+    mds.run("""mount -t tmpfs none /srv/late; mkdir /srv/late/data
+        nsenter -m -t $(systemctl show -P MainPID p2pnfs-mds) touch /srv/late/data/new""")
+    wait_until(lambda: "export_waiting" not in mds.output("p2pnfs status --json || true"))
+
+
 def test_a_peer_that_does_not_serve_stops_the_rollout(site):
     before = site.processes()
     wrong = {"p2pnfs_host_config": {"mds": "127.0.0.1:1"}, "p2pnfs_timeout_seconds": 2}

@@ -54,12 +54,13 @@
   register: p2pnfs_drop_in
 
 # This matters only at boot, so it has a file of its own, whose changes need no restart.
+# An export with "mountpoint" waits by itself, and must not delay the others.
 - name: Start the server only after its exports are mounted
   ansible.builtin.copy:
     content: |
       # Managed by Ansible.
       [Unit]
-      {% for export in p2pnfs_settings.exports %}
+      {% for export in p2pnfs_settings.exports if export.mountpoint is not defined %}
       RequiresMountsFor={{ export.path | replace('%', '%%') | to_json(ensure_ascii=false) }}
       {% endfor %}
     dest: /etc/systemd/system/{{ p2pnfs_unit }}.d/ansible-exports.conf
