@@ -51,12 +51,12 @@ def node(network, deb):
 @pytest.mark.quick
 def test_import_lists_what_it_omits_and_never_overwrites(programs, tmp_path):
     exports, output = tmp_path / "exports", tmp_path / "mds.yml"
-    exports.write_text("/srv/a 10.0.0.0/8(rw) @staff(rw)\n")
+    exports.write_text("/srv/a 10.0.0.0/8(rw) @staff(refer=/a@other)\n")
     (tmp_path / "exports.d").mkdir()
     (tmp_path / "exports.d/b.exports").write_text("/srv/b 10.0.0.1\n")
     (tmp_path / "exports.d/c.disabled").write_text("/srv/c *\n")
     command = [programs / "p2pnfs", "config", "import", exports, "--output", output]
-    assert "exports:1: omitted: /srv/a for @staff" in run(command).stderr
+    assert "exports:1: refused: /srv/a for @staff" in run(command).stderr
     assert "up to date" in run(command).stdout
     exports.write_text("")
     assert "--force" in run(command, check=False).stderr

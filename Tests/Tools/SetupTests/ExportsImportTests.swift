@@ -1,3 +1,4 @@
+import Foundation
 import Settings
 import Support
 import Testing
@@ -5,49 +6,60 @@ import Testing
 @testable import Setup
 
 @Suite struct ExportsImportTests {
-  private func convert(
-    _ text: String, mounts: [String] = []
-  ) throws -> (exports: [ExportSettings], notes: [ExportsImport.Note]) {
-    let result = ExportsImport(
-      try ExportsFile.parse(text, file: "exports"), port: 2049, mountPoints: mounts,
-      canonical: { $0 },
-      resolve: { name in [IPAddress(name == "build" ? "10.0.0.7" : "")].compactMap { $0 } })
+  private static let samples =
+    URL(filePath: #filePath).deletingLastPathComponent().path + "/Samples"
+
+  private func convert(_ text: String, mounts: [String] = [], settings: String = "") throws
+    -> (exports: [ExportSettings], notes: [ExportsImport.Note], listen: Endpoint?)
+  {
+    var host = ExportsImport.Host(mountPoints: mounts, canonical: { $0 }, exists: mounts.contains)
+    try host.settings.parse(settings, file: "nfs.conf")
+    let result = ExportsImport(try ExportsFile.parse(text, file: "exports"), port: 2049, host: host)
     guard case .mds(let server)? = try result.configuration?.settings() else {
-      return ([], result.notes)
+      return ([], result.notes, nil)
     }
-    return (server.exports, result.notes)
+    return (server.exports, result.notes, server.listen)
   }
 
-  static let accessCases: [(String, String)] = [
-    ("10.0.0.0/24", "ro ro -"),
-    ("10.0.0.9/255.255.255.0(rw)", "rw rw -"),
-    ("*(rw) 10.0.0.0/24(ro) build(rw)", "rw ro rw"),
-    ("10.0.0.0/8(ro) 10.0.0.0/24(rw)", "ro ro -"),
-    ("-rw build(ro) \\\n 10.0.0.8 # *(rw)", "ro rw -"),
-    ("build (rw)", "ro rw rw"),
-    ("build(ro)\n/a/ 10.0.0.7(rw) 10.0.0.8(rw)", "ro rw -"),
-    ("@guests(ro) *(rw) build(rw)", "rw - -"),
-    ("*.example.org(rw) *(ro)", "ro ro ro"),
-    ("missing(ro) 10.0.0.0/24(rw)", "- - -"),
-    ("build(sec=krb5p,rw) *(rw)", "- rw rw"),
-    ("build(all_squash) 10.0.0.0/24", "- ro -"),
-    ("*(sec=sys,ro,sec=krb5,rw)", "ro ro ro"),
-    ("-sec=sys build(rw) 10.0.0.8(sec=sys,rw)", "- rw -"),
-    ("10.0.0.0/255.0.255.0 gss/krb5(rw) build(novel)", "- - -"),
+  @Test("typical files lose no entry, and only subtree_check is refused")
+  func typicalFiles() throws {
+    let names = try LocalHost.names(in: Self.samples)
+    #expect(names.count >= 12)
+    for name in names {
+      let text = try String(contentsOfFile: "\(Self.samples)/\(name)", encoding: .utf8)
+      let mounts = text.split(separator: "\n").filter { $0.hasPrefix("#") && !$0.hasPrefix("# ") }
+        .flatMap { $0.split(separator: " ") }.filter { $0.hasPrefix("/") }.map(String.init)
+      let (exports, notes, _) = try convert(text, mounts: mounts)
+      #expect(notes.filter { $0.kind != .note && !$0.text.hasPrefix("'subtree_check'") } == [])
+      #expect(try exports.flatMap(\.clients).count >= ExportsFile.parse(text, file: name).count)
+    }
+  }
+
+  static let entryCases: [(String, String)] = [
+    ("10.0.0.9/255.255.255.0(rw)", "10.0.0.0/24 rw"),
+    ("*(rw) @a b* 10.0.0.0/24 build(rw)", "build rw, 10.0.0.0/24 ro, b* ro, @a ro, * rw"),
+    ("10.0.0.0/8(ro) 10.0.0.0/24(rw)", "10.0.0.0/8 ro"),
+    ("-rw build(ro) \\\n other # *(rw)", "build ro, other rw"),
+    ("build (rw)", "build ro, * rw"),
+    ("build(ro)\n/a/ Build(rw) other(rw)", "build ro, other rw"),
+    ("*(sec=sys,ro,sec=krb5,rw)", "* ro, * rw"),
+    ("gss/krb5(rw) gss/krb5i", "* rw, * ro"),
+    ("-sec=sys build(rw) other(sec=sys,rw)", "build ro, other rw"),
+    ("10.0.0.0/24(novel) 10.0.0.0/8(rw) 192.0.2.0/24 *(rw) build", "build ro, 192.0.2.0/24 ro"),
+    ("10.0.0.0/255.0.255.0 *(rw)", ""),
   ]
 
-  @Test("three clients get the access that exports(5) gives them, or less", arguments: accessCases)
-  func access(clients: String, expected: String) throws {
-    let export = try convert("/a " + clients).exports.first
-    let hosts: [HostAddress] = [[10, 0, 0, 7], [10, 0, 0, 8], [192, 0, 2, 1]]
-    let found = hosts.map { export?.access(ofClient: $0)?.rawValue ?? "-" }
-    #expect(found.joined(separator: " ") == expected)
+  @Test("entries keep their precedence, and none replaces a refused one", arguments: entryCases)
+  func entries(clients: String, expected: String) throws {
+    let found = try convert("/a " + clients).exports.flatMap(\.clients)
+      .map { "\($0.host) \($0.options.access.rawValue)" }
+    #expect(found.joined(separator: ", ") == expected)
   }
 
-  @Test("no random list of ranges widens access, and every loss is reported")
-  func neverWidens() throws {
+  @Test("in a random list of ranges, each address keeps the options of its first match")
+  func randomRanges() throws {
     var random = SplitMix64(seed: 1)
-    let extras = ["sync", "sync", "no_root_squash", "all_squash", "insecure", "sec=krb5"]
+    let extras = ["sync", "async", "no_root_squash", "all_squash", "insecure", "sec=krb5"]
     for _ in 0..<200 {
       var rules: [(range: CIDR, access: String, extra: String)] = []
       for _ in 0..<4 {
@@ -56,53 +68,63 @@ import Testing
         rules.append((range, random.next() % 2 == 0 ? "ro" : "rw", extras[Int(random.next() % 6)]))
       }
       let line = rules.map { "\($0.range)(\($0.extra),\($0.access))" }.joined(separator: " ")
-      let (exports, notes) = try convert("/a " + line)
-      let reportsLoss = notes.contains { $0.kind == .omitted }
+      let entries = try convert("/a " + line).exports.flatMap(\.clients)
+        .map { (range: try #require(CIDR("\($0.host)")), options: $0.options) }
       for last in UInt8(0)...16 {
-        let host = HostAddress([10, 0, 0, last])
-        let match = rules.first { $0.range.contains(addressBytes: host.bytes) }
-        let access = exports.first?.access(ofClient: host)?.rawValue
-        #expect(access == match?.access || (reportsLoss && access != "rw"), "\(line)")
-        guard access != nil, let export = exports.first else { continue }
-        let extra = try #require(match?.extra)
-        #expect(export.defaults.flavors == [extra == "sec=krb5" ? .krb5 : .sys], "\(line)")
-        #expect(export.defaults.isSecure || extra == "insecure", "\(line)")
-        #expect(export.defaults.squash.rawValue != "none" || extra == "no_root_squash", "\(line)")
-        #expect((export.defaults.squash == .all) == (extra == "all_squash"), "\(line)")
+        let host = [10, 0, 0, last]
+        let match = rules.first { $0.range.contains(addressBytes: host) }
+        let options = entries.filter { $0.range.contains(addressBytes: host) }
+          .max { $0.range.prefixLength < $1.range.prefixLength }?.options
+        #expect(options?.access.rawValue == match?.access, "\(line)")
+        guard let options else { continue }
+        let found: [Bool] = [
+          options.isAsync, options.squash == .none, options.squash == .all, !options.isSecure,
+          options.flavors == [.krb5],
+        ]
+        #expect(found == extras.dropFirst().map { $0 == match?.extra }, "\(line)")
       }
     }
   }
 
-  @Test("options that differ between clients take the stricter value")
-  func sharedOptions() throws {
-    let (exports, notes) = try convert("/a 10.0.0.1(no_root_squash) 10.0.0.2(insecure)")
-    let export = try #require(exports.first)
-    #expect(
-      export.defaults.isSecure && export.defaults.squash == .root && export.clients.count == 2)
-    #expect(notes.map { $0.kind.rawValue } == ["restricted", "restricted"])
-  }
-
   @Test("options with an equivalent are converted without a note")
   func options() throws {
-    let (exports, notes) = try convert("/a *(insecure,all_squash,anonuid=5,anongid=6,xprtsec=mtls)")
-    let export = try #require(exports.first)
-    #expect(!export.defaults.isSecure && export.defaults.squash == .all && notes.isEmpty)
-    #expect([export.defaults.anonymousUID, export.defaults.anonymousGID] == [5, 6])
-    #expect(export.defaults.transports.map { $0.rawValue } == ["mtls"])
+    let (exports, notes, _) = try convert(
+      "/a/b *(anonuid=5,anongid=6,xprtsec=mtls,mp=/a,sec=krb5p:sys)")
+    let options = try #require(exports.first?.clients.first?.options)
+    #expect(notes.isEmpty && exports.first?.mountPoint == "/a")
+    #expect([options.anonymousUID, options.anonymousGID] == [5, 6])
+    #expect(options.transports.map(\.rawValue) == ["mtls"])
+    #expect(options.flavors == [.krb5p, .sys])
   }
 
   @Test(
-    "flavors are carried over in their order, and one that loses rights is reported",
+    "an option without an equivalent is refused",
     arguments: [
-      ("sec=krb5p:krb5i,rw", "krb5p krb5i", true, false),
-      ("sec=krb5,rw,sec=sys,ro", "krb5 sys", false, true),
-      ("sec=krb5,rw,sec=sys,all_squash", "krb5", true, true),
+      ("refer=/b@other", 0), ("sec=none", 0), ("mp=/b", 0), ("sec=none:sys", 1),
+      ("security_label", 1),
     ])
-  func flavors(options: String, expected: String, isWritable: Bool, isReported: Bool) throws {
-    let (exports, notes) = try convert("/a *(\(options))")
-    #expect(exports.first?.defaults.flavors.map(\.rawValue).joined(separator: " ") == expected)
-    #expect(exports.first?.hasWriters == isWritable)
-    #expect(notes.contains { $0.kind == .restricted } == isReported)
+  func refusal(option: String, exportCount: Int) throws {
+    let (exports, notes, _) = try convert("/a *(\(option))")
+    #expect(exports.count == exportCount)
+    #expect(notes.map(\.kind) == [.refused])
+  }
+
+  @Test("manage-gids, rootdir and host are taken from nfs.conf")
+  func settings() throws {
+    let text = """
+      [ Mountd ]
+      manage-gids = Y # a comment
+      # manage-gids = n
+      [exports]
+      rootdir="/srv"
+      [nfsd]
+      host=192.0.2.1, 192.0.2.2
+      """
+    let (exports, notes, listen) = try convert("/a *(mp)", settings: text)
+    let export = try #require(exports.first)
+    #expect([export.path, export.pseudo, export.mountPoint] == ["/srv/a", "/a", "/srv/a"])
+    #expect(export.managesGroups && listen?.host == "192.0.2.1")
+    #expect(notes.map { "\($0.source) \($0.kind)" } == ["nfs.conf:7 refused"])
   }
 
   @Test("quoted and escaped paths are preserved")
@@ -113,30 +135,29 @@ import Testing
 
   @Test("fsid=0 makes paths relative to that export")
   func root() throws {
-    let (exports, notes) = try convert("/srv *(fsid=0)\n/srv/a *(rw)\n/srv2 *")
-    #expect(exports.map { $0.pseudo } == ["/", "/a"])
-    #expect(notes.map { $0.source } == ["exports:3"])
+    let (exports, notes, _) = try convert(
+      "/srv *(fsid=0)\n/srv/a *(rw)\n/srv2 *\n/a *", mounts: ["/srv/a"])
+    #expect(exports.map { $0.pseudo } == ["/", "/a", "/srv2"])
+    #expect(notes.map(\.kind) == [.note, .omitted])
   }
 
-  static let nestingCases: [(String, [String])] = [
-    ("/a *", []), ("/a *(crossmnt)", ["/a"]), ("/a *\n/a/b build", ["/a", "/a/b"]),
-    ("/a *(crossmnt)\n/a/b *(sec=none)", []), ("/a *(crossmnt)\n/a/b/c build", ["/a/b/c"]),
+  static let nestingCases: [(String, String)] = [
+    ("/a *", "/a"), ("/a *(crossmnt)", "/a+"), ("/a *\n/a/b build", "/a /a/b:inner_first"),
+    ("/a *(crossmnt)\n/a/b *(sec=none)", "/a"), ("/a * build(crossmnt)", "/a /a/b+:inner_first"),
+    ("/a *(crossmnt)\n/a/b/c build", "/a+ /a/b/c:outer_first"),
   ]
 
-  @Test("an export does not expose a protected file system below it", arguments: nestingCases)
-  func nesting(text: String, expected: [String]) throws {
-    let exports = try convert(text, mounts: ["/", "/a/b", "/ab"]).exports
-    #expect(exports.map { $0.path } == expected)
+  @Test("an export includes a mount (+) only if the kernel's does", arguments: nestingCases)
+  func nesting(text: String, expected: String) throws {
+    let found = try convert(text, mounts: ["/", "/a/b", "/ab"]).exports.map { export in
+      let nesting = export.nesting == .exclusive ? "" : ":\(export.nesting.rawValue)"
+      return export.path + (export.crossesMounts ? "+" : "") + nesting
+    }
+    #expect(found.joined(separator: " ") == expected)
   }
 
   @Test("a syntax error stops the import", arguments: ["a *", "\"/a *", "/a *(rw, all_squash)"])
   func syntax(text: String) {
     #expect(throws: SetupError.self) { _ = try convert(text) }
-  }
-}
-
-extension ExportSettings {
-  fileprivate func access(ofClient host: HostAddress) -> ClientOptions.Access? {
-    ClientList(clients).options(of: host).value?.first?.access
   }
 }

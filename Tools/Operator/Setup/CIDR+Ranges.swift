@@ -26,15 +26,4 @@ extension CIDR {
   func covers(_ other: CIDR) -> Bool {
     prefixLength <= other.prefixLength && contains(other.network)
   }
-
-  /// The ranges that remain when `holes` are removed from this one.
-  func subtracting(_ holes: [CIDR]) -> [CIDR] {
-    if holes.contains(where: { $0.covers(self) }) { return [] }
-    let inside = holes.filter { covers($0) }
-    if inside.isEmpty { return [self] }
-    let bit = UInt128(1) << (network.bitCount - prefixLength - 1)
-    let halves: [UInt128] = [network.number, network.number | bit]
-    return halves.compactMap { CIDR(number: $0, bits: network.bitCount, prefixLength + 1) }
-      .flatMap { $0.subtracting(inside) }
-  }
 }

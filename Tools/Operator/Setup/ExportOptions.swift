@@ -1,93 +1,64 @@
 import Support
 
-/// What a client may do in an export.
-struct ExportRights: Hashable {
-  /// The options that exports(5) lets vary by security flavor.
-  struct Flags: Hashable {
+/// The options of one client in exports(5).
+struct ExportOptions {
+  /// The options that can vary by security flavor.
+  private struct Flags: Hashable {
     var isWritable = false
     var isSecure = true
     var squashesRoot = true
     var squashesAll = false
   }
 
-  var flags = Flags()
-  var anonymousUID: UInt32 = 65534
-  var anonymousGID: UInt32 = 65534
-  var transports: Set<String> = ["none", "tls", "mtls"]
-  /// The security flavors, in order of preference.
-  var flavors = ["sys"]
-
-  private var squash: String { flags.squashesAll ? "all" : flags.squashesRoot ? "root" : "none" }
-
-  /// Whether these rights permit nothing that `other` forbids. `all_squash` is not simply stricter
-  /// than `root_squash`, because it gives every user the anonymous user's files.
-  func isWithin(_ other: ExportRights) -> Bool {
-    if flags.isWritable, !other.flags.isWritable { return false }
-    if !flags.isSecure, other.flags.isSecure { return false }
-    return transports.isSubset(of: other.transports) && flavors.allSatisfy(other.flavors.contains)
-      && (anonymousUID, anonymousGID) == (other.anonymousUID, other.anonymousGID)
-      && (squash == other.squash || (squash, other.squash) == ("root", "none"))
-  }
-
-  /// The configuration lines that apply to all clients of an export, including default values.
-  var sharedLines: [String] {
-    [
-      "secure: \(flags.isSecure)", "squash: \(squash)", "anonuid: \(anonymousUID)",
-      "anongid: \(anonymousGID)", "xprtsec: [\(transports.sorted().joined(separator: ", "))]",
-      "sec: [\(flavors.joined(separator: ", "))]",
-    ]
-  }
-}
-
-/// The options of one client in exports(5).
-struct ExportOptions {
-  /// Options that p2pnfs always follows, or that concern only the kernel's implementation.
+  /// Options that concern only older protocols or the kernel's implementation.
   private static let needless: Set<String> = [
-    "sync", "wdelay", "no_wdelay", "no_subtree_check", "hide", "nohide", "secure_locks", "auth_nlm",
-    "insecure_locks", "no_auth_nlm", "acl", "nordirplus", "pnfs", "no_pnfs", "reexport",
+    "wdelay", "no_wdelay", "hide", "nohide", "secure_locks", "auth_nlm", "insecure_locks",
+    "no_auth_nlm", "acl", "no_acl", "nordirplus", "reexport",
   ]
-  private static let ignored = [
-    "async": "the server syncs changes before it acknowledges them",
+  /// Options without which an entry still gives its clients the same access, with the reasons why
+  /// they are refused.
+  private static let dispensable = [
     "subtree_check": "filehandles cannot be forged, but stay valid if a file leaves the export",
-    "no_acl": "ACLs are always visible to clients",
-    "security_label": "security labels are not supported",
-    "replicas": "see docs/guides/failover.md for standby servers",
+    "security_label": "clients cannot read or set security labels",
+    "replicas": "no other servers are named to clients; see docs/guides/failover.md",
+    "pnfs": "layouts name peers, not block devices",
   ]
 
-  private var latest = ExportRights()
-  private var listsFlavors = false
-  /// The supported flavors that `sec=` has listed, each with its own flags.
-  private var listed: [(flavor: String, flags: ExportRights.Flags)] = []
+  private var latest = Flags()
+  /// The flavors that `sec=` has listed, each with its own flags.
+  private var listed: [(flavor: String, flags: Flags)] = []
+  /// The configuration keys that are the same for all flavors and are not at their defaults.
+  private var values: [String: String] = [:]
   private var unsupported: String?
   private(set) var isRoot = false
   private(set) var crossesMounts = false
-  /// Differences that do not prevent the conversion.
+  /// The value of `mountpoint`, which is empty for the export's own path.
+  private(set) var mountPoint: String?
+  /// The options that are left out of the entry, with the reasons.
+  private(set) var refusals: [String: String] = [:]
+  /// Options that do not do what the file's author probably expects.
   private(set) var remarks: [String] = []
 
-  /// In p2pnfs all flavors of an export have the same rights. These are the rights of one flavor,
-  /// chosen so that as many others as possible permit at least as much.
-  var rights: ExportRights {
-    func rights(_ flags: ExportRights.Flags) -> ExportRights {
-      var rights = latest
-      rights.flags = flags
-      return rights
-    }
-    let choices = listed.map { entry in
-      var shared = rights(entry.flags)
-      shared.flavors = listed.filter { rights(entry.flags).isWithin(rights($0.flags)) }.map(
-        \.flavor)
-      return shared
-    }
-    return choices.max { $0.flavors.count < $1.flavors.count } ?? latest
+  /// Why the whole entry is refused; nil if it is not.
+  var obstacle: String? {
+    unsupported ?? (clients(named: "").isEmpty ? "it has no supported security flavor" : nil)
   }
 
-  /// The flavors that have more or other rights than ``rights`` gives them.
-  var restrictedFlavors: [String] { listed.filter { $0.flags != rights.flags }.map(\.flavor) }
-
-  /// Why the client cannot be admitted; nil if it can.
-  var obstacle: String? {
-    listsFlavors && listed.isEmpty
-      ? "it has none of the flavors sys, krb5, krb5i and krb5p" : unsupported
+  /// Returns one client entry for each run of flavors that have the same options.
+  func clients(named host: String) -> [ServerConfiguration.Client] {
+    var runs: [(flavors: [String], flags: Flags)] = listed.isEmpty ? [(["sys"], latest)] : []
+    for (flavor, flags) in listed where SecurityFlavor(rawValue: flavor) != nil {
+      if runs.last?.flags != flags { runs.append(([], flags)) }
+      runs[runs.count - 1].flavors.append(flavor)
+    }
+    return runs.map { flavors, flags in
+      var options = values
+      options["access"] = flags.isWritable ? "rw" : nil
+      options["squash"] = flags.squashesAll ? "all" : flags.squashesRoot ? nil : "none"
+      options["secure"] = flags.isSecure ? nil : "false"
+      options["sec"] = flavors == ["sys"] ? nil : "[\(flavors.joined(separator: ", "))]"
+      return ServerConfiguration.Client(host: host, options: options)
+    }
   }
 
   /// Applies a comma-separated list of options.
@@ -97,13 +68,12 @@ struct ExportOptions {
       let name = String(option.prefix { $0 != "=" })
       let value = option.dropFirst(name.count + 1)
       if let (flag, isSet) = Self.flag(String(option)) {
-        latest.flags[keyPath: flag] = isSet
+        latest[keyPath: flag] = isSet
         for index in listed.indices where flavors.contains(listed[index].flavor[...]) {
           listed[index].flags[keyPath: flag] = isSet
         }
         if flavors.isEmpty, listed.contains(where: { $0.flags[keyPath: flag] != isSet }) {
-          // exportfs ignores such an option, although the file's author expects it to apply.
-          unsupported = "'\(option)' is ambiguous after a default sec=; put sec= before it"
+          remarks.append("'\(option)' is ignored, as by exportfs, because of the default sec=")
         }
         continue
       }
@@ -112,34 +82,33 @@ struct ExportOptions {
       switch name {
       case "sec":
         flavors = words
-        listsFlavors = true
         for flavor in words.map(String.init) where !listed.contains(where: { $0.flavor == flavor })
         {
-          if SecurityFlavor(rawValue: flavor) != nil {
-            listed.append((flavor, latest.flags))
-          } else {
-            remarks.append("sec=\(flavor) is not supported")
+          listed.append((flavor, latest))
+          if SecurityFlavor(rawValue: flavor) == nil {
+            refusals["sec=\(flavor)"] = "the flavors are sys, krb5, krb5i and krb5p"
           }
         }
-      case "anonuid" where number != .max: latest.anonymousUID = number
-      case "anongid" where number != .max: latest.anonymousGID = number
-      case "xprtsec" where !words.isEmpty: latest.transports = Set(words.map { String($0) })
+      case "anonuid" where number != .max, "anongid" where number != .max:
+        values[name] = number == 65534 ? nil : "\(number)"
+      case "xprtsec" where !words.isEmpty: values[name] = "[\(words.joined(separator: ", "))]"
+      case "sync", "async": values["async"] = name == "async" ? "true" : nil
       case "fsid": isRoot = value == "root" || Int(value) == 0
       case "crossmnt", "nocrossmnt": crossesMounts = name == "crossmnt"
-      case "mountpoint", "mp":
-        unsupported = "'\(name)' is not supported; remove it if the file system is in /etc/fstab"
+      case "mountpoint", "mp": mountPoint = String(value)
+      case "no_subtree_check", "no_pnfs": refusals[String(name.dropFirst(3))] = nil
+      case "refer": unsupported = "'refer' would send clients to another server; mount that instead"
       default:
-        if let reason = Self.ignored[name] {
-          remarks.append("'\(name)' has no effect: \(reason)")
+        if let reason = Self.dispensable[name] {
+          refusals[name] = reason
         } else if !Self.needless.contains(name) {
-          unsupported = "'\(option)' is not supported"
+          unsupported = "'\(option)' is unknown or invalid, and may be meant as a restriction"
         }
       }
     }
   }
 
-  private static func flag(_ name: String) -> (WritableKeyPath<ExportRights.Flags, Bool>, Bool)? {
-    typealias Flags = ExportRights.Flags
+  private static func flag(_ name: String) -> (WritableKeyPath<Flags, Bool>, Bool)? {
     switch name {
     case "rw", "ro": return (\Flags.isWritable, name == "rw")
     case "secure", "insecure": return (\Flags.isSecure, name == "secure")

@@ -11,6 +11,8 @@ public struct ExportsImport {
       case omitted
       /// The client has less access than before.
       case restricted
+      /// p2pnfs cannot honour an option.
+      case refused
       /// The client has the same access, but the operator should know of a difference.
       case note
     }
@@ -18,7 +20,7 @@ public struct ExportsImport {
     public var kind: Kind
     /// `FILE:LINE`.
     public var source: String
-    /// The exported directory.
+    /// The exported directory, or the key in nfs.conf(5).
     public var path: String
     /// The client specification; nil if the note applies to the whole export.
     public var client: String?
@@ -31,16 +33,17 @@ public struct ExportsImport {
     }
   }
 
-  /// An entry with its addresses.
-  private struct Rule {
-    /// The kinds of client specification, in their order of precedence.
-    enum Kind: CaseIterable { case host, network, pattern, everyone, flavor }
+  private typealias Entry = ExportsFile.Entry
 
-    var entry: ExportsFile.Entry
-    var kind: Kind
-    /// Empty if the addresses are unknown.
-    var ranges: [CIDR] = []
-    var obstacle: String?
+  /// What the conversion needs to know about the server.
+  struct Host {
+    var settings = KernelServerSettings()
+    var mountPoints: [String]
+    var canonical: (String) -> String = LocalHost.canonical
+    var exists: (String) -> Bool = LocalHost.exists
+
+    /// The directory to which the paths in the exports file are relative.
+    var top: String { canonical(settings["exports.rootdir"]?.text ?? "/").normalizedPath }
   }
 
   /// The result; nil if no export could be converted.
@@ -48,10 +51,18 @@ public struct ExportsImport {
   /// Everything that was not converted exactly.
   public private(set) var notes: [Note] = []
 
-  /// Reads `file` and the files `FILE.d/*.exports`, as exportfs(8) does. Host names and mount
-  /// points are looked up on this machine.
+  /// The notes as lines, with the refusals in a list of their own.
+  public var report: [String] {
+    let refusals = notes.filter { $0.kind == .refused }.map(\.description)
+    return notes.filter { $0.kind != .refused }.map(\.description)
+      + (refusals.isEmpty ? [] : ["p2pnfs cannot honour these options:"] + refusals)
+  }
+
+  /// Reads `file` and the files `FILE.d/*.exports`, as exportfs(8) does. Mount points are looked up
+  /// on this machine.
+  /// - Parameter settingsFile: the server's nfs.conf(5); nil for the standard one, if it exists.
   /// - Throws: if a file cannot be read or has a syntax error.
-  public init(file: String, port: Int) throws {
+  public init(file: String, port: Int, settingsFile: String? = nil) throws {
     let others = try LocalHost.names(in: file + ".d")
       .filter { $0.hasSuffix(".exports") && !$0.hasPrefix(".") }
       .sorted { Self.versionKey($0) < Self.versionKey($1) }
@@ -62,10 +73,12 @@ public struct ExportsImport {
       }
       entries += try ExportsFile.parse(text, file: path)
     }
-    let mountPoints = try LocalHost.mountPoints()
-    self.init(
-      entries, port: port, mountPoints: mountPoints, canonical: LocalHost.canonical,
-      resolve: LocalHost.resolve)
+    var host = Host(mountPoints: try LocalHost.mountPoints())
+    if let settingsFile, !LocalHost.exists(settingsFile) {
+      throw SetupError("\(settingsFile) does not exist; pass the NFS server's nfs.conf")
+    }
+    try host.settings.read(settingsFile ?? "/etc/nfs.conf")
+    self.init(entries, port: port, host: host)
   }
 
   /// Pads numbers, because exportfs reads `9.exports` before `10.exports`.
@@ -80,156 +93,166 @@ public struct ExportsImport {
     return key
   }
 
-  init(
-    _ written: [ExportsFile.Entry], port: Int, mountPoints: [String],
-    canonical: (String) -> String, resolve: (String) -> [IPAddress]
-  ) {
+  init(_ written: [ExportsFile.Entry], port: Int, host: Host) {
     var entries = written
     for index in entries.indices {
-      entries[index].path = canonical(written[index].path)
-      if entries[index].path != written[index].path {
+      let path = (host.top + written[index].path).normalizedPath
+      entries[index].path = host.canonical(path)
+      if entries[index].path != path {
         add(.note, export: written[index], "exported as \(entries[index].path), as by exportfs")
       }
     }
-    let groups = Dictionary(grouping: entries) { $0.path }
-    let root = entries.first { $0.options.isRoot }?.path ?? "/"
-    var exports: [ServerConfiguration.Export] = []
-    // An export depends on the exports below it, so those are converted first.
-    for (path, group) in groups.sorted(by: { $0.key > $1.key }) {
-      guard path.isWithin(root) else {
-        add(.omitted, export: group[0], "it is outside the NFSv4 root \(root) (fsid=0)")
-        continue
-      }
-      let children = exports.map(\.path).filter { $0.parentPath == path }
-      func isExposed(_ other: String) -> Bool {
-        other != path && other.isWithin(path) && !children.contains { other.isWithin($0) }
-      }
-      if let inner = groups.keys.filter(isExposed).min() {
-        add(
-          .omitted, export: group[0],
-          "it would expose the export \(inner), which was omitted or is not directly below it; "
-            + "remove one of the two")
-      } else if !group.allSatisfy({ $0.options.crossesMounts }),
-        let inner = mountPoints.first(where: isExposed)
-      {
-        add(
-          .omitted, export: group[0],
-          "it would expose the file system on \(inner); add 'crossmnt' if that is acceptable")
-      } else if var export = convert(group.map { Self.rule($0, resolve: resolve) }) {
-        let pseudo = String(path.dropFirst(root.count)).normalizedPath
-        if pseudo != path { export.options.insert("pseudo: \(pseudo.yamlScalar)", at: 0) }
-        exports.append(export)
-      }
+    let root = entries.first { $0.options.isRoot }?.path ?? host.top
+    for entry in entries where entry.options.isRoot && entry.path != root {
+      add(.refused, export: entry, "'fsid=0': all clients have the same root, which is \(root)")
+    }
+    let exports = convert(Dictionary(grouping: entries, by: \.path), root: root, host)
+    if !exports.isEmpty {
+      let address = listenAddress(host.settings, port: port)
+      configuration = ServerConfiguration(exports: exports, port: port, address: address)
     }
     var seen = Set<Note>()
     notes = notes.filter { seen.insert($0).inserted }
       .sorted { Self.versionKey($0.source) < Self.versionKey($1.source) }
-    if !exports.isEmpty {
-      configuration = ServerConfiguration(exports: exports.reversed(), port: port)
-    }
   }
 
-  private static func rule(_ entry: ExportsFile.Entry, resolve: (String) -> [IPAddress]) -> Rule {
-    let client = entry.client
-    var rule = Rule(entry: entry, kind: .host, obstacle: entry.options.obstacle)
-    if client == "*" || client.isEmpty {
-      rule.kind = .everyone
-      rule.ranges = CIDR.everyone
-    } else if client.hasPrefix("gss/") {
-      rule.kind = .flavor
-      rule.obstacle = "this syntax is obsolete; use *(sec=\(client.dropFirst(4))) instead"
-    } else if client.contains(where: { "@*?[".contains($0) }) {
-      rule.kind = .pattern
-      rule.obstacle = "netgroups and wildcards are not supported; list addresses or ranges"
-    } else if client.contains("/") {
-      rule.kind = .network
-      rule.ranges = CIDR(masking: client).map { [$0] } ?? []
-      if rule.ranges.isEmpty { rule.obstacle = "the range is invalid; use a form like 10.0.0.0/24" }
-    } else {
-      let addresses = IPAddress(client).map { [$0] } ?? resolve(client)
-      rule.ranges = addresses.compactMap { CIDR(network: $0, prefixLength: $0.bitCount) }
-      if rule.ranges.isEmpty { rule.obstacle = "the name does not resolve; use its address" }
+  // MARK: Directories
+
+  /// Arranges the exports as the kernel does for NFSv4. It changes to a nested export only at a
+  /// mount point, and gives other mounts the entries of the nearest export that has `crossmnt`.
+  private mutating func convert(_ written: [String: [Entry]], root: String, _ host: Host)
+    -> [ServerConfiguration.Export]
+  {
+    let groups = written.mapValues { usable($0, host) }
+    let mountPoints = Set(host.mountPoints)
+    // Clients must not reach these file systems with the options of another export.
+    let incomplete = groups.filter { !$1.isComplete && mountPoints.contains($0) }.keys
+    var converted: [String: (entries: [Entry], crossesMounts: Bool)] = [:]
+    var exports: [ServerConfiguration.Export] = []
+    for path in mountPoints.union(written.keys).sorted() {
+      let above = sequence(first: path) { $0 == "/" || $0 == root ? nil : $0.parentPath }
+        .compactMap { converted[$0] }
+      let inherited =
+        above.first?.crossesMounts == true
+        ? [] : above.map { $0.entries.filter(\.options.crossesMounts) }.first { !$0.isEmpty } ?? []
+      let isExcluded = (incomplete + ["/proc", "/sys", "/dev"]).contains(where: path.isWithin)
+      let entries = groups[path]?.entries ?? (isExcluded ? [] : inherited)
+      guard let first = entries.first, let pseudo = pseudoPath(of: path, first, root: root, host)
+      else { continue }
+      var export = ServerConfiguration.Export(path: path, clients: entries.flatMap(\.clients))
+      if pseudo != path { export.options.append("pseudo: \(pseudo.yamlScalar)") }
+      let mountPoint =
+        groups[path] == nil ? path : entries.compactMap { $0.mountPoint(on: host) }.max()
+      if let mountPoint { export.options.append("mountpoint: \(mountPoint.yamlScalar)") }
+      let crossesMounts =
+        entries.allSatisfy(\.options.crossesMounts)
+        && !incomplete.contains { $0 != path && $0.isWithin(path) }
+      if !crossesMounts {
+        export.options.append("crossmnt: false")
+        for entry in entries where entry.options.crossesMounts {
+          add(.note, client: entry, "'crossmnt' covers only the file systems that are mounted now")
+        }
+      }
+      if let outer = above.first {
+        let isMount = mountPoints.contains(path) || mountPoint == path
+        export.options.append("nesting: \(isMount ? "inner_first" : "outer_first")")
+        let hosts = Set(entries.map(\.host))
+        if isMount {
+          for entry in inherited where hosts.isDisjoint(with: [entry.host, "*"]) {
+            add(.restricted, client: entry, "'crossmnt' does not reach \(path); list it there")
+          }
+        } else if export.clients != outer.entries.flatMap(\.clients) {
+          add(
+            .note, export: first,
+            "clients of \(outer.entries[0].path) keep its options here, as with the kernel's "
+              + "NFSv4; set 'nesting: inner_first' to apply this line to them")
+        }
+      }
+      if host.settings.managesGroups { export.options.append("manage_gids: true") }
+      converted[path] = (entries, crossesMounts)
+      exports.append(export)
     }
-    return rule
+    return exports
   }
 
-  /// The read-only rights that suit the most rules. In p2pnfs, only `access` can vary by client.
-  private static func sharedRights(_ rules: [Rule]) -> ExportRights {
-    // Broad ranges come first, so that they win a tie against single hosts.
-    let all = rules.reversed().filter { $0.obstacle == nil }.map { $0.entry.options.rights }
-    var best = (rights: ExportRights(), count: 0)
-    for forcesSecure in [false, true] {
-      for var rights in all {
-        rights.flags.isWritable = false
-        if forcesSecure { rights.flags.isSecure = true }
-        let count = all.filter { rights.isWithin($0) }.count
-        if count > best.count { best = (rights, count) }
-      }
+  /// Returns the path that clients mount; nil if another directory has it.
+  private mutating func pseudoPath(of path: String, _ entry: Entry, root: String, _ host: Host)
+    -> String?
+  {
+    if path.isWithin(root) { return String(path.dropFirst(root.count)).normalizedPath }
+    let pseudo = String(path.dropFirst(host.top.count)).normalizedPath
+    guard path.isWithin(host.top), !host.exists(root + pseudo) else {
+      add(.omitted, export: entry, "it is outside the NFSv4 root \(root), and its path is in use")
+      return nil
     }
-    return best.rights
+    add(.note, export: entry, "it is outside the NFSv4 root \(root), and keeps its NFSv3 path")
+    return pseudo
   }
 
-  /// Converts the rules of one directory. In exports(5) the first matching rule applies, and in
-  /// p2pnfs the longest prefix. The two agree once ranges within an earlier range are removed.
-  private mutating func convert(_ unordered: [Rule]) -> ServerConfiguration.Export? {
-    let rules = Rule.Kind.allCases.flatMap { kind in unordered.filter { $0.kind == kind } }
-    let shared = Self.sharedRights(rules)
-    let defaults = ExportRights().sharedLines
-    var export = ServerConfiguration.Export(
-      path: rules[0].entry.path, clients: [],
-      options: shared.sharedLines.filter { !defaults.contains($0) })
-    var omitted: [Rule] = []
-    var earlier: [CIDR] = []
-    for rule in rules {
-      defer { earlier += rule.ranges }
-      let entry = rule.entry
-      let local = rule.entry.options.rights
-      var granted = shared
-      granted.flags.isWritable = local.flags.isWritable
-      let imposed = shared.sharedLines.filter { !local.sharedLines.contains($0) }
-      let conflict = "all clients of this export share '\(imposed.joined(separator: "', '"))'"
-      // The hosts of an omitted rule must not gain access through a broader one.
-      let stricter = omitted.filter {
-        $0.entry.options.obstacle != nil || !granted.isWithin($0.entry.options.rights)
-      }
-      var obstacle = rule.obstacle
-      if obstacle == nil, !granted.isWithin(local) {
-        obstacle = conflict + "; add a second export with another 'pseudo'"
-      } else if obstacle == nil, let unknown = stricter.first(where: { $0.ranges.isEmpty }) {
-        obstacle = "it could give \(unknown.entry.client) more access; convert that entry first"
-      }
-      if let obstacle {
-        add(.omitted, client: entry, obstacle)
-        omitted.append(rule)
-        continue
-      }
-      let holes = stricter.flatMap(\.ranges)
-      let ranges = rule.ranges.flatMap { $0.subtracting(holes) }
-        .filter { range in !earlier.contains { $0.covers(range) } }
-      guard !ranges.isEmpty else {
+  // MARK: Clients
+
+  /// Returns the entries of one directory that can apply, and whether none had to be left out.
+  ///
+  /// In exports(5) the first matching range applies, and in p2pnfs the longest prefix. The two
+  /// agree once ranges within an earlier range are removed.
+  private mutating func usable(_ entries: [Entry], _ host: Host)
+    -> (entries: [Entry], isComplete: Bool)
+  {
+    var kept: [Entry] = []
+    var refused: [Entry] = []
+    for entry in entries.sorted(by: { $0.kind < $1.kind }) {
+      if (kept + refused).contains(where: { $0.shadows(entry) }) {
         add(.note, client: entry, "it never applies, because another entry takes precedence")
-        continue
+      } else if let obstacle = entry.obstacle(on: host) {
+        add(.refused, client: entry, obstacle + ". The entry is left out")
+        refused.append(entry)
+      } else if let other = refused.first(where: { $0.mayOverlap(entry) }) {
+        add(.omitted, client: entry, "it could admit \(other.host); correct that entry first")
+        refused.append(entry)
+      } else {
+        kept.append(entry)
+        if entry.client.isEmpty {
+          add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")
+        }
+        for remark in entry.options.remarks { add(.note, client: entry, remark) }
+        for (option, reason) in entry.options.refusals.sorted(by: <) {
+          add(.refused, export: entry, "'\(option)': \(reason). The other options apply")
+        }
       }
-      for range in ranges { export.clients.append((range, local.flags.isWritable)) }
-      if !imposed.isEmpty { add(.restricted, client: entry, conflict) }
-      for flavor in entry.options.restrictedFlavors {
-        add(
-          .restricted, client: entry,
-          "sec=\(flavor) cannot have options of its own; add a second export with another 'pseudo'")
-      }
-      if !shared.flavors.contains("sys") {
-        add(
-          .note, export: entry,
-          "with Kerberos, peers serve its files only if you add 'serve.private'")
-      }
-      if entry.client.isEmpty {
-        add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")
-      } else if rule.kind == .host, IPAddress(entry.client) == nil {
-        add(.note, client: entry, "replaced by its current addresses \(rule.ranges)")
-      }
-      for remark in entry.options.remarks { add(.note, export: entry, remark) }
     }
-    return export.clients.isEmpty ? nil : export
+    let options = kept.flatMap(\.clients).map(\.options)
+    if options.contains(where: { $0["async"] != nil && $0["access"] != nil }) {
+      add(.note, export: kept[0], "with 'async', a crash of this host can lose acknowledged writes")
+    }
+    if !kept.isEmpty, options.allSatisfy({ $0["sec"]?.contains("sys") == false }) {
+      add(.note, export: kept[0], "with Kerberos, peers serve its files only with 'serve.private'")
+    }
+    return (kept, refused.isEmpty)
+  }
+
+  // MARK: Addresses
+
+  private mutating func listenAddress(_ settings: KernelServerSettings, port: Int) -> IPAddress? {
+    func add(_ kind: Note.Kind, _ key: String, _ text: String) {
+      let source = settings["nfsd." + key]?.source ?? ""
+      notes.append(Note(kind: kind, source: source, path: key, client: nil, text: text))
+    }
+    if settings.isOn("nfsd.rdma") || Int(settings["nfsd.rdma"]?.text ?? "") ?? 0 > 0 {
+      add(.refused, "rdma", "clients must mount with TCP")
+    }
+    if let used = Int(settings["nfsd.port"]?.text ?? ""), ![0, 2049, port].contains(used) {
+      add(.note, "port", "p2pnfs listens on port \(port), unless you give --port \(used)")
+    }
+    guard let names = settings["nfsd.host"]?.text.split(whereSeparator: { ", ".contains($0) })
+    else { return nil }
+    let addresses = names.flatMap { LocalHost.resolve(String($0)) }
+    // Listening on all addresses would open the server to other networks.
+    guard let address = addresses.first ?? IPAddress("127.0.0.1") else { return nil }
+    if addresses.count != 1 {
+      let cause = addresses.isEmpty ? "it does not resolve" : "'listen' takes one address or all"
+      add(.refused, "host", "\(cause), so the server listens only on \(address)")
+    }
+    return address
   }
 
   private mutating func add(_ kind: Note.Kind, export entry: ExportsFile.Entry, _ text: String) {
@@ -239,5 +262,59 @@ public struct ExportsImport {
   private mutating func add(_ kind: Note.Kind, client entry: ExportsFile.Entry, _ text: String) {
     let name = entry.client.isEmpty ? "*" : entry.client
     notes.append(Note(kind: kind, source: entry.source, path: entry.path, client: name, text: text))
+  }
+}
+
+extension ExportsFile.Entry {
+  /// The kinds of client specification, in their order of precedence.
+  fileprivate enum Kind: Comparable { case host, network, wildcard, netgroup, everyone, flavor }
+
+  fileprivate var kind: Kind {
+    if client == "*" || client.isEmpty { return .everyone }
+    if client.hasPrefix("gss/") { return .flavor }
+    if client.hasPrefix("@") { return .netgroup }
+    if client.contains(where: { "*?[".contains($0) }) { return .wildcard }
+    return client.contains("/") ? .network : .host
+  }
+
+  private var range: CIDR? { CIDR(masking: client) ?? CIDR(client) }
+
+  /// The client specification in the configuration's syntax.
+  fileprivate var host: String {
+    if kind >= .everyone { return "*" }
+    return range?.description ?? (kind == .netgroup ? client : client.lowercased())
+  }
+
+  fileprivate var clients: [ServerConfiguration.Client] {
+    let all = options.clients(named: host)
+    guard kind == .flavor, var only = all.first else { return all }
+    only.options["sec"] = "[\(client.dropFirst("gss/".count))]"
+    return [only]
+  }
+
+  fileprivate func mountPoint(on server: ExportsImport.Host) -> String? {
+    options.mountPoint.map {
+      $0.isEmpty ? path : server.canonical((server.top + $0).normalizedPath)
+    }
+  }
+
+  /// Returns why the entry cannot be converted; nil if it can.
+  fileprivate func obstacle(on server: ExportsImport.Host) -> String? {
+    if ClientPattern(host) == nil { return "it is not a host, a range, a wildcard or a netgroup" }
+    if let point = mountPoint(on: server), !path.isWithin(point) {
+      return "'mountpoint' must be the export's path or a directory above it"
+    }
+    return options.obstacle
+  }
+
+  /// Whether this entry matches every call that a later one matches.
+  fileprivate func shadows(_ later: Self) -> Bool {
+    if let range, let other = later.range { return range.covers(other) }
+    return kind == .flavor ? client == later.client : host == later.host
+  }
+
+  fileprivate func mayOverlap(_ later: Self) -> Bool {
+    guard let range, let other = later.range else { return true }
+    return other.covers(range)
   }
 }

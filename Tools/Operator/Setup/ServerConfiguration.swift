@@ -3,9 +3,15 @@ import Settings
 
 /// A minimal configuration file for a metadata server.
 public struct ServerConfiguration: Sendable {
+  struct Client: Hashable, Sendable {
+    var host: String
+    /// The values that are not at their defaults, in YAML.
+    var options: [String: String]
+  }
+
   struct Export: Sendable {
     var path: String
-    var clients: [(range: CIDR, isWritable: Bool)]
+    var clients: [Client]
     /// Further `key: value` lines.
     var options: [String] = []
   }
@@ -14,28 +20,38 @@ public struct ServerConfiguration: Sendable {
   var port: Int
   /// The filer to mount at the export's path.
   var filer: FilerMount?
+  /// The only address to listen on; nil for all.
+  var address: IPAddress?
 
   /// The contents of the file.
   public var text: String {
     var lines = ["# 'p2pnfs config example mds --all' describes every key.", "role: mds"]
-    // The client '*' is imported with ::/0, which does not mean that the site uses IPv6.
-    let ranges = exports.flatMap { $0.clients }.map { $0.range }
-    let ipv6 = ranges.filter { !$0.network.isIPv4 }
-    if ipv6.count == ranges.count || ipv6.contains(where: { $0.prefixLength > 0 }) {
+    let hosts = exports.flatMap(\.clients).map(\.host)
+    let ipv6 = hosts.compactMap { CIDR($0) }.filter { !$0.network.isIPv4 }
+    if let address {
+      lines.append("listen: \(Endpoint(host: "\(address)", port: port).description.yamlScalar)")
+    } else if ipv6.count == hosts.count || ipv6.contains(where: { $0.prefixLength > 0 }) {
       lines.append("listen: \"[::]:\(port)\"")
     } else if port != 2049 {
       lines.append("listen: 0.0.0.0:\(port)")
     }
     lines += ["state_dir: /var/lib/p2pnfs", "exports:"]
     for export in exports {
-      let allWrite = export.clients.allSatisfy { $0.isWritable }
+      let common = (export.clients.first?.options ?? [:]).filter { key, value in
+        export.clients.allSatisfy { $0.options[key] == value }
+      }
       let clients = export.clients.map { client -> String in
-        let range = client.range.description.yamlScalar
-        return client.isWritable && !allWrite ? "{cidr: \(range), access: rw}" : range
+        let own = client.options.filter { common[$0.key] == nil }.map { ", \($0): \($1)" }.sorted()
+        let host = client.host.yamlScalar
+        return own.isEmpty ? host : "{host: \(host)\(own.joined())}"
       }
       lines.append("  - path: \(export.path.yamlScalar)")
-      lines.append("    access: \(allWrite ? "rw" : "ro")")
-      lines.append("    clients: [\(clients.joined(separator: ", "))]")
+      lines += common.merging(["access": "ro"]) { own, _ in own }.map { "    \($0): \($1)" }
+        .sorted()
+      lines +=
+        clients.contains { $0.hasPrefix("{") }
+        ? ["    clients:"] + clients.map { "      - " + $0 }
+        : ["    clients: [\(clients.joined(separator: ", "))]"]
       lines += export.options.map { "    " + $0 }
     }
     lines += ["gossip:", "  key_file: \(LocalHost.keyFile)"]
@@ -91,7 +107,7 @@ extension ServerConfiguration {
         let example = CIDR(masking: String(word))?.description ?? "10.0.0.0/24"
         throw SetupError("'\(word)' is not an address or a range such as \(example)")
       }
-      export.clients.append((range, isWritable))
+      export.clients.append(Client(host: "\(range)", options: isWritable ? ["access": "rw"] : [:]))
     }
     if let names = flavors?.split(whereSeparator: { ",:".contains($0) }) {
       let list = names.map { String($0).yamlScalar }.joined(separator: ", ")

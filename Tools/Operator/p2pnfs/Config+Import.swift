@@ -9,10 +9,10 @@ extension Config {
     static let configuration = CommandConfiguration(
       abstract: "Convert a kernel NFS server's exports into a configuration.",
       discussion: """
-        Reads FILE and FILE.d/*.exports, and prints a configuration for the metadata server. No \
-        client gets more access than it had: an entry that cannot be expressed is omitted or \
-        restricted, and is listed on standard error. Run it on the NFS server, because it looks \
-        up host names and mounted file systems.
+        Reads FILE, FILE.d/*.exports and nfs.conf, and prints a configuration for the metadata \
+        server that gives each client the same access. Differences are listed on standard error, \
+        followed by the options that p2pnfs cannot honour. Run it on the NFS server, because it \
+        looks up the mounted file systems.
 
           p2pnfs config import /etc/exports --output /etc/p2pnfs/mds.yml
           p2pnfs init
@@ -36,6 +36,11 @@ extension Config {
       completion: .file())
     var output: String?
 
+    @Option(
+      help: ArgumentHelp("The server's nfs.conf(5). (default: /etc/nfs.conf)", valueName: "FILE"),
+      completion: .file())
+    var nfsConf: String?
+
     @Option(help: "The TCP port for NFS. Choose another to run beside the kernel's server.")
     var port: UInt16 = 2049
 
@@ -51,13 +56,13 @@ extension Config {
     }
 
     func run() throws {
-      let result = try ExportsImport(file: file, port: Int(port))
+      let result = try ExportsImport(file: file, port: Int(port), settingsFile: nfsConf)
       _ = try result.configuration?.settings()
       if json {
         let document = Document(configuration: result.configuration?.text, notes: result.notes)
         print(String(decoding: try JSONText.encoded(document, isPretty: true), as: UTF8.self))
       } else {
-        for note in result.notes { printError(note.description) }
+        for line in result.report { printError(line) }
       }
       guard let converted = result.configuration else {
         printError("p2pnfs: \(file) has no export that can be converted")
