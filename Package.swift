@@ -196,7 +196,7 @@ let package = Package(
     .tests("Tests/Tools/LabTests", ["Lab", "LabTraits"]),
     .tests("Tests/Tools/LoadGeneratorTests", ["LoadGenerator", "ScriptedPNFS"]),
     .tests("Tests/Tools/ReportsTests", ["ClusterControl", "Reports", "TestReports"]),
-    .tests("Tests/Tools/SetupTests", ["Setup"]),
+    .tests("Tests/Tools/SetupTests", ["Setup"], exclude: ["Samples"]),
     .tests(
       "Tests/Tools/SimulationTests", ["CoherenceSimulation", "TestHistory"],
       exclude: ["Scenarios"]),
@@ -207,7 +207,9 @@ let package = Package(
       ["ClusterControl", "LabTraits", "LoadGenerator", "RawNFS", "StateStorage", "TestPKI"],
       exclude: ["Samples"]),
     .tests("Tests/System/SmokeTests", ["LabTraits", "LoadGenerator"]),
-    .tests("Tests/System/StockClientTests", ["LabTraits", "RawNFS", "TestHistory"]),
+    .tests(
+      "Tests/System/StockClientTests", ["LabTraits", "RawNFS", "TestHistory"],
+      exclude: ["compare-exports.py"]),
   ],
   swiftLanguageModes: [.v6]
 )
