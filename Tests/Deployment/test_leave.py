@@ -141,6 +141,26 @@ def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node)
     node.run("sed -i '\\| /home |d' /etc/fstab")
 
 
+def test_an_export_at_the_root_is_mounted_from_the_peer_until_the_node_leaves(server, machine):
+    server.write("/root/exports", "/srv *(ro,fsid=0)\n/srv/sub/plain *(rw)\n/srv/sub/disk *(rw)\n")
+    server.run("""cp /etc/p2pnfs/mds.yml /root; cd /srv/sub; mkdir -m 777 plain disk; touch plain/a
+        mount -t tmpfs tmpfs disk
+        p2pnfs config import /root/exports --force --output /etc/p2pnfs/mds.yml
+        p2pnfs init --metadata""")
+    key = server.output("cat /etc/p2pnfs/key")
+    join = f"p2pnfs join {server.address} --key {key} --export / --mount /home"
+    machine.run(join)
+    assert "Unmounted" not in machine.output(join)
+    machine.run("umount /home; mount /home; grep '^127.80.* /home ' /proc/mounts")
+    machine.run("cat /home/file /home/sub/plain/a >/home/sub/disk/copy")
+    assert not machine.succeeds("touch /home/sub/plain/b")
+    machine.run("p2pnfs leave --keep-mounts; cmp /home/file /home/sub/disk/copy")
+    sources = machine.output("findmnt -no SOURCE /home; findmnt --fstab -no SOURCE /home")
+    assert sources.split() == [f"{server.address}:/"] * 2
+    machine.run("umount /home; sed -i '\\| /home |d' /etc/fstab")
+    server.run("umount -l /srv/sub/disk; cp /root/mds.yml /etc/p2pnfs; p2pnfs init")
+
+
 def test_a_node_can_leave_while_the_server_is_down(server, node):
     server.run("systemctl stop p2pnfs-mds")
     assert "does not reply" in refusal(node, "p2pnfs leave --keep-mounts")

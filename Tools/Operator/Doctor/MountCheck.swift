@@ -84,13 +84,15 @@ public enum MountCheck {
   /// The server forgets such mounts when it restarts, so this does not rely on its problems.
   static func unreferred(_ mount: NFSMount, _ status: ClientStatus) -> Finding? {
     let parts = mount.path.split(separator: "/").drop { $0 == ".direct" }
-    let isServedByPeers = status.exports(shownAt: parts.joined(separator: "/")).contains {
+    let export = status.exports(shownAt: parts.joined(separator: "/")).first {
       $0.servesMetadata && parts.starts(with: $0.path.split(separator: "/"))
     }
-    guard isServedByPeers, !mount.usesKerberos else { return nil }
+    guard let export, !mount.usesKerberos else { return nil }
     return Finding(
       .advice, "\(mount.name) sends all lookups and opens to the metadata server, not to a peer",
-      remedy: "start this node's peer, then unmount and mount again")
+      remedy: export.path == "/"
+        ? "mount it with 'p2pnfs join --mount', because Linux follows no referral at the root"
+        : "start this node's peer, then unmount and mount again")
   }
 
   /// The server lists a wrong key for some minutes after it was corrected. That is no fault here,

@@ -42,7 +42,8 @@ public struct ClusterMounts: Sendable {
   private let added: [String]
   /// The devices of mounts that were made before another server took the address of the MDS.
   private var stale: Set<String> = []
-  private let mountAddress: String?
+  /// The loopback address at which this node mounts its peer.
+  let mountAddress: String?
 
   /// - Parameter includesMDS: whether mounts of the MDS count, which only read through the peer.
   public init(includesMDS: Bool) {

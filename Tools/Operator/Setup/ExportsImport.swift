@@ -300,7 +300,7 @@ extension ExportsFile.Entry {
 
   /// Returns why the entry cannot be converted; nil if it can.
   fileprivate func obstacle(on server: ExportsImport.Host) -> String? {
-    if ClientPattern(host) == nil { return "it is not a host, a range, a wildcard or a netgroup" }
+    if ClientPattern(host) == nil { return "it is neither a name nor a range such as 10.0.0.0/24" }
     if let point = mountPoint(on: server), !path.isWithin(point) {
       return "'mountpoint' must be the export's path or a directory above it"
     }

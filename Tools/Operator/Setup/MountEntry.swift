@@ -100,6 +100,9 @@ extension MountEntry {
 
   func has(_ option: String) -> Bool { options.split(separator: ",").contains { $0 == option } }
 
+  /// Whether the source is the loopback address of a peer.
+  var namesPeer: Bool { source.hasPrefix("127.80.") }
+
   var isAdded: Bool { has(Self.marker) }
 
   /// Whether the entry demands a version of NFS that p2pnfs does not serve.

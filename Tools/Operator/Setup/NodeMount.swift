@@ -1,4 +1,6 @@
+import ClusterRPC
 import Glibc
+import NIOPosix
 import NodeIdentity
 import Settings
 
@@ -55,6 +57,38 @@ struct NodeMount {
       throw SetupError(
         "\(entry.directory) is a mount point or is not empty; choose another --mount")
     }
+  }
+
+  /// Takes an export at the server's root from the peer, because Linux follows no referral there.
+  mutating func preferPeer(_ status: ClientStatus, isRunning: Bool) async throws {
+    let exports = status.exports(shownAt: entry.export)
+    // A peer cannot relay Kerberos credentials.
+    guard status.kerberos == nil, exports.contains(where: { $0.path == "/" && $0.servesMetadata })
+    else { return }
+    var remedy = "run 'p2pnfs doctor' when the peer is running, and then this command again"
+    if !entry.isAdded {
+      remedy = "unmount it, delete its line in \(MountEntry.table), and run this command again"
+    } else if let address = ClusterMounts(includesMDS: false).mountAddress {
+      let peer = Endpoint(host: address, port: 2049)
+      if isRunning ? try await Self.acceptsMounts(peer) : listed?.namesPeer == true {
+        entry = entry.redirected(to: peer)
+        return
+      }
+    }
+    LocalHost.report("Warning: the MDS answers all lookups in \(entry.directory); \(remedy).")
+  }
+
+  /// Waits briefly for the port, which a peer opens when it learns of `serve.metadata`.
+  private static func acceptsMounts(_ peer: Endpoint) async throws -> Bool {
+    // The node's own NFS server may have that port, and would reply too.
+    let kernelPorts = (try? PrivateFile.read("/proc/fs/nfsd/portlist")) ?? ""
+    guard !kernelPorts.contains(" 2049\n") else { return false }
+    let prober = Prober(group: MultiThreadedEventLoopGroup.singleton)
+    for _ in 0..<25 {
+      if (try? await prober.ping(HostPort(host: peer.host, port: peer.port))) != nil { return true }
+      try await Task.sleep(for: .milliseconds(200))
+    }
+    return false
   }
 
   /// Mounts the export and then changes the table, so that a failed mount leaves it as it was.

@@ -93,10 +93,13 @@ public struct PeerRemoval: Sendable {
       }
     }
 
-    var entries = try mountsToRestore(from: server ?? replacement ?? peer.mds[0])
+    let successor = server ?? replacement ?? peer.mds[0]
+    var entries = try mountsToRestore(from: successor)
     // Until the lease of an abandoned mount ends, the MDS would refer the new one to the peer.
     let referred = force ? ClusterMounts(includesMDS: false).local.map(\.entry.directory) : []
     for index in entries.indices where referred.contains(entries[index].directory) {
+      // An export at the root is never referred.
+      if entries[index].namesPeer || entries[index].export == "/" { continue }
       guard let source = entries[index].server, await ServerKind(at: source) == .mds else {
         continue
       }
@@ -105,6 +108,7 @@ public struct PeerRemoval: Sendable {
     let interrupted = try MountEntry.all(in: Self.progressFile)
     entries = interrupted + entries.filter { !interrupted.map(\.directory).contains($0.directory) }
     let kept = entries.filter { !directories.contains(where: $0.directory.isWithin) }
+      .map { $0.namesPeer ? $0.redirected(to: successor) : $0 }
     try PrivateFile.write(kept.map { $0.line + "\n" }.joined(), to: Self.progressFile)
     do {
       try await unmount(force: force)
@@ -113,7 +117,7 @@ public struct PeerRemoval: Sendable {
       unlink(Self.progressFile)
       throw error
     }
-    try await updateTable()
+    try await updateTable(for: successor)
     if unit.isAvailable {
       try await ServiceUnit.systemctl("disable", "--quiet", "--now", unit.name)
       try await ServiceUnit.systemctl("stop", "p2pnfs-port")
@@ -200,7 +204,7 @@ public struct PeerRemoval: Sendable {
     return failed
   }
 
-  private func updateTable() async throws {
+  private func updateTable(for server: Endpoint) async throws {
     for entry in try MountEntry.all() where entry.isAdded && !keepsMounts {
       LocalHost.report("Removing from \(MountEntry.table): \(entry.line)")
       if unit.isAvailable, entry.has("x-systemd.automount") {
@@ -209,8 +213,8 @@ public struct PeerRemoval: Sendable {
       }
     }
     try await MountEntry.changeTable { entry in
-      var kept = entry
-      kept.options = entry.options(without: MountEntry.ordering, MountEntry.marker)
+      var kept = entry.namesPeer ? entry.redirected(to: server) : entry
+      kept.options = kept.options(without: MountEntry.ordering, MountEntry.marker)
       return keepsMounts ? kept : nil
     }
   }

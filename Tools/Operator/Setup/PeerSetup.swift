@@ -153,6 +153,7 @@ public struct PeerSetup: Sendable {
       LocalHost.report("The former cache is still in \(formerCache).")
     }
     try await setReadAhead(for: peer.mds)
+    try await nodeMount?.preferPeer(status, isRunning: isRunning)
     try await nodeMount?.install(mountsNow: isRunning, isNewPeer: former == nil || wasInterrupted)
     try await reviewTable(formerServers: former?.mds.filter { !peer.mds.contains($0) } ?? [])
   }
