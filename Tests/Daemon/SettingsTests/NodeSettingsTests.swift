@@ -501,7 +501,7 @@ import Testing
         "node.yml:3: exports: found an empty list, expected a list of 1 to 1000 mappings "
           + "with 'path', 'pseudo', 'mountpoint', 'access', 'clients', 'secure', 'squash', "
           + "'anonuid', 'anongid', 'manage_gids', 'atime', 'xprtsec', 'sec', "
-          + "'async', 'revalidate_seconds', 'serve'"
+          + "'async', 'revalidate_seconds', 'serve', 'crossmnt', 'nesting'"
       ])
   }
 
