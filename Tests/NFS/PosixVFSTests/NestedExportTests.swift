@@ -77,6 +77,17 @@ import VFS
     #expect(Set(listed.compactMap(\.attributes.filehandle)) == Set(handles))
   }
 
+  @Test(
+    "a bind mount of another directory satisfies mountpoint", .needsRoot, arguments: ["a", "b"])
+  func boundMountPoint(source: String) throws {
+    let path = fixture.path("export/p/a")
+    try fixture.shell("mount --bind \(fixture.path("export/p/" + source)) \(path)")
+    defer { try? fixture.shell("umount -l \(path)") }
+    var export = ExportDefinition(path: path, pseudo: "/")
+    export.mountPoint = path
+    #expect(WaitingExport.obstacles(to: [export]).isEmpty == (source == "b"))
+  }
+
   @Test("a directory that a sandbox binds to itself needs no crossmnt", .needsRoot)
   func selfBound() throws {
     let path = fixture.path("export/p")

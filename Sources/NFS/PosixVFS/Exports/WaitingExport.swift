@@ -76,8 +76,8 @@ extension ExportDefinition {
     }
   }
 
-  /// Whether a directory is on another file system than the parent of `mountPoint`, if that is
-  /// set. Mount IDs cannot tell, because a sandbox may bind the empty directory to itself.
+  /// Whether a directory is on another mount than the parent of `mountPoint`, if that is set. It
+  /// does not count if a sandbox has bound the empty directory to itself.
   func isMounted(_ directory: FileStatus) -> Bool {
     guard let mountPoint, mountPoint != "/" else { return true }
     guard let real = realpath(mountPoint, nil) else { return false }
@@ -86,7 +86,14 @@ extension ExportDefinition {
     guard let parent = try? Linux.open(path: path, flags: Linux.pathFlag | O_CLOEXEC),
       let status = try? Linux.status(of: parent)
     else { return false }
-    return status.device != directory.device
+    if status.device != directory.device { return true }
+    let mounts = MountInfo.all()
+    guard let outer = mounts.first(where: { $0.kernelID == status.mnt_id }),
+      let inner = mounts.first(where: { $0.kernelID == directory.mnt_id })
+    else { return false }
+    func names(_ path: [UInt8]) -> [ArraySlice<UInt8>] { path.split(separator: UInt8(ascii: "/")) }
+    let covered = names(outer.root) + names(inner.point).dropFirst(names(outer.point).count)
+    return names(inner.root) != covered
   }
 }
 
