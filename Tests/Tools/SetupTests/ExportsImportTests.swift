@@ -127,6 +127,14 @@ import Testing
     #expect(notes.map { "\($0.source) \($0.kind)" } == ["nfs.conf:7 refused"])
   }
 
+  @Test("a server with an IPv6 address keeps its clients there", arguments: ["*", "10.0.0.0/8"])
+  func ipv6(client: String) throws {
+    let result = ExportsImport(
+      try ExportsFile.parse("/a " + client, file: "exports"), port: 2049,
+      host: ExportsImport.Host(mountPoints: [], hasIPv6: true))
+    #expect(result.configuration?.text.contains("[::]:2049") == (client == "*"))
+  }
+
   @Test("quoted and escaped paths are preserved")
   func paths() throws {
     let exports = try convert("\"/a: #b\" *\n/c\\040\\042d *").exports

@@ -39,6 +39,7 @@ public struct ExportsImport {
   struct Host {
     var settings = KernelServerSettings()
     var mountPoints: [String]
+    var hasIPv6 = false
     var canonical: (String) -> String = LocalHost.canonical
     var exists: (String) -> Bool = LocalHost.exists
 
@@ -74,6 +75,7 @@ public struct ExportsImport {
       entries += try ExportsFile.parse(text, file: path)
     }
     var host = Host(mountPoints: try LocalHost.mountPoints())
+    host.hasIPv6 = LocalHost.addresses().contains { !$0.address.isIPv4 }
     if let settingsFile, !LocalHost.exists(settingsFile) {
       throw SetupError("\(settingsFile) does not exist; pass the NFS server's nfs.conf")
     }
@@ -108,7 +110,9 @@ public struct ExportsImport {
     }
     let exports = convert(Dictionary(grouping: entries, by: \.path), root: root, host)
     if !exports.isEmpty {
-      let address = listenAddress(host.settings, port: port)
+      // The kernel's server also listens on IPv6, where names and '*' admit clients.
+      let needsIPv6 = host.hasIPv6 && entries.contains { CIDR($0.host) == nil }
+      let address = listenAddress(host.settings, port: port) ?? (needsIPv6 ? IPAddress("::") : nil)
       configuration = ServerConfiguration(exports: exports, port: port, address: address)
     }
     var seen = Set<Note>()

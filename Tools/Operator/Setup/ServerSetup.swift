@@ -111,7 +111,7 @@ public struct ServerSetup {
 
   private static func importExports() throws -> ServerConfiguration {
     let result = try ExportsImport(file: Trial.exportsFile, port: Trial.port)
-    for note in result.notes { LocalHost.report(note.description) }
+    for line in result.report { LocalHost.report(line) }
     guard let configuration = result.configuration else {
       throw SetupError(
         "\(Trial.exportsFile) has no export that can be converted; give a directory and --clients")
