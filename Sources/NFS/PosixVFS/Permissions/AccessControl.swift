@@ -14,7 +14,7 @@ final class AccessControl: Sendable {
   /// Cached permission checks. Only a security module can change an object's permissions without
   /// changing its ctime.
   private let rights = TableLock(
-    AccessCache<AccessKey, Bool>(limit: 16_384, lifetime: 10 * 1_000_000_000))
+    AccessCache<AccessKey, Int32>(limit: 16_384, lifetime: 10 * 1_000_000_000))
 
   init(host: HostFiles, registry: ExportRegistry, accounts: NameService, problems: ProblemTracker) {
     self.host = host
@@ -136,19 +136,39 @@ final class AccessControl: Sendable {
       return identity.isGranted(mode, by: try host.liveStatus(of: object, file))
     case .switching:
       guard file.mount.isLocal else { return try askKernel(mode, as: identity, file) }
-      let now = HostClock.realtimeNanoseconds
       let seen = if let seen { seen } else { try host.status(of: file.descriptor) }
-      let changed = seen.changed
-      let key = AccessKey(
-        object: file.identity, device: seen.device, exportID: file.export.id, caller: identity,
-        mode: mode)
-      if let known = rights.withLock({ $0.value(for: key, changed: changed, now: now) }) {
-        return known
-      }
-      let isGranted = try askKernel(mode, as: identity, file)
-      rights.withLock { $0.insert(isGranted, for: key, changed: changed, now: now) }
-      return isGranted
+      return try grantedModes(mode, to: identity, file, seen) == mode
     }
+  }
+
+  /// Returns those of `modes` that the kernel grants on a local file system. They are checked
+  /// together, because a switch of identity costs several times as much as a check.
+  /// - Throws: NFS4ERR_ROFS for `W_OK` alone on a read-only mount.
+  private func grantedModes(
+    _ modes: Int32, to identity: CallerIdentity, _ file: PosixObject.File, _ seen: FileStatus
+  ) throws(Nfsstat4) -> Int32 {
+    let now = HostClock.realtimeNanoseconds
+    let changed = seen.changed
+    let key = AccessKey(
+      object: file.identity, device: seen.device, exportID: file.export.id, caller: identity,
+      mode: modes)
+    if let known = rights.withLock({ $0.value(for: key, changed: changed, now: now) }) {
+      return known
+    }
+    func check(_ mode: Int32) throws(Errno) -> Int32 {
+      guard modes & mode != 0 else { return 0 }
+      do throws(Errno) {
+        return try Linux.isAccessible(file.descriptor, mode: mode) ? mode : 0
+      } catch {
+        guard error.code == EROFS, modes != W_OK else { throw error }
+        return 0
+      }
+    }
+    let granted = try host.callers.run(as: identity) { () throws(Errno) in
+      try check(R_OK) | check(W_OK) | check(X_OK)
+    }
+    rights.withLock { $0.insert(granted, for: key, changed: changed, now: now) }
+    return granted
   }
 
   /// See `ExportPolicy.isWorldReadable`. The result is cached, because a change of the mode or the
@@ -231,41 +251,43 @@ final class AccessControl: Sendable {
       if !file.export.admits(caller) { return wanted & (Access.read | Access.lookup) }
       let seen = try host.liveStatus(of: object, file)
       let identity = try identity(of: caller, in: file.export)
+      let isWritable = file.export.isWritable(for: caller)
+      var modes: Int32?
+      if file.mount.isLocal, case .switching = host.callers {
+        modes = try grantedModes(R_OK | X_OK | (isWritable ? W_OK : 0), to: identity, file, seen)
+      }
+      func has(_ mode: Int32) throws(Nfsstat4) -> Bool {
+        if let modes { return modes & mode != 0 }
+        return try isGranted(mode, to: identity, object, file, seen: seen)
+      }
       var granted: UInt32 = 0
       let readable = wanted & (Access.read | Access.readXattr | Access.listXattr)
-      if readable != 0, try isGranted(R_OK, to: identity, object, file, seen: seen) {
-        granted |= readable
-      }
-      if wanted & searchBit != 0, try isGranted(X_OK, to: identity, object, file, seen: seen) {
-        granted |= searchBit
-      }
+      if readable != 0, try has(R_OK) { granted |= readable }
+      if wanted & searchBit != 0, try has(X_OK) { granted |= searchBit }
       if readable != 0, granted == Access.lookup {
         file.mount.remote?.needsPaths.store(true, ordering: .relaxed)
       }
-      guard file.export.isWritable(for: caller) else { return granted }
-      granted |= try modifyingRights(wanted, grantedTo: identity, object, file, seen)
+      guard isWritable else { return granted }
+      granted |= try modifyingRights(wanted, to: object, has)
       return granted
     }
   }
 
   /// Returns the write permissions in `wanted` that are granted.
   private func modifyingRights(
-    _ wanted: UInt32, grantedTo identity: CallerIdentity, _ object: PosixObject,
-    _ file: PosixObject.File, _ seen: FileStatus
+    _ wanted: UInt32, to object: PosixObject, _ has: (Int32) throws(Nfsstat4) -> Bool
   ) throws(Nfsstat4) -> UInt32 {
     let isDirectory = object.type == .NF4DIR
     let entries = Access.modify | Access.extend | (isDirectory ? Access.delete : 0)
     let wanted = wanted & (entries | Access.writeXattr)
     guard wanted != 0 else { return 0 }
     do {
-      guard try isGranted(W_OK, to: identity, object, file, seen: seen) else { return 0 }
+      guard try has(W_OK) else { return 0 }
     } catch {
       if error == .NFS4ERR_ROFS { return 0 }
       throw error
     }
-    guard isDirectory, try !isGranted(X_OK, to: identity, object, file, seen: seen) else {
-      return wanted
-    }
+    guard isDirectory, try !has(X_OK) else { return wanted }
     return wanted & ~entries
   }
 
