@@ -46,7 +46,9 @@ extension NamespaceMutator {
       verifier = value
     }
     for _ in 0..<Self.createAttemptLimit {
-      if let found = try existing(name, in: directory, for: caller) {
+      if mayExist(name, in: directory, parent),
+        let found = try existing(name, in: directory, for: caller)
+      {
         return try resultForExisting(found, directory, parent, mode, new)
       }
       // The name belongs to a nested export that this client cannot see.
@@ -86,6 +88,22 @@ extension NamespaceMutator {
         throw error
       }
       throw .NFS4ERR_EXIST
+    }
+  }
+
+  /// Rules out an entry at a fraction of the cost of a lookup as the caller, whose permissions the
+  /// creation checks anyway.
+  private func mayExist(_ name: [UInt8], in directory: PosixObject, _ parent: PosixObject.File)
+    -> Bool
+  {
+    guard parent.mount.isLocal, registry.node(of: directory)?.child(name) == nil else {
+      return true
+    }
+    do throws(Errno) {
+      _ = try Linux.status(of: name, in: parent.descriptor)
+      return true
+    } catch {
+      return error.code != ENOENT
     }
   }
 

@@ -131,7 +131,7 @@ struct NamespaceMutator: NamespaceMutation {
     releaseIfClosed(&target, in: to)
     // Index the new name before renaming, so that the filehandle resolves at every moment.
     var isMoved = false
-    let indexed = source.filehandle.indexed
+    let indexed = source.indexed
     if let indexed { record(newName, in: to, of: indexed) }
     defer { if !isMoved, let indexed { forgetLocation(newName, in: to, of: indexed) } }
     let isMismatch = replaced.map { $0.isDirectory != source.status.isDirectory } ?? false
@@ -176,7 +176,7 @@ struct NamespaceMutator: NamespaceMutation {
       forgetLocation(name, in: from, of: indexed)
     }
     events.observer?.named(
-      codec.encode(source.filehandle), source.status,
+      source.handle, source.status,
       at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export)
     try storage.synchronize(to, .NF4DIR)
     if from.identity != to.identity { try storage.synchronize(from, .NF4DIR) }
@@ -210,9 +210,9 @@ struct NamespaceMutator: NamespaceMutation {
   /// kernel would first move it to a hidden name, and a replacement would not be atomic.
   private func releaseIfClosed(_ entry: inout Entry?, in parent: PosixObject.File) {
     guard parent.mount.type == .nfs, let known = entry, !known.status.isDirectory,
-      known.filehandle.indexed == nil
+      known.indexed == nil
     else { return }
-    let handle = codec.encode(known.filehandle)
+    let handle = known.handle
     guard !cache.objects.withLock({ $0.isPinned(handle) }) else { return }
     cache.forget(handle)
     entry = nil
@@ -298,7 +298,8 @@ struct NamespaceMutator: NamespaceMutation {
   private struct Entry {
     var descriptor: Descriptor
     var status: FileStatus
-    var filehandle: Filehandle
+    var handle: NfsFh4
+    var indexed: FileIdentity?
   }
 
   /// - Throws: NFS4ERR_FILE_OPEN for a mount point.
@@ -315,7 +316,9 @@ struct NamespaceMutator: NamespaceMutation {
     do throws(Errno) {
       let filehandle = try codec.filehandle(
         of: descriptor, name: nil, status, parent.export, parent.mount)
-      return Entry(descriptor: descriptor, status: status, filehandle: filehandle)
+      return Entry(
+        descriptor: descriptor, status: status, handle: codec.encode(filehandle),
+        indexed: filehandle.indexed)
     } catch {
       throw Nfsstat4(error)
     }
@@ -348,7 +351,7 @@ struct NamespaceMutator: NamespaceMutation {
     case .anything: return
     case .nothing: throw .NFS4ERR_DELAY
     case .object(let handle):
-      guard codec.encode(entry.filehandle) == handle else { throw .NFS4ERR_DELAY }
+      guard entry.handle == handle else { throw .NFS4ERR_DELAY }
     }
   }
 
@@ -373,8 +376,8 @@ struct NamespaceMutator: NamespaceMutation {
     let isGone = status.nlink == 0 || status.isDirectory
     // If the export is an NFS mount, the local NFS client silly-renames a removed file for as long
     // as it is open here.
-    if isGone || !parent.mount.isLocal { cache.forget(codec.encode(entry.filehandle)) }
-    guard let indexed = entry.filehandle.indexed else { return }
+    if isGone || !parent.mount.isLocal { cache.forget(entry.handle) }
+    guard let indexed = entry.indexed else { return }
     if isGone, !removedFiles.contains(status) {
       index.forget(indexed, exportID: parent.export.id)
     } else {
