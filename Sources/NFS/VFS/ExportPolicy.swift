@@ -43,11 +43,6 @@ public protocol ExportPolicy<Object>: Sendable {
 extension ExportPolicy {
   public func clientOptions(of object: Object, for caller: Caller) -> ClientOptions? { nil }
 
-  /// Whether the caller's changes may be acknowledged before they are on stable storage.
-  public func isAsync(_ object: Object, for caller: Caller) -> Bool {
-    clientOptions(of: object, for: caller)?.isAsync == true
-  }
-
   public func mapsUsersByClient(_ object: Object) -> Bool { false }
 
   public func isLookingUp(_ address: HostAddress) -> Bool { false }

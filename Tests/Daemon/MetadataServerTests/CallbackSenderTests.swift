@@ -183,7 +183,6 @@ private final class Bench: Sendable {
     for await outcome in settled {
       switch outcome {
       case .replied(let status): all.append("\(status)")
-      case .attributes: all.append("attributes")
       case .abandoned: all.append("abandoned")
       }
       if all.count == count { break }

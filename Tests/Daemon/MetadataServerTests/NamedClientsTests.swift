@@ -138,7 +138,8 @@ import VFS
     #expect(throws: Nfsstat4.NFS4ERR_WRONGSEC) { try tree.walk("e", for: root(2)) }
     let file = try tree.walk("e/public", for: root(1))
     #expect(tree.writer.isReadOnly(file, for: root(1)))
-    #expect(callers.map { tree.isAsync(file, for: $0) } == [true, false, false])
+    #expect(
+      callers.map { tree.writer.isAsync(file, for: $0) } == [true, false, false])
     let users = callers.map { Caller(principal: .none, address: $0.address, isPrivileged: false) }
     #expect(users.map(export.admits) == [false, false, true])
     #expect(callers.map { export.isPeerAllowed?($0.address) } == [true, false, true])

@@ -28,6 +28,8 @@ extension MetadataOperations {
     let changed = isSpecial ? try barrier.beginChange(of: [object], &context) : nil
     defer { barrier.endChange(of: changed) }
     try body(file)
+    // A client that has sent no WRITE sends no COMMIT.
+    try flush(file, of: object, context)
     if !isSpecial { try barrier.confirmExclusive(with: object, &context) }
     return Void4()
   }

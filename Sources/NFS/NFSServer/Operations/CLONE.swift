@@ -15,6 +15,8 @@ extension MetadataOperations {
     try capabilities.copying.clone(
       from: pair.source.file, at: arguments.srcOffset, to: pair.target.file,
       at: arguments.dstOffset, count: arguments.count)
+    // A client that has sent no WRITE sends no COMMIT.
+    try flush(pair.target.file, of: pair.target.object, context)
     if !pair.target.isSpecial { try barrier.confirmExclusive(with: pair.target.object, &context) }
     return Void4()
   }

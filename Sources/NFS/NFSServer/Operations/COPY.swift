@@ -42,6 +42,9 @@ extension MetadataOperations {
       // Report a short copy. The request for the rest gets the error.
       guard done > 0 else { throw error }
     }
+    if capabilities.writing.isAsync(pair.target.object, for: context.caller) {
+      capabilities.writing.skipCommit(pair.target.file)
+    }
     if !pair.target.isSpecial { try barrier.confirmExclusive(with: pair.target.object, &context) }
     counters.wrote(Int(clamping: done))
     return COPY4resok(

@@ -33,15 +33,19 @@ extension MetadataOperations {
       return WRITE4resok(count: 0, committed: .FILE_SYNC4, writeverf: verifier)
     }
     let stability = isBrief ? .FILE_SYNC4 : arguments.stable
+    let isAsync = capabilities.writing.isAsync(object, for: context.caller)
     let written = try arguments.data.withUnsafeReadableBytes { bytes throws(Nfsstat4) in
-      try capabilities.writing.write(file, at: arguments.offset, bytes, stability: stability)
+      try capabilities.writing.write(
+        file, at: arguments.offset, bytes, stability: isAsync ? .UNSTABLE4 : stability)
     }
+    if isAsync { capabilities.writing.skipCommit(file) }
+    let committed = isAsync ? stability : written.committed
     if !isSpecial { try barrier.confirmExclusive(with: object, &context) }
     context.writtenBytes += written.count
-    context.hasUncommittedWrite = written.committed == .UNSTABLE4
+    context.hasUncommittedWrite = committed == .UNSTABLE4
     counters.wrote(written.count)
     return WRITE4resok(
-      count: UInt32(truncatingIfNeeded: written.count), committed: written.committed,
+      count: UInt32(truncatingIfNeeded: written.count), committed: committed,
       writeverf: verifier)
   }
 }

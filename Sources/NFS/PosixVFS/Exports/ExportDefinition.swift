@@ -35,9 +35,6 @@ public struct ExportDefinition: Sendable {
   public var updatesAccessTimes = false
   /// For how long peers answer from what the server has last seen on a remote file system.
   public var revalidateTime = Duration.seconds(3)
-  /// Whether changes to names and attributes are on stable storage before they are acknowledged.
-  /// Clients rely on this and never resend them. File content is covered by COMMIT instead.
-  public var isSynchronous = true
   /// Whether peers may cache and serve a file, given its path relative to the export ("a/b.so") and
   /// its size. The path is nil if the server does not know it, and then only rules that do not
   /// depend on it can allow the file.

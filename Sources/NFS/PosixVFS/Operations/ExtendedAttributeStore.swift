@@ -56,7 +56,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
         throw Self.failure(error)
       }
     }.change
-    try storage.synchronize(file, object.type)
+    try storage.synchronize(file, object.type, for: caller)
     return change
   }
 
@@ -77,7 +77,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
         throw Self.failure(error)
       }
     }.change
-    try storage.synchronize(file, object.type)
+    try storage.synchronize(file, object.type, for: caller)
     return change
   }
 

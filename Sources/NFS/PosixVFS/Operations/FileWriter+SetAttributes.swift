@@ -38,7 +38,7 @@ extension FileWriter {
         opener.events.permissionsChanged(
           of: before, at: file.export.relativePath(of: file.descriptor, host.procFD))
       }
-      try storage.synchronize(file, object.type, through: open)
+      try storage.synchronize(file, object.type, through: open, for: caller)
       return SetAttributesResult(status: status, set: set)
     } catch {
       return SetAttributesResult(status: error, set: set)

@@ -127,8 +127,15 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
 
   func commit(_ file: PosixFile) throws(Nfsstat4) {
     file.isUncommitted.store(false, ordering: .releasing)
-    try storage.synchronize(file.descriptor)
+    try storage.synchronize(file.writing ?? file.descriptor)
   }
+
+  func isAsync(_ object: PosixObject, for caller: Caller) -> Bool {
+    guard case .file(let file) = object.backing else { return false }
+    return file.isAsync(for: caller)
+  }
+
+  func skipCommit(_ file: PosixFile) { file.isUncommitted.store(false, ordering: .releasing) }
 
   func isUncommitted(_ file: PosixFile) -> Bool {
     file.isUncommitted.load(ordering: .acquiring)
@@ -144,8 +151,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     try changingContent(of: file) { () throws(Errno) in
       try Linux.allocate(writing, at: start, count: Int64(count))
     }
-    // Flush now, here and below, because a client that has sent no WRITE sends no COMMIT.
-    try storage.synchronize(writing)
   }
 
   /// Checks free space in advance, because some file systems allocate all of it before they fail.
@@ -175,7 +180,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     try changingContent(of: file) { () throws(Errno) in
       try Linux.deallocate(writing, at: start, count: Int64(clamping: bytes))
     }
-    try storage.synchronize(writing)
   }
 
   func copy(
@@ -263,7 +267,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
         throw error.code == ENOTTY ? .NFS4ERR_NOTSUPP : Nfsstat4(error)
       }
     }.result
-    try storage.synchronize(writing)
   }
 
   /// - Throws: NFS4ERR_INVAL for two ranges of one file that overlap.

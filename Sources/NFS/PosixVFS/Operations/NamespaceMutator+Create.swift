@@ -65,7 +65,8 @@ extension NamespaceMutator {
         if error == .NFS4ERR_EXIST { continue }
         throw error
       }
-      try synchronizeNew(made, parent)
+      if !parent.isAsync(for: caller) { try storage.synchronize(made) }
+      try storage.synchronize(parent, .NF4DIR, for: caller)
       let (object, file) = try objectForNewFile(name, parent, made)
       return CreateResult(
         object: object,
@@ -329,14 +330,6 @@ extension NamespaceMutator {
     return (object, file)
   }
 
-  private func synchronizeNew(
-    _ made: Descriptor?, _ parent: PosixObject.File
-  ) throws(Nfsstat4) {
-    guard parent.export.definition.isSynchronous else { return }
-    if let made { try storage.synchronize(made) }
-    try storage.synchronize(parent, .NF4DIR)
-  }
-
   func makeNode(
     _ type: Createtype4, named name: [UInt8], in directory: PosixObject,
     attributes: FileAttributes, for caller: Caller
@@ -356,8 +349,10 @@ extension NamespaceMutator {
     let object = try resolver.object(
       made, try host.status(of: made), parent.export, mount,
       seenAs: PathIndex.Location(parent: parent.identity, name: name))
-    if case .file(let file) = object.backing { try storage.synchronize(file, node.type) }
-    try synchronizeNew(nil, parent)
+    if case .file(let file) = object.backing {
+      try storage.synchronize(file, node.type, for: caller)
+    }
+    try storage.synchronize(parent, .NF4DIR, for: caller)
     return CreateResult(
       object: object, file: nil, attributesSet: new.asked, directoryChange: change)
   }

@@ -59,8 +59,8 @@ struct NamespaceMutator: NamespaceMutation {
       object.handle, status,
       at: [file.export.relativePath(of: file.descriptor, host.procFD), path(of: name, in: parent)],
       in: file.export)
-    try storage.synchronize(file, object.type)
-    try storage.synchronize(parent, .NF4DIR)
+    try storage.synchronize(file, object.type, for: caller)
+    try storage.synchronize(parent, .NF4DIR, for: caller)
     return change
   }
 
@@ -96,7 +96,7 @@ struct NamespaceMutator: NamespaceMutation {
       }
     }.change
     if let entry { forget(name, in: parent, of: entry) } else { events.observer?.unlinked(removed) }
-    try storage.synchronize(parent, .NF4DIR)
+    try storage.synchronize(parent, .NF4DIR, for: caller)
     return change
   }
 
@@ -178,8 +178,8 @@ struct NamespaceMutator: NamespaceMutation {
     events.observer?.named(
       source.handle, source.status,
       at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export)
-    try storage.synchronize(to, .NF4DIR)
-    if from.identity != to.identity { try storage.synchronize(from, .NF4DIR) }
+    try storage.synchronize(to, .NF4DIR, for: caller)
+    if from.identity != to.identity { try storage.synchronize(from, .NF4DIR, for: caller) }
     return result
   }
 

@@ -1,6 +1,7 @@
 import Glibc
 import NFSv4
 import Synchronization
+import VFS
 
 /// Flushes changes to stable storage, and counts the failures that may have lost written data.
 final class StableStorage: Sendable {
@@ -16,16 +17,16 @@ final class StableStorage: Sendable {
 
   func recordLoss() { losses.add(1, ordering: .acquiringAndReleasing) }
 
-  /// Flushes names or attributes to stable storage if the export is synchronous.
+  /// Flushes names or attributes to stable storage unless the caller has the option `async`.
   ///
   /// fsync(2) needs an open file, and a FIFO, socket or device must not be opened. These are rare,
   /// so the whole file system is synced for them. Symbolic links are too common for that, for
   /// example when an archive is extracted. A new link is stored with its directory, and its owner
   /// and times at the file system's next writeback.
   func synchronize(
-    _ file: PosixObject.File, _ type: NfsFtype4, through open: PosixFile? = nil
+    _ file: PosixObject.File, _ type: NfsFtype4, through open: PosixFile? = nil, for caller: Caller
   ) throws(Nfsstat4) {
-    guard file.export.definition.isSynchronous, type != .NF4LNK else { return }
+    guard !file.isAsync(for: caller), type != .NF4LNK else { return }
     if let open { return try synchronize(open.descriptor) }
     // An NFS server has done so before its reply.
     guard file.mount.type != .nfs else { return }
@@ -95,5 +96,13 @@ final class StableStorage: Sendable {
     } catch {
       throw Nfsstat4(error)
     }
+  }
+}
+
+extension PosixObject.File {
+  /// See `FileWriting.isAsync`. On a remote file system, only a flush makes a write visible to other
+  /// hosts, which include a standby, and reports a lack of space.
+  func isAsync(for caller: Caller) -> Bool {
+    mount.remote == nil && export.definition.rule(for: caller)?.isAsync == true
   }
 }

@@ -67,6 +67,12 @@ public protocol FileWriting<Object, OpenFile>: FileSystemTypes {
   /// - Throws: the error with which data was lost. See `dataLossCount`.
   func commit(_ file: OpenFile) throws(Nfsstat4)
 
+  /// Whether the caller's changes are acknowledged without a flush, as with `async` in exports(5).
+  func isAsync(_ object: Object, for caller: Caller) -> Bool
+
+  /// Counts the data written through this file as committed, so that its close flushes nothing.
+  func skipCommit(_ file: OpenFile)
+
   /// Whether data written through this file has not been committed yet. Must not block, because it
   /// is called with the state locked.
   func isUncommitted(_ file: OpenFile) -> Bool
@@ -84,6 +90,12 @@ extension FileWriting {
   /// The default suits a file system that ignores `FileAccess.later`.
   /// - Throws: nothing.
   public func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile { file }
+
+  /// The default flushes for every caller.
+  public func isAsync(_ object: Object, for caller: Caller) -> Bool { false }
+
+  /// The default suits a file system without `async`.
+  public func skipCommit(_ file: OpenFile) {}
 
   /// The default suits a file system whose writes are always stable.
   public func isUncommitted(_ file: OpenFile) -> Bool { false }

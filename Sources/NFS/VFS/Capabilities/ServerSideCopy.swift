@@ -11,7 +11,7 @@ public protocol ServerSideCopy<Object, OpenFile>: FileWriting {
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) -> UInt64
 
-  /// CLONE (RFC 7862 §15.13). Shares the blocks of the whole range atomically.
+  /// CLONE (RFC 7862 §15.13). Shares the blocks of the whole range atomically, without a commit.
   /// - Parameter count: 0 means up to the end of the source.
   /// - Throws: NFS4ERR_NOTSUPP if the file system does not support it, NFS4ERR_XDEV, NFS4ERR_INVAL
   ///   for ranges that are not block-aligned or extend beyond the end, …

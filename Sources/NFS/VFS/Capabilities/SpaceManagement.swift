@@ -1,6 +1,6 @@
 import NFSv4
 
-/// Preallocates space in files and punches holes.
+/// Preallocates space in files and punches holes. The changes are not committed.
 public protocol SpaceManagement<Object, OpenFile>: FileWriting {
   /// ALLOCATE (RFC 7862 §15.1). Reserves space for the range and extends the file to its end.
   /// - Throws: NFS4ERR_NOTSUPP if the file system does not support it, NFS4ERR_INVAL for 0 bytes, …
