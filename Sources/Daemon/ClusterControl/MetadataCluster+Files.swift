@@ -392,13 +392,10 @@ extension MetadataOperations where FileSystem == PosixTree {
     }
     guard version.isSettled else { return "it was changed less than two seconds ago" }
     guard !object.isRemote, let file = try? fileSystem.openUnchecked(object) else { return nil }
-    do throws(Nfsstat4) {
-      try fileSystem.silentChanges.protect(file)
-      return nil
-    } catch {
-      return error == .NFS4ERR_DELAY
+    return fileSystem.silentChanges.obstacle(toProtecting: file).map {
+      $0 == .NFS4ERR_DELAY
         ? "a program on the server has it open for writing"
-        : "the MDS could miss a change of its contents; 'p2pnfs status' has the remedy"
+        : "the MDS could miss a change of its contents; see the problem writers_undetectable"
     }
   }
 }

@@ -1,5 +1,6 @@
 import Glibc
 import NFSv4
+import Support
 import Testing
 
 @testable import PosixVFS
@@ -40,6 +41,20 @@ import Testing
     for name in names { try layers.directory("export/" + name) }
     let options = names.map { "\($0)dir=\(layers.export)/\($0)" }.joined(separator: ",")
     return try #require(TestMount("overlay", on: fixture.export, options: options))
+  }
+
+  @Test(
+    "asking about a file adds no watch and schedules no flush", arguments: FileSystemKind.available)
+  func asking(kind: FileSystemKind) throws {
+    let fixture = try TreeFixture(on: kind)
+    try fixture.file("export/f", "old")
+    let tree = try fixture.tree()
+    let file = try tree.openUnchecked(tree.walk("f"))
+    let obstacle = tree.silentChanges.obstacle(toProtecting: file)
+    let due = file.backing.mount.flushes.withLock { $0.due }
+    #expect(due == nil && !file.backing.mount.generation.ended.table.isShared)
+    #expect(tree.silentChanges.tableSizes.contains(TableSize("file_watches", 0)))
+    #expect((obstacle == nil) == ((try? share(in: tree)) != nil))
   }
 
   @Test(

@@ -44,6 +44,11 @@ final class CloseWatch: Sendable {
 
   var count: Int { state.withLock { $0.entries.count } }
 
+  /// Whether a file is watched, or the limit allows another watch.
+  func canAdd(_ status: FileStatus) -> Bool {
+    state.withLock { $0.entries[InodeKey(status)] != nil || $0.entries.count < Self.limit }
+  }
+
   /// Watches the current version of a file, and returns whether that was possible.
   func add(_ file: PosixFile) -> Bool {
     state.withLock { state in

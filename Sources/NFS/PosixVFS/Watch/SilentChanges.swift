@@ -91,6 +91,28 @@ public final class SilentChanges: Sendable {
     }
   }
 
+  /// Returns the error that `protect` is expected to throw, without watching, flushing, storing or
+  /// reporting anything. Failures of the disk or the state store are not predicted.
+  /// - Parameter file: open for reading.
+  public func obstacle(toProtecting file: PosixFile) -> Nfsstat4? {
+    let mount = file.backing.mount
+    guard mount.showsWriters, let status = try? host.lastSeenStatus(of: file.descriptor) else {
+      return nil
+    }
+    let hasWriter = WriterWatch.hasWriter(file.descriptor)
+    if hasWriter == true { return .NFS4ERR_DELAY }
+    let isUndetectable =
+      mount.type.isInMemory
+      ? hasWriter == nil || !closes.canAdd(status) : mayBeInMemoryLayer(status, of: mount)
+    return isUndetectable ? .NFS4ERR_ACCESS : nil
+  }
+
+  private func mayBeInMemoryLayer(_ status: FileStatus, of mount: FileSystemMount) -> Bool {
+    // A ctime without nanoseconds comes from an image in a lower layer.
+    mount.mayHaveUpperLayerInMemory && status.change >= HostClock.bootChange
+      && status.ctime.nanoseconds != 0
+  }
+
   private func protect(local file: PosixFile, _ status: FileStatus) throws(Nfsstat4) {
     let mount = file.backing.mount
     let hasWriter = closes.replacesLeases ? nil : WriterWatch.hasWriter(file.descriptor)
@@ -116,10 +138,7 @@ public final class SilentChanges: Sendable {
       _ = endVersion(status, on: mount)
       throw error
     }
-    // A ctime without nanoseconds comes from an image in a lower layer.
-    if mount.mayHaveUpperLayerInMemory, status.change >= HostClock.bootChange,
-      status.ctime.nanoseconds != 0
-    {
+    if mayBeInMemoryLayer(status, of: mount) {
       throw refusal(of: file, "the upper layer of the overlay is on tmpfs or cannot be found")
     }
   }
