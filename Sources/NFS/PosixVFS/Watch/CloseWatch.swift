@@ -39,14 +39,11 @@ final class CloseWatch: Sendable {
     inotify = InodeWatch(for: replacesLeases ? .writes : .closesOfWriters)
   }
 
-  /// The maximum number of watches: a quarter of those that the server's user may have.
-  private static var limit: Int { InodeWatch.userLimit / 4 }
-
   var count: Int { state.withLock { $0.entries.count } }
 
   /// Whether a file is watched, or the limit allows another watch.
   func canAdd(_ status: FileStatus) -> Bool {
-    state.withLock { $0.entries[InodeKey(status)] != nil || $0.entries.count < Self.limit }
+    state.withLock { $0.entries[InodeKey(status)] != nil || $0.entries.count < InodeWatch.share }
   }
 
   /// Watches the current version of a file, and returns whether that was possible.
@@ -58,8 +55,7 @@ final class CloseWatch: Sendable {
       state.entries[key]?.ctime = status.change
       guard state.entries[key] == nil else { return true }
       state.lastToken += 1
-      guard state.entries.count < Self.limit,
-        let watch = try? inotify.add(file.object, token: state.lastToken)
+      guard let watch = try? inotify.add(file.object, token: state.lastToken)
       else { return false }
       state.keys[watch.token] = key
       state.entries[key] = Entry(

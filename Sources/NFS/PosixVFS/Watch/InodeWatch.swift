@@ -52,6 +52,7 @@ public final class InodeWatch: Sendable {
     var instance: Descriptor?
     /// The tokens by watch descriptor. The kernel has one watch for each inode.
     var tokens: [Int32: [UInt64]] = [:]
+    var limit = 0
     var onEvents: (@Sendable () -> Void)?
     var source: (any DispatchSourceRead)?
 
@@ -90,8 +91,14 @@ public final class InodeWatch: Sendable {
 
   private let table = Mutex(Table())
   private let events: UInt32
+  private let limit: @Sendable () -> Int
 
-  public init(for purpose: Purpose) {
+  /// The number of watches that one instance may have. systemd needs some of root's too.
+  public static var share: Int { userLimit / 4 }
+
+  /// - Parameter limit: the maximum number of watched objects. It is read again when it is reached.
+  public init(for purpose: Purpose, limit: @escaping @Sendable () -> Int = { InodeWatch.share }) {
+    self.limit = limit
     events =
       switch purpose {
       case .changesInDirectories: Self.changeEvents
@@ -133,10 +140,20 @@ public final class InodeWatch: Sendable {
       let path = "/proc/self/fd/\(file.descriptor.number)"
       let number = inotify_add_watch(table.instance?.number ?? -1, path, events)
       guard number >= 0 else { return (-1, errno) }
+      if table.tokens[number] == nil, table.tokens.count >= table.limit {
+        table.limit = limit()
+        guard table.tokens.count < table.limit else {
+          _ = inotify_rm_watch(table.instance?.number ?? -1, number)
+          return (-1, ENOSPC)
+        }
+      }
       table.tokens[number, default: []].append(token)
       return (number, 0)
     }
     withExtendedLifetime(file) {}
+    if code == ENOSPC {
+      throw Refusal(reason: "the share of fs.inotify.max_user_watches is used up")
+    }
     guard number >= 0 else { throw Refusal(reason: String(cString: strerror(code))) }
     return Watch(owner: self, number: number, token: token)
   }
