@@ -4,11 +4,13 @@ import NIOPosix
 import Support
 import Synchronization
 
-/// Worker threads for blocking I/O, with a separate, equally sized pool for each busy export. A
+/// Worker threads for blocking I/O, with a separate pool for each busy export. A
 /// slow or hung file system therefore does not delay the others.
 ///
-/// An export keeps its pool while it has work and then releases it for reuse, so the number of
-/// pools equals the peak number of busy exports. Each client or peer may use three quarters of a
+/// An export keeps its pool while it has work and then releases it for reuse. A pool that stays
+/// unused ends, and pools are small once there are many threads.
+///
+/// Each client or peer may use three quarters of a
 /// pool, and those with queued work take turns. Work is rejected instead of queued if the export
 /// makes no progress for `timeLimit`, or is slow and has a long queue, because it would tie up
 /// client slots and memory that all exports share.
@@ -27,6 +29,13 @@ package final class ExportThreads: Sendable {
 
   /// How long an export may make no progress before its queued work is rejected.
   static let timeLimit = Duration.seconds(5)
+
+  /// The number of threads beyond which a new pool has only `smallPoolThreads`. Refusing it would
+  /// let hung exports block the others.
+  package static let threadBudget = 1024
+  private static let smallPoolThreads = 4
+  /// How long an unused pool keeps its threads.
+  private static let idleTime = Duration.seconds(60)
 
   /// A call to a file system counts as slow if it takes longer than this.
   private static let slowTime = Duration.milliseconds(500)
@@ -151,7 +160,8 @@ package final class ExportThreads: Sendable {
 
   private struct Table {
     var pools: [UInt64: ExportPool] = [:]
-    var idle: [NIOThreadPool] = []
+    var idle: [ExportPool] = []
+    var threadTotal = 0
     var isStopped = false
     /// For each export, the requests that have finished in this period and how many were slow.
     var finished: [UInt64: (count: Int, slowCount: Int)] = [:]
@@ -159,11 +169,12 @@ package final class ExportThreads: Sendable {
     var slow: Set<UInt64> = []
 
     mutating func enter(
-      _ work: @escaping Work, _ export: UInt64, _ owner: Owner, threadCount: Int, now: Instant
+      _ work: @escaping Work, _ export: UInt64, _ owner: Owner, now: Instant
     ) -> Destination {
       guard !isStopped else { return .nowhere(.never) }
-      if pools[export] == nil, let pool = idle.popLast() {
-        pools[export] = ExportPool(pool: pool, threadCount: threadCount, progress: now)
+      if pools[export] == nil, var pool = idle.popLast() {
+        pool.progress = now
+        pools[export] = pool
       }
       let isSlow = slow.contains(export)
       return pools[export]?.enter(work, owner, isSlow: isSlow, now: now) ?? .newThreads
@@ -176,7 +187,8 @@ package final class ExportThreads: Sendable {
       }
       let next = pools[export]?.next(after: ended, now: now)
       if pools[export]?.busyCount == 0, let unused = pools.removeValue(forKey: export) {
-        idle.append(unused.pool)
+        // Small pools are reused last.
+        idle.insert(unused, at: unused.threadCount < idle.last?.threadCount ?? 0 ? 0 : idle.count)
       }
       return next
     }
@@ -189,12 +201,16 @@ package final class ExportThreads: Sendable {
 
   private let table = Mutex(Table())
   private let threadCount: Int
+  private let budget: Int
   private let now: @Sendable () -> Instant
 
   /// - Parameters:
   ///   - threadCount: the number of threads per export.
+  ///   - budget: see `threadBudget`.
   ///   - now: a monotonic clock.
-  package init(threadCount: Int, now: @escaping @Sendable () -> Instant) {
+  package init(threadCount: Int, budget: Int = threadBudget, now: @escaping @Sendable () -> Instant)
+  {
+    self.budget = budget
     self.threadCount = threadCount
     self.now = now
   }
@@ -204,10 +220,9 @@ package final class ExportThreads: Sendable {
   /// - Parameter export: the ID of an export, or a result of `MetadataOperations.queue(for:)`.
   package func submit(_ export: UInt64, for owner: Owner = nil, _ work: @escaping Work) {
     let now = now()
-    let threadCount = threadCount
     while true {
       let destination = table.withLock { table in
-        table.enter(work, export, owner, threadCount: threadCount, now: now)
+        table.enter(work, export, owner, now: now)
       }
       switch destination {
       case .thread(let pool):
@@ -232,10 +247,16 @@ package final class ExportThreads: Sendable {
   }
 
   private func addThreads() {
-    let pool = NIOThreadPool(numberOfThreads: threadCount)
+    let count = table.withLock { table in
+      let count = table.threadTotal < budget ? threadCount : min(threadCount, Self.smallPoolThreads)
+      table.threadTotal += count
+      return count
+    }
+    let pool = NIOThreadPool(numberOfThreads: count)
+    let unused = ExportPool(pool: pool, threadCount: count, progress: now())
     pool.start()
     let isStopped = table.withLock { table in
-      if !table.isStopped { table.idle.append(pool) }
+      if !table.isStopped { table.idle.append(unused) }
       return table.isStopped
     }
     if isStopped { pool.shutdownGracefully(queue: .global()) { _ in } }
@@ -253,7 +274,17 @@ package final class ExportThreads: Sendable {
       return table.takeWaiting(stuckAt: now)
     }
     for work in stuck { work(.silent) }
+    let ended = table.withLock { table in
+      let ended = table.idle.filter { now - $0.progress > Self.idleTime }
+      table.idle.removeAll { now - $0.progress > Self.idleTime }
+      for unused in ended { table.threadTotal -= unused.threadCount }
+      return ended.map(\.pool)
+    }
+    for pool in ended { pool.shutdownGracefully(queue: .global()) { _ in } }
   }
+
+  /// The number of threads in all pools.
+  var threadTotal: Int { table.withLock { $0.threadTotal } }
 
   /// The exports on which most of the recent requests took more than half a second.
   package var slowExports: Set<UInt64> { table.withLock { $0.slow } }
@@ -280,7 +311,8 @@ package final class ExportThreads: Sendable {
       }
       .mapValues { $0.map(\.value.pool) }
       return (
-        table.idle + (pools[false] ?? []), pools[true] ?? [], table.takeWaiting(stuckAt: nil)
+        table.idle.map(\.pool) + (pools[false] ?? []), pools[true] ?? [],
+        table.takeWaiting(stuckAt: nil)
       )
     }
     for work in waiting { work(.never) }

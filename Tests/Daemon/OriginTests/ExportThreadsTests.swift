@@ -24,6 +24,21 @@ import Testing
     }
   }
 
+  @Test("exports beyond the budget get few threads, and unused threads end")
+  func budget() async {
+    let threads = ExportThreads(threadCount: 8, budget: 16) { [clock] in clock.now }
+    let answer = DispatchSemaphore(value: 0)
+    for export: UInt64 in 1...4 { threads.submit(export) { _ in answer.wait() } }
+    #expect(threads.threadTotal == 24)
+    for _ in 1...4 { answer.signal() }
+    while threads.threadTotal > 0, !Task.isCancelled {
+      clock.seconds.add(61, ordering: .relaxed)
+      threads.tick()
+      await Task.yield()
+    }
+    await threads.stop()
+  }
+
   @Test("hung file systems do not delay work on other exports")
   func dead() async {
     let answer = DispatchSemaphore(value: 0)
