@@ -1,4 +1,5 @@
 import Glibc
+import Support
 import Testing
 
 @testable import RPC
@@ -11,7 +12,9 @@ import Testing
     // Lower the limit by only one, because other tests share this process.
     var lowered = rlimit(rlim_cur: limit.rlim_max - 1, rlim_max: limit.rlim_max)
     setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &lowered)
-    #expect(DescriptorLimit.raise() == Int(clamping: limit.rlim_max))
+    let text = (try? WholeFile.read("/proc/sys/fs/file-max")) ?? []
+    let host = Int(String(decoding: text.dropLast(), as: UTF8.self)) ?? .max
+    #expect(DescriptorLimit.raise() == min(host / 2, Int(clamping: limit.rlim_max)))
   }
 
   @Test(
