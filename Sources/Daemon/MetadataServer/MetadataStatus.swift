@@ -5,6 +5,7 @@ import NFSServer
 import NFSState
 import NodeIdentity
 import Placement
+import PosixVFS
 import Settings
 import StateStorage
 import Support
@@ -116,11 +117,25 @@ struct MetadataStatus: ServingLeader {
     document.peerVersions = versions.peers
     document.sharing = service.sharing.documents
     document.filers = service.sharing.filers
+    document.hostShares = hostShares
     return document
   }
 
   private var isTrial: Bool {
     if case .mds(let settings) = live.settings { settings.isTrial } else { false }
+  }
+
+  private var hostShares: [HostShare] {
+    let budget = service.operations.fileSystem.cache.budget
+    let watches = InodeWatch.share
+    let limits = [
+      "directory_watches": watches, "file_watches": watches, "kernel_leases": budget.delegatedFiles,
+    ]
+    let tables = service.operations.fileSystem.tableSizes + service.origin.tableSizes
+    return HostShare.ofProcess + [HostShare("descriptors", used: budget.used, limit: budget.limit)]
+      + tables.compactMap { table in
+        limits[table.name].map { HostShare(table.name, used: table.entries, limit: $0) }
+      }
   }
 
   private static func state(of server: RegisteredDataServer) -> String {

@@ -117,6 +117,13 @@ struct PeerStatus: AdminSource {
         "exchange": exchange.account, "policy": JSONValue(exchange.policy),
       ])
     document.protocolVersion = exchange.links.version
+    let descriptors = MetricFamily.process.first { $0.name == "process_open_fds" }?.samples.first
+    document.hostShares =
+      HostShare.ofProcess + [
+        HostShare(
+          "descriptors", used: Int(descriptors?.value ?? 0), limit: sysconf(Int32(_SC_OPEN_MAX))),
+        HostShare("disk_bytes", used: disk.bytes, limit: settings.cache.bytes),
+      ]
     return document
   }
 

@@ -119,6 +119,16 @@ public struct StatusReport: Sendable {
           return ["  \(name)", Quantity.bytes(bytes), "\(share / 10).\(share % 10)%"]
         }, alignedRight: [1, 2])
     }
+    if let shares = document.hostShares {
+      let rows = shares.map { share -> [String] in
+        let text = { (count: Int) in
+          share.name.hasSuffix("_bytes") ? Quantity.bytes(count) : "\(count)"
+        }
+        let name = share.name.split(separator: "_").filter { $0 != "bytes" }.joined(separator: " ")
+        return ["  " + name, text(share.used), share.limit.map { "of " + text($0) } ?? ""]
+      }
+      lines += ["", "use of this host"] + TextTable.lines(rows, alignedRight: [1])
+    }
     lines += (document.filers ?? []).flatMap(Self.lines)
     lines += (document.sharing ?? []).flatMap(Self.lines)
     return lines.map(TextTable.printable).joined(separator: "\n")
