@@ -104,6 +104,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var sharing: [SharingDocument]?
   /// The traffic of each export on an NFS mount; nil except on the MDS.
   public var filers: [FilerDocument]?
+  /// What peers have spared the server; nil except on the MDS.
+  public var spared: Savings?
   /// What the daemon uses of its host; nil on a standby.
   public var hostShares: [HostShare]?
   /// The version of the protocol between members that is in use; nil on a standby.

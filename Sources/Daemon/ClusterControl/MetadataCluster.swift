@@ -78,7 +78,9 @@ package final class MetadataCluster: ClusterSource {
     state.withLock { state in
       state.reports.servedDirectly(files, now: now)
       state.reports.tick(
-        readBytes: readBytes, blockBytes: blockBytes, time: EventLog.wallClock(), now: now)
+        readBytes: readBytes, blockBytes: blockBytes,
+        overheadCalls: service.sharing.overheadCalls.load(ordering: .relaxed),
+        time: EventLog.wallClock(), now: now)
       state.handOverJobs(now: now)
       let reports = state.reports
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }

@@ -234,6 +234,11 @@ final class MetadataService: RPCService, ServerParts {
   // MARK: Calls
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
+    if connection.identity.member != nil,
+      call.prog != NFS4.program || connections.relayedClient(on: connection.id) == nil
+    {
+      sharing.overheadCalls.wrappingAdd(1, ordering: .relaxed)
+    }
     switch call.prog {
     case NFS4.program: receivedNFS(call, on: connection)
     case BlockProtocol.program

@@ -33,6 +33,7 @@ struct MetadataStatus: ServingLeader {
   private let localPolicy: @Sendable () -> Policy?
   private let peerProblems: @Sendable () -> [Problem]
   private let versions: @Sendable () -> (protocol: UInt32, peers: [String: Int])
+  private let spared: @Sendable () -> Savings?
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
   private let name: String
@@ -53,6 +54,7 @@ struct MetadataStatus: ServingLeader {
       return cluster.state.withLock { $0.reports.problems(now: now) }
     }
     versions = { cluster.state.withLock { ($0.reports.protocolVersion, $0.reports.versions) } }
+    spared = { cluster.state.withLock { $0.reports.spared } }
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
     self.credentials = credentials
@@ -117,6 +119,7 @@ struct MetadataStatus: ServingLeader {
     document.peerVersions = versions.peers
     document.sharing = service.sharing.documents
     document.filers = service.sharing.filers
+    document.spared = spared() ?? Savings()
     document.hostShares = hostShares
     return document
   }

@@ -8,6 +8,8 @@ import Telemetry
 package final class PeerCounters: Sendable {
   private static let sources = BlockSource.allCases
 
+  /// See `PeerReport.Counts.sparedCalls`.
+  package let sparedCalls = Atomic<Int>(0)
   package let readCount = Atomic<Int>(0)
   package let readBytes = Atomic<Int>(0)
   /// The bytes of replies that have not been delivered to clients yet.

@@ -348,6 +348,7 @@ struct PeerProcess {
             within(PeerRole.closeLimit) { store.checkpoint() }
           }
         }
+        if client.isRegistered { await reporter.sendLast() }
         await client.stop { wasRegistered in
           // The MDS now recalls layouts and makes clients disconnect. Keep serving them until then.
           // Mounts stay, and wait for the next process.

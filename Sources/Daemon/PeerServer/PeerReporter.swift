@@ -124,6 +124,15 @@ struct PeerReporter: Sendable {
     }
   }
 
+  /// Reports the counters of a peer that is stopping. The wait is short, because mounts may be
+  /// waiting for the next process.
+  func sendLast() async {
+    var report = status.report(boot: boot)
+    report.jobs = await jobs.progress
+    guard let bytes = try? report.json() else { return }
+    _ = await call(REPORT1(json: ByteBuffer(bytes: bytes)), timeout: .milliseconds(250))
+  }
+
   private func list(probeFailures: [String]?) {
     let subject = "advertised address"
     guard let detail = probeFailures?.joined(separator: "; ") else {
@@ -157,9 +166,9 @@ struct PeerReporter: Sendable {
     return reply
   }
 
-  private func call(_ arguments: REPORT1) async -> REPORT1? {
+  private func call(_ arguments: REPORT1, timeout: TimeAmount = Self.timeout) async -> REPORT1? {
     let result = await withCheckedContinuation { continuation in
-      links.call(BlockExchange.originLink, .REPORT, arguments, timeout: Self.timeout) {
+      links.call(BlockExchange.originLink, .REPORT, arguments, timeout: timeout) {
         continuation.resume(returning: $0)
       }
     }
@@ -231,6 +240,7 @@ extension PeerStatus {
     report.latencies = Dictionary(counters.latencies) { first, _ in first }
     report.counts.reads = load(counters.readCount)
     report.counts.bytesBySource = bytesBySource
+    report.counts.sparedCalls = load(counters.sparedCalls)
     report.counts.refused = refusedCount
     report.counts.sentBytes = load(counters.sentBytes)
     report.counts.downloadedBytes = counters.downloadedBytesByRack

@@ -68,6 +68,7 @@ struct PeerStatus: AdminSource {
         "refused_other": load(counters.refusedOther),
         "reads_timed_out": load(counters.timedOut),
         "mount_forwarded_calls": server.mounts.relayed.total,
+        "spared_calls": load(counters.sparedCalls),
         "proxy_opens": load(counters.proxyOpens),
         "signed_grants": load(counters.signedGrants),
         "revocation_callbacks": grants.revokeCallbackCount,

@@ -60,6 +60,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var isChange = false
   /// The COMPOUND's last operation on an open, a delegation or a lock.
   var stateOperation: NfsOpnum4?
+  /// Whether the COMPOUND has an operation on a layout or a device.
+  var hasLayoutOperation = false
 
   /// Whether the current filehandle is in a file system that the client must use at a peer.
   var isAbsent: Bool { referral?.peers.isEmpty == false }

@@ -35,6 +35,7 @@ extension MetadataOperations {
     switch opnum {
     case .OP_OPEN, .OP_OPEN_DOWNGRADE, .OP_CLOSE, .OP_DELEGRETURN, .OP_LOCK, .OP_LOCKU, .OP_LOCKT:
       context.stateOperation = opnum
+    case .OP_LAYOUTGET, .OP_LAYOUTRETURN, .OP_GETDEVICEINFO: context.hasLayoutOperation = true
     default: break
     }
     context.position = run.resultCount

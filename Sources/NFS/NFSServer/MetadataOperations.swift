@@ -147,6 +147,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var object: FileSystem.Object? { context.current }
     /// Whether the client has been referred to its peer for that object.
     public var isReferred: Bool { context.isAbsent }
+    /// Whether the client would not have sent the COMPOUND to a server without peers.
+    public var isCausedByPeers: Bool {
+      isReferred || context.hasLayoutOperation && stateOperation == nil
+    }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
     /// The COMPOUND's last operation on an open, a delegation or a lock.

@@ -66,6 +66,27 @@ import Testing
     #expect(document(table, at: 20).bytesBySource == ["ram": 1300])
   }
 
+  @Test("savings count each call once, across restarts, delayed reports and partitions")
+  func savings() {
+    var table = table([])
+    func report(boot: UInt64, _ count: Int, at seconds: Double) {
+      var report = Reports.peer("p", boot: boot, ram: 10 * count)
+      report.counts.sparedCalls = count
+      _ = table.reported(report, by: 1, now: .seconds(seconds))
+    }
+    report(boot: 1, 100, at: 10)
+    table.left(1, now: .seconds(11))
+    report(boot: 1, 110, at: 12)
+    report(boot: 2, 5, at: 30)
+    report(boot: 1, 105, at: 31)
+    report(boot: 2, 7, at: 32)
+    table.forgetUnresponsive(now: .seconds(2000))
+    report(boot: 2, 10, at: 2001)
+    table.tick(readBytes: 9, blockBytes: 1500, overheadCalls: 20, time: 0, now: .seconds(2002))
+    #expect(table.spared?.requests.net == 100)
+    #expect(table.spared?.bytes.net == -300)
+  }
+
   @Test("a peer's registration status is shown before its reports time out")
   func standing() {
     let table = table([

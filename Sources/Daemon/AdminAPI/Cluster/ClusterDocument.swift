@@ -18,6 +18,8 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     /// The part of `egressBytes` that clients read directly.
     public var readBytes = 0
     public var readBytesPerSecond = 0.0
+    /// What peers have spared the MDS; nil in its first second.
+    public var spared: Savings?
     /// The placement policy that overrides the configuration file, if any.
     public var policy: Policy?
 

@@ -40,6 +40,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
     public var mountCalls: Int?
     /// The number of COMPOUNDs that the peer sent to the MDS on behalf of those clients.
     public var forwardedCalls: Int?
+    /// The number of COMPOUNDs that the MDS would have had to answer without this peer.
+    public var sparedCalls: Int?
     /// The calls and reads of the busiest exports.
     public var exports: [ExportCounts]?
 

@@ -57,13 +57,24 @@ package struct PeerReportTable: Sendable {
     var to: String
   }
 
+  private struct Process: Hashable {
+    let peer: MemberID
+    let boot: UInt64
+  }
+
   private let start: Instant
   var entries: [MemberID: Entry] = [:]
   /// The boot verifier of each peer that has left, and until when its reports are ignored.
   private var departures = BoundedCache<MemberID, (boot: UInt64, until: Instant)>(
     capacity: Self.peerLimit)
+  /// What the totals include of each process. It outlasts the entry, so that a delayed report, or
+  /// the first after a long partition, is not counted twice.
+  private var counted = BoundedCache<Process, (calls: Int, bytesBySource: [String: Int])>(
+    capacity: 2 * Self.peerLimit)
+  private var sparedCalls = 0
   var bytesBySource: [String: Int] = [:]
   var flowBytes = BoundedCache<RackPair, Int>(capacity: Self.peerLimit)
+  package var spared: Savings? { mds.spared }
   var mds = ClusterDocument.MetadataServer()
   /// The highest version of the protocol that the MDS and all peers speak, except for peers that
   /// have no version in common with the MDS.
@@ -100,6 +111,9 @@ package struct PeerReportTable: Sendable {
   /// Records a report.
   /// - Returns: false if the table is full or the peer has just left.
   mutating func reported(_ report: PeerReport, by peer: MemberID, now: Instant) -> Bool {
+    // Do not count traffic from before the MDS started.
+    let isOlder = Duration.seconds(report.uptimeSeconds) > now - start
+    countServed(report.counts, by: Process(peer: peer, boot: report.boot), isOlder: isOlder)
     if let departure = departures[peer], departure.boot == report.boot, now < departure.until {
       return false
     }
@@ -109,8 +123,6 @@ package struct PeerReportTable: Sendable {
     var latencies = known?.report.latencies ?? [:]
     var heard = known?.heard ?? now
     if known?.report.boot != report.boot {
-      // Do not count traffic from before the MDS started.
-      let isOlder = Duration.seconds(report.uptimeSeconds) > now - start + .seconds(5)
       before = isOlder ? report.counts : PeerReport.Counts()
       latencies = isOlder ? report.latencies : [:]
       heard = now - .seconds(min(report.uptimeSeconds, Int(intervalSeconds) + 1))
@@ -164,12 +176,19 @@ package struct PeerReportTable: Sendable {
   /// - Parameters:
   ///   - readBytes: the total bytes that clients have read directly from the MDS.
   ///   - blockBytes: the total compressed bytes that the MDS has sent to peers.
+  ///   - overheadCalls: the total calls that the MDS has received only because there are peers.
   ///   - time: seconds since 1970.
-  mutating func tick(readBytes: Int, blockBytes: Int, time: Double, now: Instant) {
+  mutating func tick(
+    readBytes: Int, blockBytes: Int, overheadCalls: Int = 0, time: Double, now: Instant
+  ) {
     mds.uptimeSeconds = Int((now - start) / .seconds(1))
     mds.readBytes = readBytes
     mds.egressBytes = Self.sum(readBytes, blockBytes)
     mds.withoutPeersBytes = bytesBySource.values.reduce(readBytes, Self.sum)
+    var spared = Savings()
+    spared.requests = .init(served: sparedCalls, cost: overheadCalls)
+    spared.bytes = .init(served: bytesBySource.values.reduce(0, Self.sum), cost: blockBytes)
+    mds.spared = spared
     forgetUnresponsive(now: now)
     // After a start, wait until all peers have had time to report.
     if now - start > silence {
@@ -274,11 +293,21 @@ package struct PeerReportTable: Sendable {
 
   // MARK: Differences
 
-  private mutating func count(_ delta: PeerReport.Counts, to rack: String) {
+  private mutating func countServed(_ counts: PeerReport.Counts, by process: Process, isOlder: Bool)
+  {
+    let calls = counts.sparedCalls ?? 0
     // These are running totals, so unknown sources are ignored instead of displacing them.
-    for (source, bytes) in delta.bytesBySource where Self.sources.contains(source) {
-      bytesBySource[source] = Self.sum(bytesBySource[source] ?? 0, bytes)
+    let served = counts.bytesBySource.filter { Self.sources.contains($0.key) }
+    let (knownCalls, known) = counted[process] ?? (isOlder ? (calls, served) : (0, [:]))
+    sparedCalls = Self.sum(sparedCalls, calls.growth(since: knownCalls))
+    for (source, bytes) in served {
+      bytesBySource[source] = Self.sum(
+        bytesBySource[source] ?? 0, bytes.growth(since: known[source] ?? 0))
     }
+    counted[process] = (max(calls, knownCalls), known.merging(served, uniquingKeysWith: max))
+  }
+
+  private mutating func count(_ delta: PeerReport.Counts, to rack: String) {
     for (from, bytes) in delta.downloadedBytes { count(bytes, on: RackPair(from: from, to: rack)) }
     count(delta.fetchedBytes, on: RackPair(from: "mds", to: rack))
   }
@@ -327,6 +356,7 @@ extension PeerReportTable {
   var tableSizes: [TableSize] {
     [
       TableSize("peer_reports", entries.count),
+      TableSize("peer_totals", counted.count),
       TableSize("rack_flows", flowBytes.count),
     ]
   }

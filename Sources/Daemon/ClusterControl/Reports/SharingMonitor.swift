@@ -6,12 +6,15 @@ import NFSv4
 import Origin
 import PosixVFS
 import Support
+import Synchronization
 import Telemetry
 import VFS
 
 /// Finds out why calls reach the MDS instead of a peer. Thread-safe.
 package final class SharingMonitor: Sendable {
   let table = TableLock(SharingTable())
+  /// The calls that the MDS has received only because there are peers.
+  package let overheadCalls = Atomic<Int>(0)
   private let paths = TableLock(UnsharedPaths())
   private let operations: MetadataOperations<PosixTree>
   private let serveRules: ServeRules
@@ -23,6 +26,7 @@ package final class SharingMonitor: Sendable {
 
   /// Counts a COMPOUND that has ended. Call it on the thread that ran its last operation.
   package func record(_ work: MetadataOperations<PosixTree>.Work) {
+    if work.isCausedByPeers { overheadCalls.wrappingAdd(1, ordering: .relaxed) }
     let caller = work.run.caller
     let meter = work.run.meter
     guard meter.exportID != 0, caller.member == nil || caller.relay != nil,

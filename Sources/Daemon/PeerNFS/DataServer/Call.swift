@@ -87,10 +87,18 @@ struct Call: Sendable {
     var isInDoubt = false
     /// Whether the call has opened or closed a file.
     var hasOpened = false, hasClosed = false
+    /// Whether it has opened a file that the client already knew.
+    var hasOpenedByHandle = false
     /// The number of READs by their most distant source.
     var reads = SourceCounts()
 
     var caller: Caller { requester.caller }
+
+    /// Whether the client would have sent this call to a server without peers. There, a delegation
+    /// can save it a CLOSE and a further OPEN, so those do not count.
+    var replacesServerCall: Bool {
+      hasLayout ? reads.total > 0 : handle != nil && !hasClosed && !hasOpenedByHandle
+    }
 
     mutating func set(_ handle: NfsFh4, file: ListedFile? = nil, hasLayout: Bool = false) {
       self.handle = handle

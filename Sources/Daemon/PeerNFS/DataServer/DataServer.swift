@@ -614,6 +614,9 @@ package final class DataServer: RPCService {
       call.run.meter.exportID = handle.exportID
       if call.run.status != .NFS4ERR_DELAY { call.relay?.hasAnswered = true }
     }
+    if call.context.replacesServerCall, call.run.status != .NFS4ERR_DELAY {
+      counters.sparedCalls.wrappingAdd(1, ordering: .relaxed)
+    }
     let results = sessions.close(&call.run)
     if call.context.hasOpened || call.context.hasClosed {
       mounts.lease.reopener.schedule()

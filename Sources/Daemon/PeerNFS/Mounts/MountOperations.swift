@@ -316,6 +316,7 @@ final class MountOperations: Sendable {
     }
     context.stateid = stateid
     context.hasOpened = true
+    context.hasOpenedByHandle = target == .currentFile || target == .previousOpen
     let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
     return OPEN4resok(
       stateid: stateid, cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),

@@ -105,6 +105,11 @@ public struct StatusReport: Sendable {
         .map { "\($0.value.count) \($0.key)" }.joined(separator: ", ")
       lines.append(states.isEmpty ? "peers: none" : "peers: \(states) (p2pnfs peers lists them)")
     }
+    if let spared = document.spared, spared != Savings() { lines += Self.lines(of: spared) }
+    if let calls = document.counters["spared_calls"] {
+      lines.append(
+        "requests answered in place of the server: \(calls) (its status has the net gain)")
+    }
     let known = ["ram", "disk", "peer", "mds"]
     let sources = document.bytesBySource.sorted { left, right in
       let (a, b) = (known.firstIndex(of: left.key) ?? 4, known.firstIndex(of: right.key) ?? 4)
@@ -132,6 +137,19 @@ public struct StatusReport: Sendable {
     lines += (document.filers ?? []).flatMap(Self.lines)
     lines += (document.sharing ?? []).flatMap(Self.lines)
     return lines.map(TextTable.printable).joined(separator: "\n")
+  }
+
+  private static func lines(of spared: Savings) -> [String] {
+    func row(_ name: String, _ part: (Savings.Balance) -> Int) -> [String] {
+      let bytes = part(spared.bytes)
+      let size = Quantity.bytes(Int(clamping: bytes.magnitude))
+      return ["  " + name, "\(part(spared.requests))", (bytes < 0 ? "-" : "") + size]
+    }
+    let rows = [
+      ["since this server started", "REQUESTS", "DATA"], row("peers served", \.served),
+      row("peers cost it", \.cost), row("it was spared", \.net),
+    ]
+    return [""] + TextTable.lines(rows, alignedRight: [1, 2])
   }
 
   private static func lines(of export: FilerDocument) -> [String] {
