@@ -110,6 +110,26 @@ public struct Prober: Sendable {
     }
   }
 
+  /// Asks a metadata server about a path, with the authority of an NFS client on this host.
+  /// - Parameter ids: a uid, a gid and up to 16 further gids.
+  /// - Throws: as ``clientStatus(at:)``.
+  public func explain<Reply: Decodable>(
+    _ question: some Encodable, as ids: [UInt32], at address: HostPort
+  ) async throws(ConnectionFault) -> Reply {
+    do {
+      let connection = try await RPCConnector.connectFromReservedPort(
+        host: address.host, port: address.port, group: group, service: NoCalls(),
+        limits: RPCConnectionLimits(), timeout: Self.connectTimeout, logger: logger)
+      defer { connection.close() }
+      let user = AuthsysParms(uid: ids[0], gid: ids[1], gids: Array(ids[2...]))
+      return try await call(
+        .EXPLAIN, REPORT1(encoding: question).xdr, as: user.credential, on: connection,
+        timeout: Self.probeTimeout)
+    } catch {
+      throw ConnectionFault(error)
+    }
+  }
+
   /// Replies to probes on a TCP port in place of a daemon that is not running.
   /// - Returns: a function that stops listening; nil if the port cannot be bound.
   public func standIn(at address: HostPort) async -> (@Sendable () async -> Void)? {
@@ -138,13 +158,14 @@ public struct Prober: Sendable {
   }
 
   private func call<Reply: Decodable>(
-    _ procedure: BlockProtocol.Procedure, _ body: ByteBuffer, on connection: RPCConnection,
+    _ procedure: BlockProtocol.Procedure, _ body: ByteBuffer, as credential: OpaqueAuth = .none,
+    on connection: RPCConnection,
     timeout: TimeAmount
   ) async throws -> Reply {
     let message = try await connection.call(
       program: BlockProtocol.program,
       version: procedure.isBase ? BlockProtocol.baseVersion : BlockProtocol.versions.lowerBound,
-      procedure: procedure.rawValue, arguments: body, timeout: timeout
+      procedure: procedure.rawValue, credential: credential, arguments: body, timeout: timeout
     ).get()
     guard let reply: Reply = REPORT1.decode(message) else { throw ConnectionFault.notMember }
     return reply

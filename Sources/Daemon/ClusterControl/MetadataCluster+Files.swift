@@ -187,18 +187,20 @@ extension MetadataCluster {
 
   // MARK: Explaining the choice of a peer
 
-  func choice(_ path: String, client: IPAddress) throws(AdminRefusal) -> ChoiceDocument {
+  /// - Parameter path: the path of `target`, without links.
+  func choice(of target: PosixObject, at path: String, client: IPAddress) throws(AdminRefusal)
+    -> ChoiceDocument
+  {
     let restriction = restriction(ofClientsAt: client.host)
     let location = service.operations.selector.location(
       of: client.host, isRestricted: restriction != nil)
-    let (target, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
     let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
     let explainer = MountExplainer(service: service, usesKerberos: usesKerberos)
     if target.type == .NF4DIR {
       return explainer.choice(
         ofDirectory: target, at: path, client: client, place: location.locality.words)
     }
-    let found = try find(target, at: real)
+    let found = try find(target, at: path)
     let limit = distanceLimit(of: client, restriction)
     let (servers, candidates, hysteresis) = service.operations.withState { state in
       (
@@ -265,8 +267,9 @@ extension MetadataCluster {
   }
 
   /// - Parameter ids: a uid, a gid and further gids.
-  func rights(of ids: [UInt32], to path: String, client: IPAddress) throws(AdminRefusal) -> String {
-    let (target, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
+  func rights(of ids: [UInt32], to target: PosixObject, at path: String, client: IPAddress)
+    throws(AdminRefusal) -> String
+  {
     let isDirectory = target.type == .NF4DIR
     let parent = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
     let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
@@ -280,7 +283,7 @@ extension MetadataCluster {
     caller.principal = principal ?? RPCPrincipal.none
     let verdict = MountExplainer(service: service, usesKerberos: usesKerberos).rights(
       of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
-      refusal: isDirectory ? nil : try find(target, at: real).refusal)
+      refusal: isDirectory ? nil : try find(target, at: path).refusal)
     let names = Set(gids).sorted().map(String.init)
     let groups = names.prefix(17).joined(separator: ", ") + (names.count > 17 ? " and more" : "")
     return "uid \(uid) (\(gids.isEmpty ? "anonymous" : "groups " + groups)) \(verdict)"

@@ -231,12 +231,15 @@ package final class MetadataCluster: ClusterSource {
     }
     let ids: [UInt32]? = if let user { try MountExplainer.ids(of: user) } else { nil }
     return try await threads.run(for: [path]) { () throws(AdminRefusal) in
-      var document = try self.choice(path, client: address)
+      let (target, real) = try FileSelection.object(
+        at: path, in: self.service.operations.fileSystem)
+      var document = try self.choice(of: target, at: real, client: address)
+      document.path = path
       document.kerberos = try KerberosExplainer(self.service, client: address).notes(on: document) {
         self.state.withLock { $0.reports.entries.values.map(\.report) }
       }
       document.unshared = self.service.sharing.paths(below: path)
-      if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
+      if let ids { document.user = try self.rights(of: ids, to: target, at: real, client: address) }
       return document
     }.get()
   }

@@ -188,6 +188,7 @@ public struct MetadataRole: Service {
     let nfs = Endpoint(host: settings.listen.host, port: port).description
     let cluster = MetadataCluster(
       service: service, documents: documents, events: events, nfs: nfs)
+    service.setCluster(cluster)
     let status = MetadataStatus(
       service: service, metrics: metrics, events: events, cluster: cluster, live: live,
       credentials: credentials, name: settings.locality.node ?? localHostName, nfs: nfs)

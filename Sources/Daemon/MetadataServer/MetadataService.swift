@@ -1,3 +1,4 @@
+import AdminAPI
 import ClusterControl
 import ClusterNode
 import ClusterRPC
@@ -31,6 +32,7 @@ final class MetadataService: RPCService, ServerParts {
   /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
   /// not.
   private struct Hooks {
+    weak var cluster: MetadataCluster?
     var onLeave: (@Sendable (_ member: MemberID) -> Void)?
   }
 
@@ -172,6 +174,9 @@ final class MetadataService: RPCService, ServerParts {
     authority.start(with: self)
   }
 
+  /// Sets the source of the replies to EXPLAIN.
+  func setCluster(_ cluster: MetadataCluster) { hooks.withLock { $0.cluster = cluster } }
+
   func setProtocolVersion(_ version: UInt32) { peers.gossip?.links.version = version }
 
   /// Applies a gossip event about a member.
@@ -257,6 +262,10 @@ final class MetadataService: RPCService, ServerParts {
     where call.vers == BlockProtocol.baseVersion
       && call.proc == BlockProtocol.Procedure.REVALIDATE.rawValue:
       revalidate(call, on: connection)
+    case BlockProtocol.program
+    where BlockProtocol.versions.contains(call.vers)
+      && call.proc == BlockProtocol.Procedure.EXPLAIN.rawValue:
+      explain(call, on: connection)
     case BlockProtocol.program:
       if !authority.received(call, on: connection) { members.received(call, on: connection) }
     default:
@@ -327,6 +336,25 @@ final class MetadataService: RPCService, ServerParts {
       }
       connection.reply(
         xid: xid, .success, results: [directories.revalidate(arguments, arrival: arrival).xdr])
+    }
+  }
+
+  private func explain(_ call: RPCCall, on connection: RPCConnection) {
+    guard let principal = try? call.principal(), case .sys = principal,
+      !operations.fileSystem.exports(for: connection.remoteHost).isEmpty
+    else { return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK)) }
+    guard let question: ChoiceDocument.Question = REPORT1.decode(call.arguments),
+      question.path.utf8.count <= 4096, let cluster = hooks.withLock({ $0.cluster })
+    else { return connection.reply(xid: call.xid, .garbageArgs) }
+    let caller = Caller(
+      principal: principal, address: connection.remoteHost,
+      isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport)
+    let explainer = ClientExplainer(question, from: caller, cluster: cluster)
+    // All these calls together get the threads of one client.
+    threads.submit(UInt64(explainer.exports.last ?? 0), for: UInt64.max) { [xid = call.xid] turn in
+      let reply =
+        turn == .now ? explainer.reply() : .refused(reason: "its file system does not respond")
+      connection.reply(xid: xid, .success, results: [REPORT1(encoding: reply).xdr])
     }
   }
 

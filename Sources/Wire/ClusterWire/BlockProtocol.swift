@@ -35,6 +35,7 @@ import XDR
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
 ///             BORROW1res    BORROW(BORROW1args) = 27;
 ///             REVALIDATE1res REVALIDATE(REVALIDATE1args) = 28; /* MDS */
+///             REPORT1res    EXPLAIN(REPORT1args) = 29;       /* MDS; unauthenticated, AUTH_SYS */
 ///         } = 8;
 ///     } = 0x20503250;
 ///
@@ -79,6 +80,7 @@ public enum BlockProtocol {
     case ADMIT = 26
     case BORROW = 27
     case REVALIDATE = 28
+    case EXPLAIN = 29
 
     /// Whether the procedure never changes, so that a peer of any version can join, report and
     /// relay.

@@ -32,6 +32,26 @@ public struct ChoiceDocument: Codable, Hashable, Sendable {
     }
   }
 
+  /// What a client asks about itself with EXPLAIN.
+  public struct Question: Codable, Sendable {
+    /// The path at the server.
+    public var path: String
+    /// The mount address that the client uses, if any. It identifies the cluster.
+    public var mountAddress: String?
+
+    /// Creates a question.
+    public init(path: String, mountAddress: String?) {
+      self.path = path
+      self.mountAddress = mountAddress
+    }
+  }
+
+  /// The result of EXPLAIN.
+  public enum Reply: Codable, Sendable {
+    case explained(ChoiceDocument)
+    case refused(reason: String)
+  }
+
   public var path: String
   public var client: String
   /// The client's locality, according to the `localities` setting.
@@ -42,6 +62,8 @@ public struct ChoiceDocument: Codable, Hashable, Sendable {
   public var reason: String
   /// For an export with `serve.metadata`, a sentence that says where a new mount goes and why.
   public var mount: String?
+  /// If the client itself has asked, a sentence that says which server its mount uses.
+  public var currentMount: String?
   /// If a user was given, a sentence that says whether they may read the path, and who answers.
   public var user: String?
   /// For an export with a Kerberos flavor, sentences about the set-up and its faults.

@@ -89,7 +89,7 @@ struct FileSelection: Sendable {
       + " and its directories searchable for all users (chmod a+rX)"
   }
 
-  private static func reason(_ status: Nfsstat4) -> String {
+  static func reason(_ status: Nfsstat4) -> String {
     switch status {
     case .NFS4ERR_XDEV: "it is a symbolic link that leads out of the export"
     case .NFS4ERR_NOENT, .NFS4ERR_NOTDIR, .NFS4ERR_STALE:

@@ -37,9 +37,12 @@ public struct PathResolver: Sendable {
   ///
   /// A link must stay within its export. An absolute one is followed if it starts with the export's
   /// path on this machine, as it does where clients mount the export at the same path.
+  /// - Parameter lookup: finds a name in a directory with other permissions than the server's.
   /// - Throws: the errors of LOOKUP; NFS4ERR_XDEV if a link leaves its export, and NFS4ERR_SYMLINK
   ///   after 40 links, as in Linux.
-  public func follow(_ path: String) throws(Nfsstat4) -> (object: PosixObject, path: String) {
+  public func follow(
+    _ path: String, lookup: (([UInt8], PosixObject) throws(Nfsstat4) -> PosixObject)? = nil
+  ) throws(Nfsstat4) -> (object: PosixObject, path: String) {
     func names(_ path: [UInt8]) -> [[UInt8]] {
       path.split(separator: UInt8(ascii: "/")).map(Array.init).filter { $0 != [UInt8(ascii: ".")] }
     }
@@ -57,7 +60,7 @@ public struct PathResolver: Sendable {
         if trail.count > 1 { trail.removeLast() }
         continue
       }
-      let next = try child(name, of: trail[trail.count - 1].object)
+      let next = try (lookup ?? child)(name, trail[trail.count - 1].object)
       guard next.type == .NF4LNK, case .file(let file) = next.backing else {
         trail.append((name, next))
         continue

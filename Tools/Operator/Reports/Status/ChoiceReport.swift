@@ -17,7 +17,9 @@ public struct ChoiceReport: Sendable {
         : "\(choice.client) reads \(path) from \(choice.choice)",
       TextTable.printable(choice.reason), "client locality: \(choice.place)",
     ]
-    lines += [choice.mount, choice.user].compactMap { $0.map(TextTable.printable) }
+    lines += [choice.currentMount, choice.mount, choice.user].compactMap {
+      $0.map(TextTable.printable)
+    }
     lines += (choice.kerberos ?? []).map { "Kerberos: " + TextTable.printable($0) }
     lines += StatusReport.lines(of: choice.unshared ?? [])
     guard !choice.candidates.isEmpty else { return lines.joined(separator: "\n") }
