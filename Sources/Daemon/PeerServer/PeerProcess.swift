@@ -283,8 +283,11 @@ struct PeerProcess {
       isDrained: { [.draining, .off].contains(reporter.status.service.reported) },
       listen: { try await listen(server, host: $0, port: MountPort.number) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
-      tasks.addTask(executorPreference: control) { [ready] in
-        await mountPort.run(main: main.socket) { ready.isMountPortSettled() }
+      tasks.addTask(executorPreference: control) { [ready, group] in
+        await mountPort.run(
+          main: main.socket, loop: group.next(),
+          mds: { client.session.connection?.remoteAddress?.ipAddress },
+          onSettled: { ready.isMountPortSettled() })
       }
       tasks.addTask { try await client.run() }
       tasks.addTask(executorPreference: control) {

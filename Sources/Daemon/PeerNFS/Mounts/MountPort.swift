@@ -14,6 +14,10 @@ extension Problem.Kind {
     summary: "cannot listen on port 2049, so this peer's mounts wait and new ones use the MDS",
     remedy: "stop and mask the other NFS server on this node, or make it listen on specific "
       + "addresses; then restart the peer")
+  static let quotaPortTaken = Problem.Kind(
+    "quota_port_taken",
+    summary: "another program has UDP port 2050, so quota(1) is unreliable on this peer's mounts",
+    remedy: "find it with 'ss -ulpn sport = 2050', and stop it")
   static let mountPortUnprotected = Problem.Kind(
     "mount_port_unprotected",
     summary: "while this peer is stopped, any local user could answer its mounts on port 2049",
@@ -69,13 +73,19 @@ package final class MountPort: Sendable {
   /// Runs until the task is cancelled.
   /// - Parameters:
   ///   - main: the socket of the peer's `listen` address, if it has this port.
+  ///   - loop: runs the `QuotaReferrer`.
+  ///   - mds: returns the current address of the MDS, for `QuotaReferrer`.
   ///   - onSettled: called whenever the MDS has been told whether this peer accepts mounts.
-  package func run(main: Int32?, onSettled: () -> Void) async {
+  package func run(
+    main: Int32?, loop: any EventLoop, mds: @escaping @Sendable () -> String?, onSettled: () -> Void
+  ) async {
     let lease = mounts.lease
     var node = Listening?.none
     var hasTriedNode = main != nil
     var loopback: (listening: Listening, address: HostAddress)?
     var retryAt = Instant.zero
+    var quota: (any Channel)?
+    defer { quota?.close(promise: nil) }
     func open(node wantsNode: Bool, loopback address: HostAddress?) async throws {
       defer {
         // A waiting mount takes the first address that is announced, and keeps it.
@@ -119,6 +129,18 @@ package final class MountPort: Sendable {
       mounts.setListeners(sockets)
       keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? sockets : [])
       let blocksMounts = loopback == nil && retryAt != .zero && mounts.hasMounts
+      if let host = loopback?.listening.listener.localAddress?.ipAddress,
+        servesMetadata || mounts.hasMounts,
+        quota?.isActive != true || quota?.localAddress?.ipAddress != host
+      {
+        quota?.close(promise: nil)
+        quota = try? await QuotaReferrer.listen(on: host, loop: loop, server: mds)
+        if quota == nil {
+          problems.report(Problem(.quotaPortTaken, subject: host))
+        } else {
+          problems.resolve(.quotaPortTaken, subject: host)
+        }
+      }
       if lease.hasSentMode, !blocksMounts { onSettled() }
     }
     mounts.setListeners([])
