@@ -132,7 +132,8 @@ struct MetadataStatus: ServingLeader {
     let budget = service.operations.fileSystem.cache.budget
     let watches = InodeWatch.share
     let limits = [
-      "directory_watches": watches, "file_watches": watches, "kernel_leases": budget.delegatedFiles,
+      "directory_watches": watches, "file_watches": watches,
+      "name_watches": InodeWatch.shareForNames, "kernel_leases": budget.delegatedFiles,
     ]
     let tables = service.operations.fileSystem.tableSizes + service.origin.tableSizes
     return HostShare.ofProcess + [HostShare("descriptors", used: budget.used, limit: budget.limit)]

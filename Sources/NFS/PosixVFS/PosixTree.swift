@@ -31,7 +31,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     var forcesChecking = false
     var bootID = MountProbe.bootID
     var hostName = localHostName
-    var watchedDirectoryLimit = min(4096, InodeWatch.userLimit / 16)
+    var watchedDirectoryLimit = InodeWatch.shareForNames
     /// The maximum number of cached objects. Each holds a descriptor.
     public var cachedObjectLimit = 4096
     /// The maximum number of unfinished directory listings that stay open.

@@ -95,6 +95,8 @@ public final class InodeWatch: Sendable {
 
   /// The number of watches that one instance may have. systemd needs some of root's too.
   public static var share: Int { userLimit / 4 }
+  /// The smaller number for directories that clients change.
+  public static var shareForNames: Int { min(4096, userLimit / 16) }
 
   /// - Parameter limit: the maximum number of watched objects. It is read again when it is reached.
   public init(for purpose: Purpose, limit: @escaping @Sendable () -> Int = { InodeWatch.share }) {
