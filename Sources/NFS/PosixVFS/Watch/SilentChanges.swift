@@ -99,11 +99,14 @@ public final class SilentChanges: Sendable {
     guard mount.showsWriters, let status = try? host.lastSeenStatus(of: file.descriptor) else {
       return nil
     }
-    let hasWriter = WriterWatch.hasWriter(file.descriptor)
-    if hasWriter == true { return .NFS4ERR_DELAY }
+    if !closes.replacesLeases {
+      let hasWriter = WriterWatch.hasWriter(file.descriptor)
+      if hasWriter == true { return .NFS4ERR_DELAY }
+      if hasWriter == nil, mount.type.isInMemory { return .NFS4ERR_ACCESS }
+    }
+    let needsWatch = mount.type.isInMemory || closes.replacesLeases
     let isUndetectable =
-      mount.type.isInMemory
-      ? hasWriter == nil || !closes.canAdd(status) : mayBeInMemoryLayer(status, of: mount)
+      needsWatch && !closes.canAdd(status) || mayBeInMemoryLayer(status, of: mount)
     return isUndetectable ? .NFS4ERR_ACCESS : nil
   }
 
