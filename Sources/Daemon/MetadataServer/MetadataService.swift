@@ -340,6 +340,12 @@ final class MetadataService: RPCService, ServerParts {
   }
 
   private func explain(_ call: RPCCall, on connection: RPCConnection) {
+    if operations.fileSystem.isLookingUp(connection.remoteHost), connection.channel.isActive {
+      connection.eventLoop.scheduleTask(in: .milliseconds(20)) {
+        self.explain(call, on: connection)
+      }
+      return
+    }
     guard let principal = try? call.principal(), case .sys = principal,
       !operations.fileSystem.exports(for: connection.remoteHost).isEmpty
     else { return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK)) }
