@@ -1,4 +1,6 @@
 import AdminAPI
+import ClusterRPC
+import ClusterWire
 import Foundation
 import Lab
 import LabTraits
@@ -10,6 +12,38 @@ import Testing
 extension ProcessTests {
   @Suite("Reports of what is not shared", .timeLimit(.minutes(3)))
   struct SharingTests {
+    @Test("a client's own question is answered only for what its user may read")
+    func clientQuestion() async throws {
+      let cluster = try await Cluster.create()
+      let root = cluster.exportPath
+      let script = """
+        chmod 755 .; mkdir -m 700 own; echo x >own/file; ln -s own/file link; echo x >secret
+        chmod 600 secret; chown -R 1000 own secret
+        """
+      _ = try await cluster.mdsNode.run(["sh", "-c", "cd \(root); " + script])
+      _ = try await cluster.mds.start { $0.exports = [Export(path: root)] }
+      func ask(_ name: String, as uid: UInt32) async throws -> String {
+        try await cluster.stranger.inside {
+          let connection = try RawClient(to: cluster.mdsNode.address).connection
+          let question = ChoiceDocument.Question(path: "/export/" + name, mountAddress: nil)
+          var call = connection.blockCall(.EXPLAIN, REPORT1(encoding: question).xdr)
+          call.cred = AuthsysParms(uid: uid, gid: uid).credential
+          let reply: ChoiceDocument.Reply? = REPORT1.decode(try connection.call(call).results)
+          switch try #require(reply) {
+          case .explained(let document): return document.path
+          case .refused(let reason): return reason
+          }
+        }
+      }
+      #expect(try await ask("link", as: 1000) == "/export/own/file")
+      #expect(try await ask("own/missing", as: 1000) == "no such file")
+      for name in ["link", "own", "own/file", "own/missing", "secret"] {
+        for uid: UInt32 in [0, 1001] {
+          #expect(try await ask(name, as: uid).contains("may not read it"), "\(name)")
+        }
+      }
+    }
+
     @Test("status and why name the settings that a group-only tree lacks, until it has them")
     func groupOnly() async throws {
       let cluster = try await Cluster.create()
