@@ -58,6 +58,8 @@ final class NamedClients: Sendable {
 
     /// - Returns: whether a host has lost the options that it had.
     fileprivate func review(keeping hosts: Set<HostAddress>, now: Instant) -> Bool {
+      // A use is dated to the last `expire`, which is long ago if the process was suspended.
+      matches.withLock { $0.expire(unusedFor: now.sinceOrigin, now: now) }
       for host in hosts { _ = match(host) }
       // This reports a mistake in a name before any client has arrived.
       for (pattern, _) in list.hosts {
