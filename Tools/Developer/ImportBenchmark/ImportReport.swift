@@ -151,8 +151,9 @@ public struct ImportReport: Encodable, Sendable {
         Quantity.ratio(Double(run.sentBytes) / Double(kernel.sentBytes)),
       ]
     }
+    let header = ["Ratios to the kernel's server", "RPCs", "bytes sent"]
     return ["", KernelServer.note(on: kernelServer)]
-      + TextTable.lines([["Ratios to the kernel's server", "RPCs", "bytes sent"]] + rows)
+      + (rows.isEmpty ? [] : TextTable.lines([header] + rows))
   }
 
   /// One row for each workload in the mode `metadata`.

@@ -23,7 +23,7 @@ public struct JobsTestBed: Sendable {
     public var operations: [String: Double] = [:]
     /// The NFS requests that reached the MDS or the kernel's server in that time.
     public var serverRequests = 0.0
-    /// The calls between the MDS and peers in that time. Some are periodic.
+    /// The other calls between the MDS and peers in that time. Some are periodic.
     public var memberCalls = 0.0
   }
 
@@ -136,7 +136,9 @@ public struct JobsTestBed: Sendable {
       }
       for (name, value) in try await mds?.series() ?? [:] {
         if name.contains("compounds_total") { run.serverRequests += sign * value }
-        if name.contains(/member_calls_\w+_total/) { run.memberCalls += sign * value }
+        if name.contains(/member_calls_\w+_total/), !name.contains("\"COMPOUND") {
+          run.memberCalls += sign * value
+        }
       }
     }
     for (guest, _) in active { try await mount(on: guest, mode) }

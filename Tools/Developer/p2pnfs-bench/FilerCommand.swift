@@ -13,8 +13,8 @@ struct FilerCommand: AsyncParsableCommand {
     commandName: "filer",
     abstract: "Count a filer's requests behind p2pnfs, beside those of one direct mount.",
     discussion: """
-      Each measurement boots a new filer, MDS and nodes. Tools/bench also accepts --kernel 6.1, \
-      6.12 or newest. docs/reference/benchmarks.md explains the parts.
+      Each measurement boots a new filer, MDS and nodes. Tools/bench also accepts --kernel \
+      VERSION. docs/reference/benchmarks.md explains the parts.
       """)
 
   enum Part: String, CaseIterable, ExpressibleByArgument {

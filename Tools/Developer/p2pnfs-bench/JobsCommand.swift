@@ -12,7 +12,7 @@ struct JobsCommand: AsyncParsableCommand {
     abstract: "Time everyday jobs and count their requests, beside the kernel's server.",
     discussion: """
       Each job runs on a new mount as an ordinary user, and its result is verified. Tools/bench \
-      also accepts --kernel 6.1, 6.12 or newest. docs/reference/benchmarks.md explains the results.
+      also accepts --kernel VERSION. docs/reference/benchmarks.md explains the results.
       """)
 
   @Option(parsing: .upToNextOption, help: "The jobs. There are also faults, preads and heads.")

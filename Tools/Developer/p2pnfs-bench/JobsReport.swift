@@ -18,7 +18,7 @@ struct JobsReport: Encodable {
       "", "seconds", "range", "over plain", "MDS CPU s", "peers' CPU s", "MDS MiB", "clients' MiB",
     ]
     let requestHeader = [
-      "NFS requests", "of clients", "over kernel", "at the server", "over kernel", "members' calls",
+      "NFS requests", "of clients", "over kernel", "at the server", "over kernel", "other RPCs",
     ]
     var lines = [
       "\(client); read-ahead: \(readAheadKiB.map { "\($0) KiB" } ?? "the kernel's"); "

@@ -12,7 +12,7 @@ struct ModelCommand: AsyncParsableCommand {
     abstract: "Load safetensors models from an exported Hugging Face cache in Linux clients.",
     discussion: """
       Each combination of the options starts with a new MDS and empty peers. Every load must give \
-      the same checksum as on the server. Tools/bench also accepts --kernel 6.1, 6.12 or newest. \
+      the same checksum as on the server. Tools/bench also accepts --kernel VERSION. \
       docs/guides/models.md explains the results.
       """)
 
