@@ -159,6 +159,8 @@ extension WorkingClients {
         setfattr -n user.kept -v one file; setfattr -n user.kept -v two file
         setfattr -n user.gone -v three file; setfattr -x user.gone file
         getfattr -d file
+        # Linux 5.10 remembers the values that it has set, and asks the server only for this one.
+        getfattr -n user.gone file 2>&1 | grep -q 'No such attribute'
         fallocate -l 100000 allocated
         cp file holes; fallocate -p -o 1048576 -l 1048576 holes
         cp --sparse=always holes copied; cp --reflink=auto holes again
