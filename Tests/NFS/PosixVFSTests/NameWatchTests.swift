@@ -88,7 +88,9 @@ import Testing
     var inner: ChangeInfo4?
     let outer = try scene.change("e") { inner = try? scene.change("f") }
     #expect(!outer.atomic && inner?.atomic == false)
-    #expect(try scene.change("g").atomic)
+    let inspector = try DirectoryInspector(scene.object, in: scene.tree)
+    #expect(try !scene.change("g") { inspector.advanceChange() }.atomic)
+    #expect(try scene.change("h").atomic)
   }
 
   @Test("a rename is not atomic if inotify merges a local rename with it")

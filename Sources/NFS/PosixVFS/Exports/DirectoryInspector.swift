@@ -150,6 +150,8 @@ public struct DirectoryInspector {
     } else {
       file.mount.generation.directories?.update { $0.end(inode: status.ino, ctime: status.change) }
     }
+    // A client's atomic change that overlaps this one would hide it.
+    tree.changes.names.recordForeignChange(to: status)
   }
 
   /// Looks up a name.

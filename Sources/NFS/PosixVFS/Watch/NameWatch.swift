@@ -50,9 +50,13 @@ final class NameWatch: Sendable {
       {
         self.claim?.matched += 1
       } else {
-        claim?.isAlone = false
-        isOutdated = true
+        recordForeignChange()
       }
+    }
+
+    mutating func recordForeignChange() {
+      claim?.isAlone = false
+      isOutdated = true
     }
 
     mutating func record(_ status: FileStatus, _ grain: TimeGrain) {
@@ -196,6 +200,14 @@ final class NameWatch: Sendable {
       guard let token = state.tokens[InodeKey(status)] else { return }
       readEvents(&state)
       state.entries.update(token) { $0.show(status, mount.timeGrain) }
+    }
+  }
+
+  /// Records a completed change that causes no event, and that clients must notice.
+  func recordForeignChange(to directory: FileStatus) {
+    state.withLock { state in
+      guard let token = state.tokens[InodeKey(directory)] else { return }
+      state.entries.update(token) { $0.recordForeignChange() }
     }
   }
 
