@@ -183,6 +183,14 @@ import Testing
     #expect(try tree.names(try tree.root()) == ["a"])
   }
 
+  @Test("a client's next change does not hide that an export was added to its directory")
+  func notAtomic() throws {
+    let tree = try fixture.tree([export("/", isWritable: true)])
+    #expect(try tree.make("a").directoryChange.atomic)
+    try tree.registry.reload([export("/", isWritable: true), export("/x", "other")])
+    #expect(try !tree.make("b").directoryChange.atomic)
+  }
+
   @Test("a root export's change attribute changes when exports below it are added or removed")
   func overlay() throws {
     let tree = try fixture.tree([export("/")])

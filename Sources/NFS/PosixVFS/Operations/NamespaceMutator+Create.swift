@@ -72,7 +72,7 @@ extension NamespaceMutator {
         object: object,
         file: opener.openCreated(made, object, file, access: access, as: identity),
         attributesSet: verifier == nil ? new.asked : new.asked.union(NewAttributes.times),
-        directoryChange: change)
+        directoryChange: checkingReload(change, of: directory))
     }
     throw .NFS4ERR_DELAY
   }
@@ -354,7 +354,8 @@ extension NamespaceMutator {
     }
     try storage.synchronize(parent, .NF4DIR, for: caller)
     return CreateResult(
-      object: object, file: nil, attributesSet: new.asked, directoryChange: change)
+      object: object, file: nil, attributesSet: new.asked,
+      directoryChange: checkingReload(change, of: directory))
   }
 
   /// The validated type and parameters of an object for CREATE.

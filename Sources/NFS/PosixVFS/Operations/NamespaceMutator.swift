@@ -61,7 +61,7 @@ struct NamespaceMutator: NamespaceMutation {
       in: file.export)
     try storage.synchronize(file, object.type, for: caller)
     try storage.synchronize(parent, .NF4DIR, for: caller)
-    return change
+    return checkingReload(change, of: directory)
   }
 
   func remove(
@@ -97,7 +97,7 @@ struct NamespaceMutator: NamespaceMutation {
     }.change
     if let entry { forget(name, in: parent, of: entry) } else { events.observer?.unlinked(removed) }
     try storage.synchronize(parent, .NF4DIR, for: caller)
-    return change
+    return checkingReload(change, of: directory)
   }
 
   func rename(
@@ -180,7 +180,21 @@ struct NamespaceMutator: NamespaceMutation {
       at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export)
     try storage.synchronize(to, .NF4DIR, for: caller)
     if from.identity != to.identity { try storage.synchronize(from, .NF4DIR, for: caller) }
-    return result
+    return RenameResult(
+      source: checkingReload(result.source, of: directory),
+      target: checkingReload(result.target, of: newDirectory))
+  }
+
+  /// Returns a change that is not atomic if a reload has added or removed exports in the directory
+  /// since its previous change. The new ctime would hide that from the client.
+  func checkingReload(_ change: ChangeInfo4, of directory: PosixObject) -> ChangeInfo4 {
+    guard change.atomic, case .file(let file) = directory.backing,
+      let reloaded = registry.node(of: directory)?.directory.reloaded, reloaded != 0
+    else { return change }
+    let isEarlier = (try? host.status(of: file.descriptor)).map {
+      file.mount.generation.changeAttribute(reloaded, of: $0) <= change.before
+    }
+    return ChangeInfo4(atomic: isEarlier == true, before: change.before, after: change.after)
   }
 
   /// Runs a rename as a change of its one or two directories.
