@@ -105,6 +105,20 @@ import Testing
     #expect(try size(client) == 12)
   }
 
+  @Test("without rdattr_error, READDIR waits while a peer may serve an older version")
+  func outdatedPeer() throws {
+    let peer = try server.addPeer(uid: 0)
+    let (reader, other) = (try TestClient(server), try TestClient(server, "other"))
+    let file = server.tree.add("file")
+    let root = try server.tree.root()
+    let open = try reader.open(file).stateid
+    try peer.proxyOpen(try reader.layout(file, open).routed(), open, for: reader)
+    server.tree.rewrite(file)
+    #expect(status { _ = try list(other, root, mask: .bits(FATTR4.SIZE)) } == .NFS4ERR_DELAY)
+    server.acknowledge(server.directives())
+    #expect(try list(other, root, mask: .bits(FATTR4.SIZE)).entries.count == 1)
+  }
+
   @Test("entries carry the requested attributes, including server-wide ones")
   func attributes() throws {
     let client = try TestClient(server)
