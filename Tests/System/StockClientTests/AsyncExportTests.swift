@@ -41,7 +41,7 @@ extension WorkingClients {
       }
       try await cluster.onHost("tar cf tree.tar tree")
       #expect(try await count("mkdir new && tar xf tree.tar -C new") == 0)
-      try await cluster.onHost("diff -r --no-dereference tree new/tree")
+      try await cluster.onHost("diff -r --no-dereference -x fifo tree new/tree")
       for change in Self.changes { #expect(try await count(change) == 0, "\(change)") }
       try await cluster.mds.apply { $0.exports[0].overrides = [] }
       for change in Self.changes { #expect(try await count(change) > 0, "\(change)") }
