@@ -100,7 +100,7 @@ final class StableStorage: Sendable {
 }
 
 extension PosixObject.File {
-  /// See `FileWriting.isAsync`. On a remote file system, only a flush makes a write visible to other
+  /// See `FileWriting.isAsync`. On a remote file system, only a flush shows a write to other
   /// hosts, which include a standby, and reports a lack of space.
   func isAsync(for caller: Caller) -> Bool {
     mount.remote == nil && export.definition.rule(for: caller)?.isAsync == true
