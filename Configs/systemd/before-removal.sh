@@ -1,6 +1,7 @@
 #!/bin/sh
 # Stops and disables the services before the programs are removed, unless a mount needs them.
 mounts=$("${0%/*}/../../../bin/p2pnfs" mounts) || [ $? -eq 127 ] || exit 1
+[ -n "$mounts" ] || mounts=$(grep -s '^127\.80\..*x-p2pnfs.added' /etc/fstab)
 if [ -n "$mounts" ]; then
   cat >&2 <<END
 p2pnfs was not removed, because these mounts depend on it:

@@ -7,7 +7,8 @@
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
 environment=/run/p2pnfs-reserved-port
 
-has_mounts() { set -- /run/p2pnfs/mounts-*; [ -e "$1" ]; }
+# A line of /etc/fstab that names the peer's address would otherwise mount the other server.
+has_mounts() { set -- /run/p2pnfs/mounts-*; [ -e "$1" ] || grep -qs '^127\.80\.' /etc/fstab; }
 
 is_wanted() {
   systemctl show -p UnitFileState -p ActiveState "$1" | grep -qE '=(enabled|activ)'
@@ -45,6 +46,7 @@ systemctl is-active --quiet p2pnfs-peer &&
   exit 0
 if has_mounts; then
   echo "<3>Mounts of p2pnfs-peer use port 2049. Unmount those that 'p2pnfs mounts --peer' lists," \
+    "replace any address 127.80.* in /etc/fstab by that of the metadata server," \
     "restart nfs-server, and mount them again."
   exit 1
 fi

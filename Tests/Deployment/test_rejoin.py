@@ -154,7 +154,9 @@ def test_the_nodes_own_server_gets_its_port_whenever_it_starts(node):
 
 def test_a_node_that_has_not_left_can_lose_its_package(node, deb):
     join(node, "--export /srv/b --mount /added --cache-dir /disk")
-    assert "/added" in node.output("umount /added; dpkg --purge p2pnfs")
+    node.run("umount /added; echo '127.80.1.2:/ /top nfs4 x-p2pnfs.added' >>/etc/fstab")
+    assert "/top" in node.run("dpkg --purge p2pnfs", check=False).stderr
+    assert "/added" in node.output("sed -i /top/d /etc/fstab; dpkg --purge p2pnfs")
     assert node.output("ls /disk; mount /added; cat /added/file") == "b"
     node.install(deb)
     join(node, "--export /srv/b --mount /added")
