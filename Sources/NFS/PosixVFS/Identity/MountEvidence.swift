@@ -15,7 +15,7 @@ struct MountEvidence: Codable, Hashable, Sendable {
   var mount: String?
   /// The boot ID and a kernel object that lives no longer than the superblock.
   var superblock: String?
-  /// The boot ID and the sequence number that the loop device received when it was attached.
+  /// The boot ID and the number that the loop device received when it was attached.
   var attachment: String?
   /// The identity and ctime of the image file behind a read-only file system.
   var image: String?
@@ -145,7 +145,9 @@ struct MountProbe {
     switch type {
     case .ext4, .xfs, .f2fs, .erofs:
       let path = blockDevice.map { "\(type.rawValue)/\($0)" } ?? reportedSysfsPath
+      // EROFS has such a directory since Linux 5.17.
       return path.flatMap { Self.sysfsNode("/sys/fs/" + $0) }
+        ?? (type == .erofs ? attachmentOfThisMount : nil)
     case .btrfs:
       return btrfsUUID.flatMap { Self.sysfsNode("/sys/fs/btrfs/" + $0.uuidString.lowercased()) }
     case .nfs, .fuse, .fuseImage:
@@ -162,8 +164,7 @@ struct MountProbe {
       else { return nil }
       return "\(status.device) \(status.ino) \(status.btime.change)"
     case .squashfs, .iso9660, .cramfs, .romfs, .ceph, .other:
-      // With autoclear, which mount(8) sets, unmounting detaches the loop device.
-      return deviceAttribute("loop/autoclear") == "1" ? attachment : nil
+      return attachmentOfThisMount
     }
   }
 
@@ -199,7 +200,14 @@ struct MountProbe {
   private var isOnReadOnlyDevice: Bool { deviceAttribute("ro") == "1" }
 
   private var attachment: String? {
-    deviceAttribute("loop/autoclear") == nil ? nil : deviceAttribute("diskseq")
+    guard let blockDevice, deviceAttribute("loop/autoclear") != nil else { return nil }
+    // Disks have sequence numbers since Linux 5.15. The directory is new at each attachment too.
+    return deviceAttribute("diskseq") ?? Self.sysfsNode("/sys/class/block/\(blockDevice)/loop")
+  }
+
+  /// With autoclear, which mount(8) sets, unmounting detaches the loop device.
+  private var attachmentOfThisMount: String? {
+    deviceAttribute("loop/autoclear") == "1" ? attachment : nil
   }
 
   private var imageFile: ImageFile? {
