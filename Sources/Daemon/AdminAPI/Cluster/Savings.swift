@@ -17,8 +17,8 @@ public struct Savings: Codable, Hashable, Sendable {
     }
   }
 
-  /// RPCs. The cost is the peers' own calls, and clients' calls for layouts and referrals. A relayed
-  /// call counts on neither side.
+  /// RPCs. The cost is the peers' own calls, and clients' calls for layouts and referrals. A
+  /// relayed call counts on neither side.
   public var requests = Balance()
   /// File data. The cost is the compressed blocks and directory objects that peers have fetched.
   public var bytes = Balance()

@@ -8,8 +8,8 @@ import VFS
 
 /// Answers `p2pnfs why` on a client, which has no token.
 ///
-/// The path is looked up with the caller's credentials, as for NFS, and only what the caller may read
-/// is explained. The reply lists no other paths, and only the peers that this client would use.
+/// The path is looked up with the caller's credentials, as for NFS, and only what the caller may
+/// read is explained. The reply lists no other paths, and only the peers that this client can use.
 package struct ClientExplainer: Sendable {
   private let question: ChoiceDocument.Question
   private let caller: Caller
