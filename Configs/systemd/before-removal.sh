@@ -19,4 +19,10 @@ if [ -d /run/systemd/system ]; then
   /usr/sbin/nft delete table inet p2pnfs 2>/dev/null
 fi
 if command -v systemctl >/dev/null; then systemctl disable p2pnfs-mds.service p2pnfs-peer.service; fi
+# firewalld rejects a configuration that names an unknown service.
+service=/etc/firewalld/services/p2pnfs.xml
+if [ ! -e $service ] && grep -qs '"p2pnfs"' /etc/firewalld/*/*.xml; then
+  cp "${0%/*}/../firewalld/p2pnfs.xml" $service
+  echo "Kept $service. Delete it once no zone of firewalld has this service."
+fi
 exit 0

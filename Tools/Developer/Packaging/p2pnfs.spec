@@ -58,6 +58,7 @@ fi
 %dir /etc/p2pnfs
 /usr/bin/*
 /usr/lib/*.d/*
+/usr/lib/firewalld
 /usr/lib/systemd/system/*
 /usr/share/bash-completion
 /usr/share/fish
