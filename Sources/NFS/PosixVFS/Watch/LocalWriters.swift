@@ -42,9 +42,10 @@ public final class LocalWriters: Sendable {
   public func settle() {
     for (file, (reading, ended)) in files.withLock({ $0 })
     where !WriterWatch.isBeingWritten(reading) {
-      if (try? Linux.setTimes(of: reading, access: .now, modify: .unchanged)) == nil,
-        let status = try? Linux.status(of: reading)
-      {
+      let before = try? Linux.status(of: reading).change
+      let isSet = (try? Linux.setTimes(of: reading, access: .now, modify: .unchanged)) != nil
+      // Before Linux 6.13, the ctime stays the same within a clock tick.
+      if let status = try? Linux.status(of: reading), !isSet || status.change == before {
         ended.update { $0.end(inode: status.ino, ctime: status.change) }
       }
       _ = files.withLock { $0.removeValue(forKey: file) }
