@@ -1,8 +1,10 @@
 """Follows docs/guides/migrating.md beside the kernel's NFS server. The tests run in order."""
 
+import json
+
 import pytest
 from guests import Guest
-from support import metric, wait_until
+from support import wait_until
 from test_quick_start import STATE, commands, joined
 from test_setup import KEY, on_terminal, refusal
 
@@ -42,7 +44,7 @@ def test_a_trial_takes_one_command_on_each_side(hosts):
     joined(on_terminal(node, step("2."), [server.output(f"cat {KEY}")]))
     assert node.output("findmnt -no SOURCE /mnt/p2pnfs").startswith("127.80.")
     assert sums(node, "/mnt/p2pnfs") == sums(server, "/srv/data")
-    assert metric(node, "cache_bytes") > 0
+    assert json.loads(server.output("p2pnfs status --json"))["counters"]["blocks"] > 0
     assert "read-only trial" in server.output("p2pnfs status")
     before = server.output(STATE)
     assert "Warning" not in server.output(step("1."))
