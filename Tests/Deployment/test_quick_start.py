@@ -6,7 +6,7 @@ The tests that share the cluster run in order.
 import re
 
 import pytest
-from guests import Guest
+from guests import PC, Guest
 from support import REPOSITORY, Container, wait_until
 from test_setup import on_terminal
 
@@ -27,14 +27,15 @@ def join_command(output):
 
 
 def joined(output):
-    """Checks the output of `join`. This kernel lacks nftables, which doctor may have noticed."""
+    """Checks the output of `join`. Doctor may have noticed that a `Guest` lacks nftables."""
     assert "Running p2pnfs doctor" in output, output
     assert not re.search("^BAD(?!.*any local user could answer)", output, re.M), output
 
 
 @pytest.fixture(scope="module")
 def hosts(network, deb):
-    server, *nodes = hosts = [Guest(network, name) for name in ("server", "node1", "node2")]
+    # A node that mounts its peer is healthy only with nftables.
+    server, *nodes = hosts = [Guest(network, "server"), PC(network, "node1"), PC(network, "node2")]
     for host in hosts:
         host.copy(deb, "p2pnfs_test.deb")
         host.run(commands("1."))
