@@ -110,7 +110,7 @@ def test_join_explains_mistakes_before_it_writes(server, node):
     assert "44 characters" in refusal(node, f"{join} --key {key[:30]}")
     assert "connection refused" in refusal(node, f"{join}:9 --key {key}")
     assert "not empty" in refusal(node, f"{join} --key {key} --cache-dir /var")
-    assert "not empty" in refusal(node, f"{join} --key {key} --mount /var")
+    assert "not empty" in refusal(node, f"{join} --key {key} --mount /usr")
     assert "another machine" in refusal(server, join)
 
 
