@@ -27,11 +27,16 @@ def shell(script):
     return subprocess.run(["sh", "-ec", script], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+def enter():
+    os.chroot(ROOT)
+    os.chdir("/")
+
+
 def mds(command, reply):
     """Runs a command, and waits until the MDS has logged a text once more."""
     log = Path("/run/lab/mds.log")
     log.touch()
-    count, deadline = log.read_text().count(reply), time.monotonic() + 100
+    count, deadline = log.read_text().count(reply), time.monotonic() + 55
     shell(command)
     while log.read_text().count(reply) == count:
         assert time.monotonic() < deadline, log.read_text()[-2000:]
@@ -40,21 +45,27 @@ def mds(command, reply):
 
 def start(configuration, admin, node, visitor):
     shell(f"""
+        mkdir $LD_LIBRARY_PATH
+        runtime=$(ldd /run/programs/p2pnfsd | grep -o '/.*/libswiftCore.so' || true)
+        [ -z "$runtime" ] || busybox mount -o bind "$(dirname "$runtime")" $LD_LIBRARY_PATH
         mkdir {ROOT}; busybox mount -t tmpfs -o mode=755 none {ROOT}; cd {ROOT}
         mkdir -p etc lab var/lib/nfs/rpc_pipefs; ln -s usr/bin usr/sbin usr/lib usr/lib64 .
         for name in dev proc run sys tmp usr; do mkdir $name; busybox mount -o rbind /$name $name; done
         cd etc; cp /etc/netconfig /etc/protocols .; cp {configuration} base.yml; cp base.yml mds.yml
         printf '%s: files\\n' passwd group hosts netgroup >nsswitch.conf
         printf '%s\\n' root:x:0:0::/: alice:x:1000:1000::/: bob:x:1001:1001::/: >passwd
+        ln -s /proc/mounts mtab
         echo team:x:2000:bob >group
         echo 'nodes (node1.example.org,,) (visitor.example.net,,)' >netgroup
         printf '%s\\n' '{admin} admin.example.org admin' '{node} node1.example.org node1' \\
             '{visitor} visitor.example.net' >hosts
         echo 's,10.1.0.0/[0-9.]*,{admin}/31,g; s,10.2.0.0/16,{visitor}/32,g' >ranges.sed""")
-    os.chroot(ROOT)
+    enter()
     shell(f"""
         cd /var/lib/nfs; touch etab rmtab
         busybox mount -t rpc_pipefs none rpc_pipefs; busybox mount -t nfsd none /proc/fs/nfsd
+        # rpc.mountd has no need to follow these short-lived clients.
+        busybox mount -t tmpfs none /proc/fs/nfsd/clients
         nfsdcld; rpc.nfsd -N 3 --grace-time 10 --port {KERNEL_PORT} 4""")
     mds("""ulimit -n 65536; /run/programs/p2pnfsd --config /etc/mds.yml >>/run/lab/mds.log 2>&1 &
         echo $! >/run/mds.pid""", "ready ")
@@ -62,8 +73,10 @@ def start(configuration, admin, node, visitor):
 
 def export(sample):
     """Creates the tree of an exports file, and prints the paths that clients should try."""
-    os.chroot(ROOT)
-    os.chdir("/")
+    enter()
+    # For 30 seconds after its end, the kernel waits for a daemon that has looked up groups.
+    shell("""[ ! -e /run/mountd.pid ] || kill -9 $(cat /run/mountd.pid)
+        if grep -qs manage-gids /etc/nfs.conf; then sleep 32; fi""")
     for line in reversed(Path("/proc/mounts").read_text().splitlines()):
         if line.split()[1].split("/")[1] not in ["", *SYSTEM]:
             shell("busybox umount -l " + line.split()[1])
@@ -94,7 +107,6 @@ def export(sample):
         if path.is_relative_to(root):
             print(shlex.quote(str("/" / path.relative_to(root))), end=" ")
     shell("""
-        [ ! -e /run/mountd.pid ] || kill -9 $(cat /run/mountd.pid)
         exportfs -r; exportfs -f
         rpc.mountd -F -N 3 >/run/lab/mountd.log 2>&1 & echo $! >/run/mountd.pid
         /run/programs/p2pnfs config import >/etc/imported.yml""")
@@ -102,7 +114,7 @@ def export(sample):
 
 def serve(metadata):
     """Gives the imported exports to the MDS."""
-    os.chroot(ROOT)
+    enter()
     exports = re.search(r"exports:\n( .*\n)+", Path("/etc/imported.yml").read_text())[0]
     exports = re.sub("- path.*", f"\\g<0>\n    serve: {{metadata: {metadata}, private: true}}", exports)
     base = Path("/etc/base.yml").read_text()
@@ -126,16 +138,15 @@ def create(file):
 
 def probe(server, port, expected, own, *paths):
     """Prints what each user may do in a mount of each path, which `expected` must serve."""
-    libc, point = ctypes.CDLL(None), Path("/mnt")
-
-    def mount(path, directory, more=""):
-        options = f"vers=4.2,sec=sys,addr={server},port={port},clientaddr={own}{more}"
-        source = f"{server}:{path}"
-        return libc.mount(source.encode(), bytes(directory), b"nfs4", 0, options.encode()) == 0
-
+    libc, points = ctypes.CDLL(None), []
+    options = f"vers=4.2,sec=sys,addr={server},port={port},clientaddr={own}".encode()
     for path in paths:
+        point = Path(f"/mnt/{len(points)}")
+        point.mkdir(exist_ok=True)
+        is_mounted = libc.mount(f"{server}:{path}".encode(), bytes(point), b"nfs4", 0, options) == 0
+        if is_mounted:
+            points.append(point)
         # A client without any export gets an empty root from the MDS, and none from the kernel.
-        is_mounted = mount(path, point)
         names = is_mounted and attempt(lambda: sorted(set(os.listdir(point)) - {"lab"}))
         if not names and path == "/" or not is_mounted:
             print(path, "refused")
@@ -152,7 +163,10 @@ def probe(server, port, expected, own, *paths):
                       "creates", attempt(create, point / "drop" / own))
                 os.seteuid(0)
                 os.setegid(0)
-        assert not is_mounted or libc.umount(bytes(point)) == 0
+    for point in points:
+        assert libc.umount(bytes(point)) == 0
 
 
+# The Swift runtime may be in a directory that the chroot lacks.
+os.environ["LD_LIBRARY_PATH"] = "/run/swift"
 globals()[sys.argv[1]](*sys.argv[2:])
