@@ -217,6 +217,8 @@ public struct ExportsImport {
         kept.append(entry)
         if entry.client.isEmpty {
           add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")
+        } else if entry.kind == .flavor {
+          add(.note, client: entry, "it becomes '*' with that flavor, so all hosts see its name")
         }
         for remark in entry.options.remarks { add(.note, client: entry, remark) }
         for (option, reason) in entry.options.refusals.sorted(by: <) {
