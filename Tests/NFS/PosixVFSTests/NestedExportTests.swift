@@ -48,6 +48,15 @@ import VFS
     }
   }
 
+  @Test("a user who may not search a directory does not reach the export in it")
+  func closedDirectory() throws {
+    try fixture.shell("chmod 700 \(fixture.path("export/p"))")
+    let tree = try tree(.innerFirst)
+    let user = caller(4242, 4242, address: host(2).address)
+    _ = try tree.walk("data/p", for: user)
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.walk("data/p/a", for: user) }
+  }
+
   @Test("a client is referred only at the first export on its way")
   func referral() throws {
     let tree = try tree(.exclusive)

@@ -36,6 +36,7 @@ final class NameResolver: Sendable {
     if let child = registry.node(of: directory)?.child(name),
       registry.covers(child, in: directory, for: caller)
     {
+      try checkSearchable(directory, for: caller)
       try child.checkLookups(.pending, for: caller)
       try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
       guard child.isVisible(to: caller) else {
@@ -150,6 +151,15 @@ final class NameResolver: Sendable {
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     let parent = try resolver.object(above, status, file.export, mount, seenAs: nil)
     return parent
+  }
+
+  /// The mode of a directory also guards the exports in it against the clients of its own export.
+  private func checkSearchable(_ directory: PosixObject, for caller: Caller) throws(Nfsstat4) {
+    guard case .file(let file) = directory.backing, file.export.admits(caller) else { return }
+    let identity = try permissions.identity(of: caller, in: file.export)
+    guard try permissions.isGranted(X_OK, to: identity, directory, file) else {
+      throw .NFS4ERR_ACCESS
+    }
   }
 
   /// Returns what the caller finds at a pseudo path, which may be in an enclosing export.
