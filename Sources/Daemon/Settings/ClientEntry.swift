@@ -165,13 +165,20 @@ public struct ClientList: Sendable {
     }
     if undecided.contains(where: { $0.isPending && $0.options != found }) { return .pending }
     let isSafe = undecided.allSatisfy { earlier in
-      !found.isEmpty && found.allSatisfy { earlier.options.contains(where: $0.isWithin) }
+      !found.isEmpty && found.allSatisfy { earlier.options.contains(where: $0.canStandIn) }
     }
     return isSafe ? .known(found) : .failed
   }
 }
 
 extension ClientOptions {
+  /// Whether these options give neither a host nor any of its users more than `other` does.
+  fileprivate func canStandIn(for other: Self) -> Bool {
+    var nobody = ClientOptions()
+    nobody.squash = .all
+    return isWithin(other) && (squash != .all || mapsUsers(like: other) || mapsUsers(like: nobody))
+  }
+
   /// Reads the options of an export or of one of its entries.
   init(_ section: Section, defaults: ClientOptions) {
     self.init()

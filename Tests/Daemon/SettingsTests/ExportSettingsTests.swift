@@ -71,6 +71,13 @@ extension ExportSettings {
     #expect(ClientList(lax.clients).options(of: [10, 0, 0, 1]) { _ in .pending } == .pending)
   }
 
+  @Test("a failed lookup maps a host's users to no other account", arguments: [0, 1000, 65534])
+  func failedLookup(account: Int) throws {
+    let export = try export(
+      "clients: [{host: a, squash: none}, {host: '*', squash: all, anonuid: \(account)}]")
+    #expect((export.options(of: [10, 0, 0, 1]) != nil) == (account == 65534))
+  }
+
   @Test(
     "an invalid option is reported with its key",
     arguments: [
