@@ -113,6 +113,27 @@ import VFS
     #expect(await !admits(1, to: export))
   }
 
+  @Test(
+    "a host that may be in a netgroup gets no laxer entry",
+    arguments: ["a", HostNames.unknownMembers])
+  func uncertainMember(member: String) async throws {
+    service.answers.withLock {
+      $0[.members(of: "nodes")] = [member, "a.other"]
+      $0[.addresses(of: "a")] = []
+    }
+    let export = try export("'@nodes', {host: '*', access: rw}")
+    #expect(await !admits(1, to: export))
+    #expect(await admits(3, to: export))
+    named.names.check(.members(of: "nodes"))
+    #expect(problems.active.map(\.subject) == ["entry @nodes"])
+  }
+
+  @Test("the nested groups that a netgroup file does not define are found")
+  func foreignGroups() {
+    let file = "all (a, , ) near \\\n far # old\nnear all (b,,)(c,,) farther\nother unused\n"
+    #expect(SystemHosts.foreignGroups(in: "all", file: file) == ["far", "farther"])
+  }
+
   @Test("a relayed client has no more rights than its peer")
   func relayed() throws {
     let export = try export("{host: 10.0.0.1, access: rw, squash: none}, 10.0.0.2")

@@ -30,6 +30,9 @@ public final class HostNames: Sendable {
     }
   }
 
+  /// Stands among the members of a netgroup for those of a nested group that is unavailable.
+  static let unknownMembers = "(unknown)"
+
   private let cache: NameCache<Question, Set<String>>
   private let problems: ProblemTracker
 
@@ -77,12 +80,18 @@ public final class HostNames: Sendable {
     }
   }
 
-  /// Keeps the result for a configured name ready, and reports a host that does not exist.
+  /// Keeps the result for a configured name ready, and reports what is missing from it.
   public func check(_ question: Question) {
-    guard ask(question) == .known([]), case .addresses(let name) = question else { return }
+    guard let result = ask(question).value else { return }
+    if case .addresses(let name) = question, result.isEmpty { report(name, "no such host") }
+    if case .members(let group) = question, result.contains(Self.unknownMembers) {
+      report("@" + group, "a netgroup within it is unknown or unavailable")
+    }
+  }
+
+  private func report(_ entry: String, _ detail: String) {
     problems.report(
-      Problem(.hostLookupFailed, subject: "entry \(name)", detail: "no such host"),
-      for: .seconds(15))
+      Problem(.hostLookupFailed, subject: "entry \(entry)", detail: detail), for: .seconds(15))
   }
 
   /// Whether a host name resolves to an address.
@@ -104,8 +113,17 @@ public final class HostNames: Sendable {
         if names.contains(where: members.contains) { return .known(true) }
         // Any domain can have a host of that name, so the short name must resolve to it too.
         let short = names.map { String($0.prefix { $0 != "." }) }.filter(members.contains).min()
-        guard let short else { return .known(false) }
-        return ask(.addresses(of: short)).then { .known($0.contains(address)) }
+        let unlisted: Resolution<Bool> =
+          members.contains(Self.unknownMembers) ? .failed : .known(false)
+        guard let short else { return unlisted }
+        return ask(.addresses(of: short)).then { addresses in
+          guard addresses.isEmpty else {
+            return addresses.contains(address) ? .known(true) : unlisted
+          }
+          // The kernel's server takes the host for a member, and the group may restrict it.
+          report("@" + netgroup, "its member \(short) does not resolve; list the full name")
+          return .failed
+        }
       }
     }
   }

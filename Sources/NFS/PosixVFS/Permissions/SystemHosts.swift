@@ -16,7 +16,13 @@ public enum SystemHosts {
     case .members(let group):
       netgroupLock.withLock { _ in
         // If the service fails meanwhile, the C library skips nested groups without an error.
-        members(of: group).flatMap { $0 == members(of: group) ? $0 : nil }
+        guard let found = members(of: group) else { return nil }
+        let isComplete =
+          sources(of: "netgroup") == ["files"]
+          || foreignGroups(in: group, file: text(of: "/etc/netgroup"))
+            .allSatisfy { members(of: $0)?.isSubset(of: found) == true }
+        guard found == members(of: group) else { return nil }
+        return isComplete ? found : found.union([HostNames.unknownMembers])
       }
     }
   }
@@ -28,7 +34,10 @@ public enum SystemHosts {
     let status = getaddrinfo(name, nil, &hints, &list)
     guard status == 0, let list else {
       let noData: Int32 = -5  // EAI_NODATA
-      return [EAI_NONAME, noData].contains(status) && !hidesFailure(name, type: 1) ? [] : nil
+      let isMissing =
+        [EAI_NONAME, noData].contains(status) && !hidesFailure(name, type: 1)
+        && !moduleFails(name: name)
+      return isMissing ? [] : nil
     }
     defer { freeaddrinfo(list) }
     let found = sequence(first: list.pointee) { $0.ai_next?.pointee }.map { entry in
@@ -59,7 +68,7 @@ public enum SystemHosts {
       let zone = family == AF_INET ? ".in-addr.arpa." : ".ip6.arpa."
       let reverse = labels.reversed().joined(separator: ".") + zone
       return status == 0 && [HOST_NOT_FOUND, NO_DATA].contains(error)
-        && !hidesFailure(reverse, type: 12)
+        && !hidesFailure(reverse, type: 12) && !moduleFails(address: bytes, family: family)
         ? [] : nil
     }
     var names = [name]
@@ -74,7 +83,7 @@ public enum SystemHosts {
     typealias Search =
       @convention(c) (UnsafePointer<CChar>, Int32, Int32, UnsafeMutablePointer<UInt8>, Int32) ->
       Int32
-    guard sources.dropLast().contains("dns") else { return false }
+    guard sources(of: "hosts").dropLast().contains("dns") else { return false }
     // The Glibc module does not include <resolv.h>.
     guard let search = dlsym(nil, "res_search") else { return true }
     var reply = [UInt8](repeating: 0, count: 512)
@@ -82,15 +91,69 @@ public enum SystemHosts {
       || ![HOST_NOT_FOUND, NO_DATA].contains(__h_errno_location().pointee)
   }
 
-  /// The words of the `hosts` line in nsswitch.conf(5).
-  private static var sources: [Substring] {
-    guard let file = fopen("/etc/nsswitch.conf", "re") else { return [] }
-    defer { fclose(file) }
-    var bytes = [UInt8](repeating: 0, count: 65_536)
-    let count = fread(&bytes, 1, 65_536, file)
-    return String(decoding: bytes[..<count], as: UTF8.self).split(separator: "\n")
+  /// Whether another remote source fails for a name or an address that was not found. Only its
+  /// module can tell. Others, such as mDNS, call themselves unavailable for every foreign name.
+  private static func moduleFails(
+    name: String? = nil, address: [UInt8] = [], family: Int32 = AF_INET
+  ) -> Bool {
+    typealias Out = UnsafeMutableRawPointer
+    typealias ByName =
+      @convention(c) (UnsafePointer<CChar>, Int32, Out, Out, Int, Out, Out) -> Int32
+    typealias ByAddress =
+      @convention(c) (UnsafePointer<UInt8>, socklen_t, Int32, Out, Out, Int, Out, Out) -> Int32
+    let listed = sources(of: "hosts")
+    // DNS stands in for a systemd-resolved that is not running.
+    let remote = ["ldap", "nis", "nisplus", "sss"] + (listed.contains("dns") ? [] : ["resolve"])
+    return remote.filter(listed.contains).contains { source in
+      guard let module = dlopen("libnss_\(source).so.2", RTLD_LAZY | RTLD_NODELETE) else {
+        return false
+      }
+      defer { dlclose(module) }
+      let symbol = "_nss_\(source)_gethostby\(name == nil ? "addr" : "name2")_r"
+      guard let function = dlsym(module, symbol) else { return false }
+      var host = hostent()
+      var strings = [UInt8](repeating: 0, count: 4096)
+      var errors: (Int32, Int32) = (0, 0)
+      let notFound: Int32 = 0  // NSS_STATUS_NOTFOUND
+      if let name {
+        return unsafeBitCast(function, to: ByName.self)(
+          name, family, &host, &strings, 4096, &errors.0, &errors.1) != notFound
+      }
+      return unsafeBitCast(function, to: ByAddress.self)(
+        address, socklen_t(address.count), family, &host, &strings, 4096, &errors.0, &errors.1)
+        != notFound
+    }
+  }
+
+  /// The words that follow the name of a database in nsswitch.conf(5).
+  private static func sources(of database: Substring) -> [String] {
+    text(of: "/etc/nsswitch.conf").split(separator: "\n")
       .map { $0.prefix { $0 != "#" }.split { $0.isWhitespace || $0 == ":" } }
-      .last { $0.first == "hosts" } ?? []
+      .last { $0.first == database }?.dropFirst().map(String.init) ?? []
+  }
+
+  private static func text(of path: String) -> String {
+    guard let file = fopen(path, "re") else { return "" }
+    defer { fclose(file) }
+    var bytes: [UInt8] = []
+    while let byte = UInt8(exactly: fgetc(file)) { bytes.append(byte) }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+
+  /// The groups that a netgroup(5) file nests in a group, and leaves to another source to define.
+  static func foreignGroups(in group: String, file: String) -> Set<String> {
+    var nested: [String: [String]] = [:]
+    for line in file.replacing("\\\n", with: " ").split(separator: "\n") {
+      let words = line.prefix { $0 != "#" }.split(separator: ")")
+        .flatMap { $0.prefix { $0 != "(" }.split(whereSeparator: \.isWhitespace) }.map(String.init)
+      if let name = words.first, nested[name] == nil { nested[name] = Array(words.dropFirst()) }
+    }
+    var seen = Set<String>()
+    var queue = nested[group] ?? []
+    while let next = queue.popLast() {
+      if seen.insert(next).inserted { queue += nested[next] ?? [] }
+    }
+    return seen.filter { nested[$0] == nil }
   }
 
   /// innetgr(3) reports a failure as "not a member", so this lists the group instead. A group that
