@@ -199,6 +199,31 @@ def test_the_chart_has_units_and_a_legend(site, page):
     page.open(site.admin["storage"], site.token)
     page.expect("#chart text", "KiB/s")
     assert len(page.texts("#hero .legend span")) == 2
+    page.expect("#spared", " less.")
+
+
+@pytest.mark.quick
+def test_the_savings_are_net_and_outlast_restarts_of_the_peer(programs, tmp_path):
+    with Site(programs, tmp_path) as site:
+        def status(name):
+            return json.loads(site.command(name, "status", "--json").stdout)
+
+        site.start_mds("storage")
+        cache = {"path": f"{tmp_path}/cache", "bytes": "64MiB", "free_space_floor": "1MiB"}
+        read = [programs / "p2pnfs", "bench", "read", site.nfs["storage"], "model"]
+        read += ["--route", "layout", "--size", "1MiB", "--rate", "20", "--seconds", "1"]
+        reads = 0
+        for _ in range(2):
+            site.start("node", role="peer", mds=site.nfs["storage"], cache=cache)
+            wait_until(lambda: run(read, check=False).returncode == 0, "a read from the peer")
+            reads += status("node")["counters"]["reads"]
+            site.processes["node"].terminate()
+            site.processes["node"].wait()
+        wait_until(lambda: status("storage")["spared"]["requests"]["served"] == reads, timeout=30)
+        print(site.command("storage", "status").stdout)
+        spared = status("storage")["spared"]
+        assert spared["bytes"]["served"] == reads << 20
+        assert spared["bytes"]["net"] <= (reads - 1) << 20 and spared["requests"]["net"] < reads
 
 
 def test_a_peer_shows_its_name_and_the_rates_of_its_clients(site, page):
