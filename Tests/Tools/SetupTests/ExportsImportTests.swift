@@ -164,6 +164,13 @@ import Testing
     #expect(found.joined(separator: " ") == expected)
   }
 
+  @Test("a mount has the entries of the nearest crossmnt, also for the outer export's clients")
+  func nearestCrossing() throws {
+    let exports = try convert("/a *(rw,crossmnt)\n/a/b *(crossmnt)", mounts: ["/a/b/c"]).exports
+    let mount = try #require(exports.first { $0.path == "/a/b/c" })
+    #expect(mount.nesting == .innerFirst && !mount.hasWriters)
+  }
+
   @Test("a syntax error stops the import", arguments: ["a *", "\"/a *", "/a *(rw, all_squash)"])
   func syntax(text: String) {
     #expect(throws: SetupError.self) { _ = try convert(text) }

@@ -131,13 +131,13 @@ public struct ExportsImport {
     let mountPoints = Set(host.mountPoints)
     // Clients must not reach these file systems with the options of another export.
     let incomplete = groups.filter { !$1.isComplete && mountPoints.contains($0) }.keys
-    var converted: [String: (entries: [Entry], crossesMounts: Bool)] = [:]
+    var converted: [String: (entries: [Entry], coversMounts: Bool)] = [:]
     var exports: [ServerConfiguration.Export] = []
     for path in mountPoints.union(written.keys).sorted() {
       let above = sequence(first: path) { $0 == "/" || $0 == root ? nil : $0.parentPath }
         .compactMap { converted[$0] }
       let inherited =
-        above.first?.crossesMounts == true
+        above.first?.coversMounts == true
         ? [] : above.map { $0.entries.filter(\.options.crossesMounts) }.first { !$0.isEmpty } ?? []
       let isExcluded = (incomplete + ["/proc", "/sys", "/dev"]).contains(where: path.isWithin)
       let entries = groups[path]?.entries ?? (isExcluded ? [] : inherited)
@@ -157,9 +157,12 @@ public struct ExportsImport {
           add(.note, client: entry, "'crossmnt' covers only the file systems that are mounted now")
         }
       }
+      var coversMounts = crossesMounts
       if let outer = above.first {
         let isMount = mountPoints.contains(path) || mountPoint == path
         export.options.append("nesting: \(isMount ? "inner_first" : "outer_first")")
+        // The outer export's clients pass this one by, but get its entries at the mounts in it.
+        if !isMount { coversMounts = false }
         let hosts = Set(entries.map(\.host))
         if isMount {
           for entry in inherited where hosts.isDisjoint(with: [entry.host, "*"]) {
@@ -173,7 +176,7 @@ public struct ExportsImport {
         }
       }
       if host.settings.managesGroups { export.options.append("manage_gids: true") }
-      converted[path] = (entries, crossesMounts)
+      converted[path] = (entries, coversMounts)
       exports.append(export)
     }
     return exports
