@@ -144,7 +144,7 @@ def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node)
 def test_an_export_at_the_root_is_mounted_from_the_peer_until_the_node_leaves(server, machine):
     server.write("/root/exports", "/srv *(ro,fsid=0)\n/srv/sub/plain *(rw)\n/srv/sub/disk *(rw)\n")
     server.run("""cp /etc/p2pnfs/mds.yml /root; cd /srv/sub; mkdir -m 777 plain disk; touch plain/a
-        mount -t tmpfs tmpfs disk
+        mount -t tmpfs -o mode=777 tmpfs disk
         p2pnfs config import /root/exports --force --output /etc/p2pnfs/mds.yml
         p2pnfs init --metadata""")
     key = server.output("cat /etc/p2pnfs/key")
