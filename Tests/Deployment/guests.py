@@ -17,13 +17,18 @@ import tempfile
 import threading
 from pathlib import Path
 
-from support import Host, Network, argv, debian_root, need_packages, run, wait_until
+from support import REPOSITORY, Host, Network, argv, debian_root, need_packages, run, wait_until
 
 # Adds what the kernel needs and a control channel to the Debian root, and writes a disk image.
 # The channel is a second sshd without a password, which only the private network can reach.
 _MAKE_IMAGE = """
 mkdir upper work root
 mount -t overlay overlay -o "lowerdir=$1,upperdir=upper,workdir=work" root
+if [ -n "$4" ]; then
+  cp -a "$4/boot" root/
+  cp -a "$4/lib/modules" root/usr/lib/
+  chroot root depmod "$2"
+fi
 if [ -e "root/boot/vmlinuz-$2" ]; then
   modules=virtio_blk,virtio_net,crc32c_generic,ext4
   chroot root mktirfs -m no -M no --include-modules=$modules -o /initrd "$2"
@@ -61,7 +66,7 @@ mv image "$3"
 """
 
 
-def _image(root, version):
+def _image(root, version, kernel_root=""):
     """Returns the path of the disk image for a root and a kernel, and builds it if necessary."""
     need_packages("e2fsprogs", "openssh-client")
     image = Path(f"{root}-{version}-{hashlib.sha256(_MAKE_IMAGE.encode()).hexdigest()[:8]}.ext4")
@@ -69,7 +74,8 @@ def _image(root, version):
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not image.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as scratch:
-                run(["unshare", "-m", *argv(_MAKE_IMAGE), "-", root, version, image], cwd=scratch)
+                run(["unshare", "-m", *argv(_MAKE_IMAGE), "-", root, version, image, kernel_root],
+                    cwd=scratch)
     return image
 
 
@@ -172,16 +178,22 @@ class PC(Guest):
     """A machine with Debian's kernel for PCs, which QEMU emulates at about a tenth of the speed.
 
     Unlike User-Mode Linux, that kernel reads with READ_PLUS and has all of nftables.
+    `has_old_kernel` selects Debian 11's Linux 5.10 instead of the suite's kernel.
     """
 
-    def __init__(self, network, name, memory_mib=1024, packages=(), suite="trixie"):
-        self._root = debian_root(suite, ("linux-image-amd64", "tiny-initramfs", *packages))
+    def __init__(self, network, name, memory_mib=1024, packages=(), suite="trixie",
+                 has_old_kernel=False):
+        kernel, self._kernel_root = ["linux-image-amd64"], ""
+        if has_old_kernel:
+            script = "source common.sh; source kernel.sh; old_pc_kernel"
+            kernel, self._kernel_root = [], run(script, cwd=REPOSITORY / "Tools/lib").stdout.strip()
+        self._root = debian_root(suite, (*kernel, "tiny-initramfs", *packages))
         super().__init__(network, name, memory_mib)
 
     def _machine(self, number, memory_mib, parameters):
         need_packages("qemu-system-x86", "qemu-utils")
-        kernel = next(self._root.glob("boot/vmlinuz-*"))
-        image = _image(self._root, kernel.name.removeprefix("vmlinuz-"))
+        kernel = next(Path(self._kernel_root or self._root).glob("boot/vmlinuz-*"))
+        image = _image(self._root, kernel.name.removeprefix("vmlinuz-"), self._kernel_root)
         run(f"qemu-img create -f qcow2 -F raw -b {image} disk", cwd=self._directory)
         parameters += "root=/dev/vda console=ttyS0 panic=-1 mitigations=off no_timer_check".split()
         return f"""
