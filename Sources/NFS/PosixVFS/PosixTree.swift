@@ -156,7 +156,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let generations = try ExportGenerations(store: store, logger: logger)
     let fileSystemGenerations = try FileSystemGenerations(
       store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
-      logger: logger)
+      isTrial: options.isTrial, logger: logger)
     remoteLocks = try RemoteLocks(store: store, problems: problems)
     let table = try ExportTable(definitions) { definition throws(PosixTreeError) in
       if !store.isShared, let reason = obstacles[definition.exportID] {

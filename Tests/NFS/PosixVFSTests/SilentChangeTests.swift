@@ -128,6 +128,16 @@ import Testing
     }
   }
 
+  @Test("a restart of a trial ends the versions that it has shared")
+  func restartedTrial() throws {
+    let fixture = try TreeFixture(on: .local)
+    try fixture.file("export/f", "old")
+    var options = PosixTree.Options()
+    options.isTrial = true
+    let shared = try share(in: fixture.tree(nil, options))
+    #expect(try change(in: fixture.tree(nil, options)) > shared)
+  }
+
   @Test("the watch on a file ends with the file", .needs(.tmpfs))
   func removed() throws {
     let fixture = try TreeFixture(on: .tmpfs)

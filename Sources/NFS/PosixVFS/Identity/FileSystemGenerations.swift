@@ -124,6 +124,7 @@ final class FileSystemGenerations: Sendable {
   static let document = "generations.json"
   private let store: any StateStore
   private let bootID: String?
+  private let isTrial: Bool
   private let logger: Logger
   private let started = FileSystemGenerations.now
   /// Held while the document is written, which is rare and never happens on an event loop.
@@ -135,12 +136,13 @@ final class FileSystemGenerations: Sendable {
   ///   - inherited: the result of `ExportPortability.verify`.
   init(
     store: any StateStore, bootID: String?, isFirstRun: Bool, inherited: [UInt32: UInt64],
-    logger: Logger
+    isTrial: Bool, logger: Logger
   ) throws(PosixTreeError) {
     let found = try store.readJSON(Stored.self, from: Self.document)
     let stored = found?.version == 1 ? found : nil
     self.store = store
     self.bootID = bootID
+    self.isTrial = isTrial
     self.logger = logger
     if stored == nil, !isFirstRun {
       logger.warning(
@@ -173,7 +175,7 @@ final class FileSystemGenerations: Sendable {
         generation = shared
       } else {
         let record = Self.record(for: evidence, inherited: inherited, in: state.stored)
-        let ended = state.ended[record.number] ?? Self.resume(record.ended, on: probe.type)
+        let ended = state.ended[record.number] ?? resume(record.ended, on: probe.type)
         state.ended[record.number] = ended
         generation = FileSystemGeneration(
           number: record.number, offset: max(record.number, notBefore),
@@ -195,15 +197,14 @@ final class FileSystemGenerations: Sendable {
     }
   }
 
-  /// Returns the ended versions that a previous run has stored. On tmpfs, all versions that it
-  /// shared end too, because their watches have ended.
-  private static func resume(_ stored: EndedVersions.Table?, on type: FileSystemType)
-    -> EndedVersions
-  {
+  /// Returns the ended versions that a previous run has stored. On tmpfs and in a trial, all
+  /// versions that it shared end too, because they have no watches.
+  private func resume(_ stored: EndedVersions.Table?, on type: FileSystemType) -> EndedVersions {
     var table = stored ?? EndedVersions.Table()
-    let wasWatched = type.isInMemory && table.isShared
-    if wasWatched { table.end(0...(.max)) }
-    return EndedVersions(table, isStored: !wasWatched)
+    let lacksWatches = (type.isInMemory || isTrial) && table.isShared
+    // A file with an ended version is read from its disk again, so spare the later ones.
+    if lacksWatches { table.end(0...(type.isInMemory ? .max : HostClock.change())) }
+    return EndedVersions(table, isStored: !lacksWatches)
   }
 
   /// The number of entries in all ``EndedVersions`` at the last attempt to store them.

@@ -72,7 +72,8 @@ public final class SilentChanges: Sendable {
       try protect(local: file, status)
     }
     let count = ended.count(of: status)
-    if count > 0 || mount.type.isInMemory, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
+    let isWatched = mount.type.isInMemory || closes.replacesLeases
+    if count > 0 || isWatched, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
     let mayHaveLostPages = ended.table.mayHaveLostPages(status)
     guard count > 0 || mayHaveLostPages else { return }
     // The cached pages may differ from what the disk or the filer has.
