@@ -144,6 +144,14 @@ import VFS
     }
   }
 
+  @Test("a relayed client does not gain its peer's anonymous account", arguments: [1000, 65534])
+  func relayedAccount(uid: Int) throws {
+    let export = try export("10.0.0.1, {host: 10.0.0.2, squash: all, anonuid: \(uid)}")
+    var caller = root(1)
+    caller.relay = Caller.Relay(member: MemberID(1), address: root(2).address)
+    #expect(export.admits(caller) == (uid == 65534))
+  }
+
   @Test("flavors, ports and options are those of the caller's entry and flavor")
   func flavors() throws {
     let export = try export(

@@ -98,7 +98,11 @@ public struct ExportDefinition: Sendable {
     else { return nil }
     if limit.access == .readOnly { rule.access = .readOnly }
     if rule.mapsUsers(within: limit) { return rule }
-    guard limit.mapsUsers(within: rule) else { return nil }
+    // The client's users must not gain the account to which the peer's entry maps everyone.
+    var nobody = ClientOptions()
+    nobody.squash = .all
+    guard limit.mapsUsers(within: rule), limit.squash != .all || limit.mapsUsers(like: nobody)
+    else { return nil }
     rule.squash = limit.squash
     rule.anonymousUID = limit.anonymousUID
     rule.anonymousGID = limit.anonymousGID
