@@ -175,6 +175,18 @@ import VFS
     #expect(export.peerPrefixBits(root(3).address) >= 32)
   }
 
+  @Test("a peer's options for Kerberos entitle it to no file that is read with AUTH_SYS")
+  func trustByFlavor() throws {
+    let tree = try fixture.tree([
+      export("10.0.0.1, {host: '*', sec: krb5}, {host: '*', squash: all}")
+    ])
+    let file = try tree.walk("e/secret", for: root(1))
+    let trusted = [1, 2].map {
+      ServeRules(tree).peersTrusted(with: file, readBy: root($0).address)?(root(3).address)
+    }
+    #expect(trusted == [false, true])
+  }
+
   @Test("a private file goes to no peer that is squashed more than its reader")
   func trustedPeers() throws {
     let tree = try fixture.tree([

@@ -191,7 +191,12 @@ extension ServeRules: ServePolicy {
     let reader = object.clientOptions(at: client)
     return { address in
       let peer = object.clientOptions(at: address)
-      return !reader.isEmpty && reader.allSatisfy { peer.contains(where: $0.mapsUsers(within:)) }
+      // A peer's options for Kerberos do not let its host act as a user without a ticket.
+      let stated = peer.filter { $0.flavors.contains(.sys) }
+      return !reader.isEmpty
+        && reader.allSatisfy {
+          ($0.flavors.contains(.sys) ? stated : peer).contains(where: $0.mapsUsers(within:))
+        }
     }
   }
 
