@@ -51,6 +51,15 @@ def test_the_server_returns_after_a_restart_with_another_mistake(server, mistake
     repair(server, "restart")
 
 
+def test_a_narrower_range_holds_although_the_start_fails_for_another_reason(server):
+    server.run(f"""sed -i s,0/24,0/25, {FILE}; cp {FILE} /root/narrow.yml
+        echo 'listen: 192.0.2.1:2049' >>{FILE}; systemctl restart p2pnfs-mds""", check=False)
+    wait_until(lambda: server.succeeds("p2pnfs config diff /root/narrow.yml"), "the range",
+               timeout=60)
+    assert is_rejected(server)
+    repair(server, "restart")
+
+
 def test_a_server_that_was_to_enter_an_election_does_not_serve_alone(server):
     assert not server.succeeds(f"echo 'failover: typo' >>{FILE}; systemctl restart p2pnfs-mds")
     repair(server, "restart")

@@ -60,6 +60,16 @@ struct Reload: Sendable {
     }
   }
 
+  /// Reloads an MDS that has had to start with earlier exports, which may admit more. The failure
+  /// may have had another cause. A standby could not verify the current ones.
+  func retryExports() {
+    guard LastConfiguration.problem != nil, case .mds(let last) = settings.settings,
+      last.failover == nil, case .mds(let next) = try? NodeSettings.load(file: file),
+      next.isTrial == last.isTrial, next.exports != last.exports
+    else { return }
+    kill(getpid(), SIGHUP)
+  }
+
   private func apply() throws {
     let text = try LastConfiguration.text(of: file)
     let current = try NodeSettings.read(text, file: file)
