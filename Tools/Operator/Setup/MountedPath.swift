@@ -23,7 +23,7 @@ public struct MountedPath {
   public init?(_ path: String) {
     let start = path.hasPrefix("/") ? "" : FileManager.default.currentDirectoryPath
     let names = (start + "/" + path).split(separator: "/")
-    // Root is usually squashed, so the server resolves the part that this process may not.
+    // Root is usually squashed, so the server resolves the names that this process cannot open.
     for count in (0...names.count).reversed() {
       let known = "/" + names[..<count].joined(separator: "/")
       // Only O_DIRECTORY crosses a referral or an automount point at the end of the path.
@@ -69,7 +69,10 @@ public struct MountedPath {
         reply = try await Prober(group: MultiThreadedEventLoopGroup.singleton)
           .explain(question, as: ids, at: HostPort(host: server.host, port: server.port))
       } catch {
-        failure = "\(server) does not reply as an MDS that admits this host (\(error))"
+        failure =
+          await ServerKind(at: server) == .other
+          ? "\(server) is not a p2pnfs metadata server, so no peer serves \(directory)"
+          : "\(server) does not reply as an MDS that admits this host (\(error))"
         continue
       }
       switch reply {
