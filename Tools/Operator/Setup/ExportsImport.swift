@@ -161,7 +161,7 @@ public struct ExportsImport {
       if let outer = above.first {
         let isMount = mountPoints.contains(path) || mountPoint == path
         export.options.append("nesting: \(isMount ? "inner_first" : "outer_first")")
-        // The outer export's clients pass this one by, but get its entries at the mounts in it.
+        // For the outer export's clients, these entries apply only to the mounts below this path.
         if !isMount { coversMounts = false }
         let hosts = Set(entries.map(\.host))
         if isMount {
@@ -171,8 +171,8 @@ public struct ExportsImport {
         } else if export.clients != outer.entries.flatMap(\.clients) {
           add(
             .note, export: first,
-            "clients of \(outer.entries[0].path) keep its options here, as with the kernel's "
-              + "NFSv4; set 'nesting: inner_first' to apply this line to them")
+            "like the kernel's NFSv4 server, p2pnfs ignores this line for clients of "
+              + "\(outer.entries[0].path); set 'nesting: inner_first' in mds.yml to apply it")
         }
       }
       if host.settings.managesGroups { export.options.append("manage_gids: true") }
