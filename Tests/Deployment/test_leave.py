@@ -154,6 +154,9 @@ def test_an_export_at_the_root_is_mounted_from_the_peer_until_the_node_leaves(se
     machine.run("umount /home; mount /home; grep '^127.80.* /home ' /proc/mounts")
     machine.run("cat /home/file /home/sub/plain/a >/home/sub/disk/copy")
     assert not machine.succeeds("touch /home/sub/plain/b")
+    machine.run(join.replace("/ --mount /home", "/sub/plain --mount /mnt/plain"))
+    machine.run("""grep '^127.80.* /mnt/plain ' /proc/mounts; p2pnfs why /mnt/plain/a
+        umount /mnt/plain; sed -i '\\| /mnt/plain |d' /etc/fstab; rmdir /mnt/plain""")
     machine.run("p2pnfs leave --keep-mounts; cmp /home/file /home/sub/disk/copy")
     sources = machine.output("findmnt -no SOURCE /home; findmnt --fstab -no SOURCE /home")
     assert sources.split() == [f"{server.address}:/"] * 2

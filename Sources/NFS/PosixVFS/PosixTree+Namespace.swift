@@ -258,9 +258,15 @@ extension PosixTree {
     return (value, access, isReachable && isReadable)
   }
 
-  /// Returns the exports that admit an address.
+  /// Returns the exports that admit an address, except those that an enclosing one hides from it.
   public func exports(for address: HostAddress) -> [ExportDefinition] {
-    registry.definitions.filter { $0.isClientAllowed(address) }
+    let admitting = registry.definitions.filter { $0.isClientAllowed(address) }
+    let paths = Set(admitting.map { $0.pseudo.split(separator: "/")[...] })
+    return admitting.filter { export in
+      let names = export.pseudo.split(separator: "/")
+      return export.nesting != .outerFirst
+        || !names.indices.contains { paths.contains(names[..<$0]) }
+    }
   }
 
   /// Whether other exports are nested in a directory, so that its listing depends on the caller.

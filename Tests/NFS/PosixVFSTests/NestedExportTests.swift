@@ -41,6 +41,8 @@ import VFS
       let above = try tree.walk("data/p", for: host(number))
       let found = try? tree.walk("data/p/a", for: host(number))
       #expect(found.map { $0.exportID == outer ? "outer" : "inner" } ?? "none" == export)
+      let listed = tree.exports(for: host(number).address).map(\.pseudo)
+      #expect(listed.contains("/data/p/a") == (export == "inner"))
       let names = (found == nil ? [] : ["a"]) + (number == 3 ? [] : ["b"])
       #expect(try tree.names(above, for: host(number)).sorted() == names)
       #expect(tree.containsExports(above))

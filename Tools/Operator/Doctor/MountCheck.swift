@@ -88,13 +88,11 @@ public enum MountCheck {
       $0.servesMetadata && parts.starts(with: $0.path.split(separator: "/"))
     }
     guard let export, !mount.usesKerberos else { return nil }
-    let mayBeInRoot = status.exports?.contains { $0.path == "/" } == true
     return Finding(
       .advice, "\(mount.name) sends all lookups and opens to the metadata server, not to a peer",
       remedy: export.path == "/"
         ? "mount it with 'p2pnfs join --mount', because Linux follows no referral at the root"
-        : "start this node's peer, then unmount and mount again"
-          + (mayBeInRoot ? "; its export must not have 'nesting: outer_first'" : ""))
+        : "start this node's peer, then unmount and mount again")
   }
 
   /// The server lists a wrong key for some minutes after it was corrected. That is no fault here,
