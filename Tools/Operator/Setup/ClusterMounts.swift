@@ -63,6 +63,11 @@ public struct ClusterMounts: Sendable {
   /// the other methods, it contacts the servers, with time limits.
   public func withoutOtherServers() async -> ClusterMounts {
     var result = self
+    // A node that has joined a trial keeps its port after the MDS has taken over the usual one.
+    for server in Set(servers) where server.port == Trial.port {
+      let usual = Endpoint(host: server.host, port: 2049)
+      if await ServerKind(at: usual) == .mds { result.servers.append(usual) }
+    }
     guard !devices.isEmpty else { return result }
     for server in Set(servers) where await ServerKind(at: server) == .other {
       result.servers.removeAll { $0 == server }
