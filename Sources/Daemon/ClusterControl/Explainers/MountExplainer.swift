@@ -134,6 +134,12 @@ struct MountExplainer {
     else {
       return "a new mount stays at the MDS: " + obstacle(toReferring: client, for: object)
     }
+    let exports = service.operations.fileSystem.exports(for: client.host)
+    if exports.contains(where: { $0.pseudo == "/" }),
+      !exports.contains(where: { $0.exportID == object.exportID && $0.pseudo != "/" })
+    {
+      return "no mount in the export at / is referred to a peer; use 'p2pnfs join --mount'"
+    }
     return "a new mount is referred to \(address), which then serves names, attributes and data"
   }
 
