@@ -116,6 +116,7 @@ def test_mounts_keep_working_when_metadata_is_switched_off(hosts):
     assert sums(node, "/data") == sums(server, "/srv/data")
     node.run("umount /data /mnt/p2pnfs; mount -a")
     assert node.output("findmnt -no SOURCE /data").startswith(server.address)
+    assert "/data" in node.output("p2pnfs mounts", check=False)
     server.run("p2pnfs init --metadata")
 
 
