@@ -170,7 +170,9 @@ extension ProcessTests {
         let before = try await expiry(of: daemon)
         try cluster.write("garbage", to: "\(cluster.directory)/\(target.rawValue).crt")
         daemon.reload()
-        try await eventually("the reload fails") { daemon.logCount("in PEM format") == 1 }
+        try await eventually("the reload fails, and that is a problem") {
+          daemon.logCount("in PEM format") == 2 && daemon.logCount("configuration_rejected") == 1
+        }
         #expect(try await accepts(daemon, old.credentials(name: "a"), cluster))
         try provision(target, cluster, new, lifetime: .seconds(200_000))
         daemon.reload()
