@@ -83,8 +83,11 @@ def test_a_failed_mount_leaves_no_entry_in_fstab(hosts):
 
 def test_join_succeeds_directly_after_an_attempt_with_a_wrong_key(hosts):
     server, node, _ = hosts
+    # Doctor shows the server's notices only for a mount of the server itself.
+    node.run(f"mount -t nfs4 {server.address}:/.direct/srv/data /media")
     assert not node.succeeds(f"p2pnfs key new | p2pnfs join {server.address} --key-file -")
     assert "recently refused" in node.output(join_command(server.output("p2pnfs init")))
+    node.run("umount /media")
 
 
 def test_the_peer_and_the_mount_return_after_a_reboot(hosts):
