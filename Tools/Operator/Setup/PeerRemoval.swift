@@ -154,7 +154,10 @@ public struct PeerRemoval: Sendable {
         }
         return listed
       }
-      if let parent, mounts.contains(parent) {
+      // The kernel's own submounts have no more restrictions than their parents.
+      if let parent, mounts.contains(parent),
+        Self.restrictions.filter(mount.entry.has).allSatisfy(parent.has)
+      {
         let below = mount.entry.directory.dropFirst(parent.directory.count)
         if (parent.export + below).normalizedPath == mount.entry.export { return nil }
       }
