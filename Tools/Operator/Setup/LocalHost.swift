@@ -68,6 +68,8 @@ enum LocalHost {
     if path.hasPrefix("/") { try makeDirectory(path.parentPath) }
     var line = "Wrote \(path)"
     if let previous, keepsBackup {
+      // That copy may be the only one with an administrator's edits. Old keys are not collected.
+      if path.hasPrefix("/etc/"), path.hasSuffix(".yml") { try backUp(path + ".bak") }
       try PrivateFile.write(previous, to: path + ".bak")
       line += " (the previous version is in \(path).bak)"
     } else if let copy = try backUp(path) {
