@@ -81,6 +81,11 @@ enum LocalHost {
     return true
   }
 
+  /// Whether the kernel's NFS server has a port.
+  static func kernelServerListens(on port: Int) -> Bool {
+    ((try? PrivateFile.read("/proc/fs/nfsd/portlist")) ?? "").contains(" \(port)\n")
+  }
+
   /// Copies a file to `NAME.NUMBER` in `directory`, which keeps its first and its latest copies.
   /// - Returns: the path of the copy; nil if the file does not exist.
   @discardableResult

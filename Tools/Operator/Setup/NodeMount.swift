@@ -81,8 +81,7 @@ struct NodeMount {
   /// Waits briefly for the port, which a peer opens when it learns of `serve.metadata`.
   private static func acceptsMounts(_ peer: Endpoint) async throws -> Bool {
     // The node's own NFS server may have that port, and would reply too.
-    let kernelPorts = (try? PrivateFile.read("/proc/fs/nfsd/portlist")) ?? ""
-    guard !kernelPorts.contains(" 2049\n") else { return false }
+    guard !LocalHost.kernelServerListens(on: 2049) else { return false }
     let prober = Prober(group: MultiThreadedEventLoopGroup.singleton)
     for _ in 0..<25 {
       if (try? await prober.ping(HostPort(host: peer.host, port: peer.port))) != nil { return true }

@@ -335,9 +335,8 @@ public struct ServerSetup {
         .bind(host: server.listen.host, port: port).get()
       try await listener.close()
     } catch let error as IOError where error.errnoCode == EADDRINUSE {
-      let kernelPorts = (try? PrivateFile.read("/proc/fs/nfsd/portlist")) ?? ""
       let cause =
-        kernelPorts.contains(" \(port)\n")
+        LocalHost.kernelServerListens(on: port)
         ? "the kernel's NFS server is using port \(port). To replace it, run 'p2pnfs init' "
           + "without arguments and then with --take-over, or 'systemctl disable --now nfs-server'."
         : "another program is using port \(port); 'ss -ltnp sport = :\(port)' names it."
