@@ -17,21 +17,33 @@ public final class Load {
   ///   - sessions: the sessions to use, each with up to the plan's number of slots.
   ///   - copy: a local copy of the file that is read.
   ///   - opener: the session that opened the file, if it is not one of `sessions`.
-  public init(
+  public convenience init(
     _ plan: LoadPlan, over sessions: [PlainSession], copy: FileCopy? = nil,
     opener: PlainSession? = nil
+  ) {
+    self.init(plan, sockets: sessions.map { ($0, [$0.channel.socket]) }, copy: copy, opener: opener)
+  }
+
+  /// - Parameter sockets: the connections of each session, which get equal shares of its slots.
+  init(
+    _ plan: LoadPlan, sockets: [(PlainSession, [PlainSocket])], copy: FileCopy?,
+    opener: PlainSession?
   ) {
     self.plan = plan
     self.copy = copy
     self.opener = opener
     var firstTurn = 0
-    connections = sessions.map { session in
-      let slotCount = min(plan.slotCount, session.slotCount, LoadConnection.slotLimit)
-      defer { firstTurn += slotCount }
-      return LoadConnection(
-        socket: session.channel.socket, sessionid: session.raw.id, slotCount: slotCount,
-        sequenceid: session.raw.slots[0], firstTurn: firstTurn,
-        recordBytes: Self.longestRecord(of: plan), kerberos: session.channel.kerberos)
+    connections = sockets.flatMap { session, sockets in
+      let share = max(1, session.slotCount / sockets.count)
+      let slotCount = min(plan.slotCount, share, LoadConnection.slotLimit)
+      return sockets.enumerated().map { index, socket in
+        defer { firstTurn += slotCount }
+        return LoadConnection(
+          socket: socket, sessionid: session.raw.id,
+          slotids: index * slotCount..<(index + 1) * slotCount, sequenceid: session.raw.slots[0],
+          firstTurn: firstTurn, recordBytes: Self.longestRecord(of: plan),
+          kerberos: session.channel.kerberos)
+      }
     }
   }
 

@@ -14,7 +14,7 @@ final class LoadConnection {
     var step = 0
     /// When the turn was due, in nanoseconds.
     var due: UInt64 = 0
-    /// The offset of the last READ sent.
+    /// The offset of the last READ or WRITE sent.
     var offset = 0
     /// The stateid from the turn's last reply, in wire byte order.
     var stateid: (UInt64, UInt64) = (0, 0)
@@ -29,6 +29,8 @@ final class LoadConnection {
 
   let socket: PlainSocket
   let sessionid: Sessionid4
+  /// The session's slots that this connection uses.
+  private let slotids: Range<Int>
   var slots: [Slot]
   var free: [Int]
   /// The position of the next sequential READ.
@@ -57,14 +59,17 @@ final class LoadConnection {
   ///   - firstTurn: the turn that the first slot starts with.
   ///   - recordBytes: the size of the longest request.
   init(
-    socket: PlainSocket, sessionid: Sessionid4, slotCount: Int, sequenceid: UInt32, firstTurn: Int,
+    socket: PlainSocket, sessionid: Sessionid4, slotids: Range<Int>, sequenceid: UInt32,
+    firstTurn: Int,
     recordBytes: Int, kerberos: GSSClient? = nil
   ) {
     self.socket = socket
     self.kerberos = kerberos
     self.sessionid = sessionid
+    self.slotids = slotids
+    let slotCount = slotids.count
     slots = (0..<slotCount).map {
-      Slot(sequenceid: $0 == 0 ? sequenceid : 0, turn: firstTurn + $0)
+      Slot(sequenceid: slotids.lowerBound + $0 == 0 ? sequenceid : 0, turn: firstTurn + $0)
     }
     free = Array((0..<slotCount).reversed())
     // Each slot has at most one request in flight.
@@ -93,20 +98,20 @@ final class LoadConnection {
     }
     outputEnd += step.record.count
     slots[index].sequenceid &+= 1
-    let slotid = UInt32(truncatingIfNeeded: index)
-    put(slots[index].sequenceid << 8 | slotid, at: record + 4)
+    let slotid = UInt32(truncatingIfNeeded: slotids.lowerBound + index)
+    put(slots[index].sequenceid << 8 | UInt32(truncatingIfNeeded: index), at: record + 4)
     let session = record + step.sessionOffset
     session.storeBytes(of: sessionid.high.bigEndian, as: UInt64.self)
     (session + 8).storeBytes(of: sessionid.low.bigEndian, as: UInt64.self)
     put(slots[index].sequenceid, at: session + 16)
     put(slotid, at: session + 20)
-    put(UInt32(truncatingIfNeeded: slots.count - 1), at: session + 24)
+    put(UInt32(truncatingIfNeeded: slotids.upperBound - 1), at: session + 24)
     if let offset = step.stateidOffset {
       (record + offset).storeBytes(of: slots[index].stateid.0, as: UInt64.self)
       (record + offset + 8).storeBytes(of: slots[index].stateid.1, as: UInt64.self)
     }
-    if step.readBytes != nil {
-      (record + step.record.count - 12).storeBytes(
+    if let offset = step.positionOffset {
+      (record + offset).storeBytes(
         of: UInt64(slots[index].offset).bigEndian, as: UInt64.self)
     }
     guard let kerberos else { return }

@@ -124,6 +124,20 @@ final class LoadLoop {
 
   /// Starts the turns that are due.
   private func begin(at now: UInt64) throws {
+    if let window = plan.window {
+      while !isOver(at: now), begunCount - allTurnCount < window,
+        let connection = connectionWithCapacity(), let slot = connection.free.popLast()
+      {
+        let (position, file) = begunCount.quotientAndRemainder(dividingBy: plan.turns.count)
+        let step = plan.turns[file][0]
+        connection.slots[slot].turn = file
+        connection.slots[slot].offset = position * (step.readBytes ?? step.writeBytes ?? 0)
+        connection.slots[slot].due = now
+        begunCount += 1
+        try send(slot, of: connection)
+      }
+      return
+    }
     guard plan.rate != nil else {
       for connection in connections {
         while !isOver(at: now), let slot = connection.free.popLast() {
@@ -161,7 +175,7 @@ final class LoadLoop {
   private func send(_ slot: Int, of connection: LoadConnection) throws {
     let turn = connection.slots[slot].turn % plan.turns.count
     let step = plan.turns[turn][connection.slots[slot].step]
-    if let readBytes = step.readBytes {
+    if let readBytes = step.readBytes, plan.window == nil {
       connection.slots[slot].offset = nextOffset(readBytes, connection)
     }
     try connection.append(step, slot: slot)
@@ -201,8 +215,9 @@ final class LoadLoop {
         continue
       }
       if let readBytes = step.readBytes, !connection.isOpaque || reply.count < readBytes {
+        let start = plan.window == nil ? 0 : connection.slots[slot].turn * plan.fileBytes
         try check(
-          reply, readBytes, at: connection.slots[slot].offset, isWhole: connection.isWhole)
+          reply, readBytes, at: start + connection.slots[slot].offset, isWhole: connection.isWhole)
       }
       if let offset = step.replyStateidOffset, reply.count >= offset + 16 {
         connection.slots[slot].stateid = (
@@ -222,12 +237,13 @@ final class LoadLoop {
         byteCount += step.readBytes ?? 0
         latencies.record(now &- connection.slots[slot].due)
       }
-      if !isOver(at: now), plan.rate == nil {
+      if !isOver(at: now), plan.rate == nil, plan.window == nil {
         try begin(slot, of: connection, due: now)
       } else {
         connection.free.append(slot)
       }
     }
+    if plan.window != nil { try begin(at: now) }
   }
 
   private func refused(_ code: UInt32, _ slot: Int, _ connection: LoadConnection) throws {

@@ -17,6 +17,12 @@ public struct LoadStep: Sendable {
   let sessionOffset: Int
   /// The count of the READ, which is the last operation, or nil if there is no READ.
   var readBytes: Int?
+  /// The size of the WRITE, which is the last operation, or nil if there is no WRITE.
+  var writeBytes: Int?
+  /// The offset in the request of the position in the file that is read or written.
+  var positionOffset: Int? {
+    readBytes != nil ? record.count - 12 : writeBytes.map { record.count - $0 - 16 }
+  }
   /// The offset in the reply of a stateid that the turn's next step needs.
   var replyStateidOffset: Int?
   /// The offset in the request at which to insert the stateid from the previous reply.
@@ -79,4 +85,7 @@ public struct LoadPlan: Sendable {
   public var turnLimit = Int.max
   /// One in this many replies is compared in full with the local copy.
   public var checkInterval = 16
+  /// In a ``TransferLoad``, the number of requests in flight on all connections together. Each turn
+  /// then stands for one file.
+  var window: Int?
 }

@@ -61,6 +61,13 @@ public final class PlainSession: BlockingClient {
     try path.split(separator: "/").reduce(lookup("", in: nil)) { try lookup(String($1), in: $0) }
   }
 
+  /// Returns the last name of a path, and the filehandle of its directory.
+  func parent(of path: String) throws -> (name: String, directory: NfsFh4) {
+    let names = path.split(separator: "/").map(String.init)
+    guard let name = names.last else { throw ClientError.unusable("the path has no file name") }
+    return (name, try lookup(names.dropLast().joined(separator: "/")))
+  }
+
   /// Opens a file for reading.
   /// - Throws: `ClientError` if the server refuses the open, or a socket error.
   public func open(_ name: String, in directory: NfsFh4) throws -> OpenFile {

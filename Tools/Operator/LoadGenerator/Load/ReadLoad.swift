@@ -44,10 +44,8 @@ public struct ReadLoad: Sendable {
   ) throws -> Load {
     let client = PlainClient(server, as: identity)
     let opener = try client.session(slotCount: 1)
-    let names = path.split(separator: "/").map(String.init)
-    guard let name = names.last else { throw ClientError.unusable("the path has no file name") }
-    let directory = try opener.lookup(names.dropLast().joined(separator: "/"))
-    let file = try opener.open(name, in: directory)
+    let source = try ReadSource(path, route: route, client: client, opener: opener)
+    let file = source.file
     guard file.size >= readBytes else {
       throw ClientError.unusable("\(path) has \(file.size) bytes, fewer than one READ")
     }
@@ -55,48 +53,60 @@ public struct ReadLoad: Sendable {
       throw ClientError.unusable(
         "the copy has \(copy.bytes.count) bytes, and \(path) has \(file.size): another file?")
     }
-    var reader = client
-    var handle = file.handle
-    if route == .layout {
-      let location: (server: ServerAddress, handle: NfsFh4)
-      do {
-        location = try opener.layout(of: file)
-      } catch ClientError.status(.NFS4ERR_BADLAYOUT, _) {
-        // An idle MDS serves a large file itself until a second client wants it.
-        var other = identity
-        other.owner.ownerid += " (second)".utf8
-        defer { try? PlainClient.forget(other, at: server) }
-        let session = try PlainClient(server, as: other).session(slotCount: 1)
-        _ = try session.layout(of: session.open(name, in: directory))
-        location = try opener.layout(of: file)
-      }
-      reader = PlainClient(location.server, as: identity, role: .data)
-      handle = location.handle
-    }
     let sessions = try (0..<connectionCount).map { _ in
-      try reader.session(slotCount: slotCount)
+      try source.reader.session(slotCount: slotCount)
     }
-    let plan = plan(identity, handle, file.stateid, fileBytes: Int(clamping: file.size))
+    var plan = LoadPlan(
+      turns: [[source.step(readBytes: readBytes)]], slotCount: slotCount, seconds: seconds)
+    plan.access = access
+    plan.fileBytes = Int(clamping: file.size)
     let load = Load(plan, over: sessions, copy: copy, opener: opener)
-    if route == .layout { load.dataServer = reader.server }
+    if route == .layout { load.dataServer = source.reader.server }
     return load
   }
+}
 
-  private func plan(
-    _ identity: ClientIdentity, _ handle: NfsFh4, _ stateid: Stateid4, fileBytes: Int
-  ) -> LoadPlan {
-    var step = LoadStep(identity: identity) { builder in
+/// An open file, and where its READs go.
+struct ReadSource {
+  let file: PlainSession.OpenFile
+  let reader: PlainClient
+  private let handle: NfsFh4
+
+  /// - Parameter opener: a session of `client`.
+  init(_ path: String, route: ReadLoad.Route, client: PlainClient, opener: PlainSession) throws {
+    let (name, directory) = try opener.parent(of: path)
+    file = try opener.open(name, in: directory)
+    guard route == .layout else {
+      reader = client
+      handle = file.handle
+      return
+    }
+    let location: (server: ServerAddress, handle: NfsFh4)
+    do {
+      location = try opener.layout(of: file)
+    } catch ClientError.status(.NFS4ERR_BADLAYOUT, _) {
+      // An idle MDS serves a large file itself until a second client wants it.
+      var other = client.identity
+      other.owner.ownerid += " (second)".utf8
+      defer { try? PlainClient.forget(other, at: client.server) }
+      let session = try PlainClient(client.server, as: other).session(slotCount: 1)
+      _ = try session.layout(of: session.open(name, in: directory))
+      location = try opener.layout(of: file)
+    }
+    reader = PlainClient(location.server, as: client.identity, role: .data)
+    handle = location.handle
+  }
+
+  func step(readBytes: Int) -> LoadStep {
+    var step = LoadStep(identity: reader.identity) { builder in
       builder.append(PUTFH.self, PUTFH4args(object: handle))
       builder.append(
         READ.self,
         READ4args(
-          stateid: Stateid4(seqid: 0, other: stateid.other), offset: 0,
+          stateid: Stateid4(seqid: 0, other: file.stateid.other), offset: 0,
           count: UInt32(clamping: readBytes)))
     }
     step.readBytes = readBytes
-    var plan = LoadPlan(turns: [[step]], slotCount: slotCount, seconds: seconds)
-    plan.access = access
-    plan.fileBytes = fileBytes
-    return plan
+    return step
   }
 }
