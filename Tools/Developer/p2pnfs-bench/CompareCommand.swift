@@ -14,8 +14,9 @@ struct CompareCommand: AsyncParsableCommand {
       Starts a metadata server, a peer and nfs-ganesha, which run on one network node and serve \
       the same files. Each result is the median of several rounds in which the servers take turns.
 
-      The key "paths" selects a file that is read once straight from the MDS, through cold peers \
-      and from a peer's disk.
+      The keys \(DataPath.allCases.map(\.key).joined(separator: ", ")) move data once through new \
+      daemons. They also report the serial time: the CPU time per GiB of the busiest thread, queue \
+      or lock, which limits the rate on a machine with idle cores.
       """)
 
   @Option(help: "Run only benchmarks whose key has this prefix. May be repeated.")
@@ -30,14 +31,20 @@ struct CompareCommand: AsyncParsableCommand {
   @Option(help: "Size of the file that is read, in MiB.")
   var megabytes = 64
 
-  @Option(help: "Size of the file for paths, in MiB.")
+  @Option(help: "Size of the data for each path, in MiB: a multiple of 32.")
   var pathMegabytes = 1024
 
   @Flag(help: "For paths, mount the peers instead of using layouts.")
   var mount = false
 
-  @Option(help: "For paths, the number of threads of this build's peers. (default: one per CPU)")
-  var threads: Int?
+  @Option(help: "For paths, the number of CPUs that the daemons see, with 4 GiB of RAM for each.")
+  var cores = 64
+
+  @Option(help: "For paths, the number of connections of a client, as with nconnect.")
+  var connections = 8
+
+  @Option(help: "The same for the other build. (default: --connections)")
+  var otherConnections: Int?
 
   @Option(help: "The p2pnfsd of another build, which is measured in turn with this one.")
   var otherDaemon: String?
@@ -45,8 +52,8 @@ struct CompareCommand: AsyncParsableCommand {
   @Flag(help: "Measure READ and GETATTR with krb5, krb5i and krb5p instead.")
   var kerberos = false
 
-  @Option(help: "The size of the peer's memory cache of decompressed blocks.")
-  var memory = ByteCount(256 << 20)
+  @Option(help: "The size of the peer's memory cache. (default: 256MiB; for paths, its own)")
+  var memory: ByteCount?
 
   @Option(help: "Write the results as JSON to this file.")
   var json: String?
@@ -61,7 +68,14 @@ struct CompareCommand: AsyncParsableCommand {
         "--seconds: invalid value \(seconds), expected more than 0, at most 3600")
     }
     try check("megabytes", megabytes, 2...65536)
-    try check("path-megabytes", pathMegabytes, 2...65536)
+    try check("path-megabytes", pathMegabytes, 32...65536)
+    guard pathMegabytes.isMultiple(of: 32) else {
+      throw ValidationError(
+        "--path-megabytes: invalid value \(pathMegabytes), expected a multiple of 32")
+    }
+    try check("cores", cores, 1...256)
+    try check("connections", connections, 1...16)
+    try check("other-connections", otherConnections ?? 1, 1...16)
   }
 
   func run() async throws {
@@ -78,16 +92,13 @@ struct CompareCommand: AsyncParsableCommand {
 
   private func measure(_ progress: ProgressLine) async throws -> ComparisonReport {
     var report = ComparisonReport(coreCount: ProcessInfo.processInfo.activeProcessorCount)
-    if only != ["paths"] {
+    if only.isEmpty || !only.allSatisfy({ $0.hasPrefix("paths") }) {
       report.metrics = try await Network.temporary { try await measureLoads(on: $0, progress) }
     }
-    guard isWanted("paths"), !kerberos else { return report }
+    let paths = DataPath.allCases.filter { isWanted($0.key) }
+    guard !paths.isEmpty, !kerberos else { return report }
     try await Network.temporary { network in
-      var paths = try ComparePaths(
-        root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress)
-      paths.isMount = mount
-      paths.threads = threads
-      try await paths.measure(other: otherDaemon, memoryBytes: memory.bytes, into: &report)
+      try await ComparePaths(paths, options: self, on: network).measure(into: &report, progress)
     }
     return report
   }
@@ -96,7 +107,8 @@ struct CompareCommand: AsyncParsableCommand {
     on network: Network, _ progress: ProgressLine
   ) async throws -> [ComparedMetric] {
     let testBed = try await CompareTestBed(
-      on: network, megabytes: megabytes, memoryBytes: memory.bytes, other: otherDaemon,
+      on: network, megabytes: megabytes, memoryBytes: memory?.bytes ?? 256 << 20,
+      other: otherDaemon,
       realm: kerberos ? KerberosRealm(on: network) : nil, progress)
     let verifier = UInt64.random(in: 1...(.max))
     var metrics: [ComparedMetric] = []

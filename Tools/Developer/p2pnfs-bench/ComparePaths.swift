@@ -4,9 +4,14 @@ import Lab
 import LoadGenerator
 import Terminal
 
-/// A way in which a file reaches a client. Each fills the cache that the next one reads.
+/// A way in which data travels between a client and an export.
 enum DataPath: String, CaseIterable {
   case direct, origin, peer, disk
+  case shardsOrigin = "shards-origin"
+  case shardsPeer = "shards-peer"
+  case forward, write
+
+  var key: String { "paths-" + rawValue }
 
   var title: String {
     switch self {
@@ -14,201 +19,190 @@ enum DataPath: String, CaseIterable {
     case .origin: "Cold peer, from the MDS"
     case .peer: "Cold peer, from another peer"
     case .disk: "Peer, from its own disk"
+    case .shardsOrigin: "32 files, from the MDS"
+    case .shardsPeer: "32 files, from another peer"
+    case .forward: "Three cold peers that forward"
+    case .write: "Write, relayed by a peer"
+    }
+  }
+
+  /// This path, and those that fill the cache which it reads.
+  var withPredecessors: [DataPath] {
+    switch self {
+    case .peer: [.origin, self]
+    case .disk: [.origin, .peer, self]
+    case .shardsPeer: [.shardsOrigin, self]
+    default: [self]
+    }
+  }
+
+  /// The files that are read, if any.
+  var files: PathFiles.Kind? {
+    switch self {
+    case .direct, .origin, .peer, .disk: .large
+    case .shardsOrigin, .shardsPeer: .shards
+    case .forward: .forwarded
+    case .write: nil
     }
   }
 }
 
-/// Reads one file once along each ``DataPath``, with this build and another.
-struct ComparePaths {
-  /// The result of one path in one round.
-  struct Pass {
-    var seconds: Double
-    var cpuSeconds: Double
-    /// The fraction of the file that did not come from the path's source.
-    var strayShare: Double?
-    /// The fraction of the file that a cold peer did not write to its disk.
-    var unwrittenShare: Double?
-    /// The largest share that one thread has of the CPU time of the reader's peer.
-    var threadShare: Double?
+/// Files that are read together. The first half of their data consists of this machine's libraries,
+/// as far as they suffice, and the rest is random.
+struct PathFiles {
+  enum Kind: UInt64 {
+    case large, shards, forwarded
   }
 
-  let root: String
-  let byteCount: Int
-  /// The size of the file after compression.
+  /// The paths in the export.
+  let names: [String]
+  /// A local file with all the data.
+  let copy: String
+  /// The size after compression.
   let storedBytes: Int
-  /// Whether the clients mount their peer instead of using layouts.
-  var isMount = false
-  /// The value of this build's `limits.threads`, if it is set.
-  var threads: Int?
-  private let rounds: Int
-  /// When the file is old enough for the MDS to grant layouts.
-  let settled: ContinuousClock.Instant
-  private let progress: ProgressLine
 
-  var file: String { root + "/d0/f0" }
-
-  /// Creates the file in `root`. Its first half consists of this machine's libraries, as far as
-  /// they suffice, and the rest is random.
-  init(root: String, megabytes: Int, rounds: Int, _ progress: ProgressLine) throws {
-    self.root = root
-    self.rounds = rounds
-    self.progress = progress
-    byteCount = megabytes << 20
-    try RandomFiles.make([byteCount], seed: 3, in: root)
-    let handle = try FileHandle(forWritingTo: URL(filePath: root + "/d0/f0"))
+  init(_ kind: Kind, byteCount: Int, root: String, on node: Node) async throws {
+    let folder = "\(root)/\(kind)"
+    copy = folder + "/d0/f0"
+    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    try RandomFiles.make([byteCount], seed: 3 + kind.rawValue, in: folder)
+    let handle = try FileHandle(forWritingTo: URL(filePath: copy))
+    // The offset keeps the kinds from having blocks in common.
+    try handle.seek(toOffset: kind.rawValue)
     let libraries = try FileChoice(below: "/usr/lib", order: .name, limitBytes: byteCount / 2)
     for path in libraries.paths {
       try handle.write(contentsOf: Data(contentsOf: URL(filePath: libraries.root + "/" + path)))
     }
-    // Otherwise the file would be written back during a measurement.
-    try handle.synchronize()
-    settled = .now + Cluster.settlingTime
+    names = kind == .shards ? (10..<42).map { "\(kind)/\($0)" } : ["\(kind)/d0/f0"]
+    if kind == .shards {
+      try await node.run(
+        ["split", "-n32", "--numeric-suffixes=10", copy, folder + "/"], within: .seconds(600))
+    }
+    // Otherwise the files would be written back during a measurement.
+    try await node.run(["sync", copy] + names.map { root + "/" + $0 }, within: .seconds(600))
     storedBytes = try Manifest(
-      root: root, paths: ["d0/f0"], readBytes: 1 << 20, blockBytes: 256 << 10
+      root: root, paths: names, readBytes: 1 << 20, blockBytes: 256 << 10
     ).storedBytes
   }
+}
 
-  /// - Parameters:
-  ///   - other: the `p2pnfsd` of another build.
-  ///   - memoryBytes: the value of the peers' `cache.memory_bytes`.
-  func measure(other: String?, memoryBytes: Int, into report: inout ComparisonReport) async throws {
-    let names = other == nil ? ["p2pnfs"] : ["p2pnfs", "other build"]
+/// Moves data once along each ``DataPath``, with this build and another.
+struct ComparePaths {
+  /// A `p2pnfsd`, and the `nconnect` of its clients.
+  struct Build {
+    var name: String
+    var probe: StageProbe
+    var connectionCount: Int
+  }
+
+  /// The result of one path in one round.
+  struct Pass {
+    var seconds: Double
+    var cpuSeconds: Double
+    var stages: [SerialStages]
+    /// The fraction of the data that did not come from the path's source.
+    var strayShare: Double?
+    /// The fraction of the data that a cold peer did not write to its disk.
+    var unwrittenShare: Double?
+    /// The largest fraction of the data that one peer sent on.
+    var forwardedShare: Double?
+  }
+
+  let options: CompareCommand
+  let root: String
+  let wanted: [DataPath]
+  private(set) var files: [PathFiles.Kind: PathFiles] = [:]
+  /// When the files are old enough for the MDS to grant layouts.
+  private(set) var settled = ContinuousClock.now
+  private var builds: [Build] = []
+
+  var byteCount: Int { options.pathMegabytes << 20 }
+  var gibibytes: Double { Double(options.pathMegabytes) / 1024 }
+
+  /// Creates the files in the network's directory.
+  init(_ paths: [DataPath], options: CompareCommand, on network: Network) async throws {
+    self.options = options
+    root = network.directory + "/files"
+    wanted = DataPath.allCases.filter(paths.flatMap(\.withPredecessors).contains)
+    let node = try await network.node("files")
+    try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
+    for kind in Set(wanted.compactMap(\.files)) {
+      files[kind] = try await PathFiles(kind, byteCount: byteCount, root: root, on: node)
+    }
+    settled = .now + Cluster.settlingTime
+    let programs = [
+      ("p2pnfs", try Daemon.program("p2pnfsd"), options.connections),
+      ("other build", options.otherDaemon, options.otherConnections ?? options.connections),
+    ]
+    for case (let name, let program?, let connectionCount) in programs {
+      let probe = try await StageProbe(program: program, cores: options.cores, on: node)
+      builds.append(Build(name: name, probe: probe, connectionCount: connectionCount))
+    }
+  }
+
+  func measure(into report: inout ComparisonReport, _ progress: ProgressLine) async throws {
     var results: [String: [[Pass]]] = [:]
-    for round in 1...rounds {
-      for name in round % 2 == 1 ? names : names.reversed() {
-        progress.note("Data paths, round \(round) of \(rounds): \(name)")
-        let passes = try await Network.temporary {
-          try await PathTestBed(
-            self, on: $0, program: name == "p2pnfs" ? nil : other, memoryBytes: memoryBytes
-          ).measure()
-        }
-        results[name, default: []].append(passes)
+    for round in 1...options.rounds {
+      for build in round % 2 == 1 ? builds : builds.reversed() {
+        progress.note("Data paths, round \(round) of \(options.rounds): \(build.name)")
+        results[build.name, default: []].append(try await measure(build))
       }
     }
-    for (index, path) in DataPath.allCases.enumerated() {
-      var metric = ComparedMetric("paths-\(path)", path.title, .bytesPerSecond, servers: [])
-      for name in names {
+    var ratios: [Metric] = []
+    for (index, path) in wanted.enumerated() {
+      var metric = ComparedMetric(path.key, path.title, .bytesPerSecond, servers: [])
+      var medians: [[Metric]] = []
+      for name in builds.map(\.name) {
         let passes = results[name, default: []].map { $0[index] }
         let runs = passes.map {
           ComparedRun(byteCount: byteCount, seconds: $0.seconds, serverCPUSeconds: $0.cpuSeconds)
         }
         metric.servers.append(ComparedMetric.Server(name: name, runs: runs))
-        report.details += Metric.medians(passes.map { details($0, path, name) })
+        medians.append(Metric.medians(passes.map { details($0, path, name) }))
+        for var stages in SerialStages.medians(passes.map(\.stages)) {
+          stages.path = path.rawValue
+          stages.build = name
+          report.stages.append(stages)
+        }
       }
       report.metrics.append(metric)
+      report.details += medians.joined()
+      for (row, cost) in ["CPU", "serial"].enumerated() where medians.count == 2 {
+        ratios.append(
+          Metric(
+            "\(path.rawValue)_\(cost.lowercased())_ratio",
+            "\(path.title): \(cost) time over the other build's",
+            (medians[0][row].value ?? 0) / (medians[1][row].value ?? 0), .ratio))
+      }
     }
+    report.details += ratios
   }
 
+  /// Runs the paths twice, because timing the locks would add to all other results.
+  private func measure(_ build: Build) async throws -> [Pass] {
+    func run(timingLocks: Bool) async throws -> [Pass] {
+      try await Network.temporary {
+        try await PathTestBed(self, build, timesLocks: timingLocks, on: $0).measure()
+      }
+    }
+    var passes = try await run(timingLocks: false)
+    for (index, timed) in try await run(timingLocks: true).enumerated() {
+      passes[index].stages += timed.stages
+    }
+    return passes
+  }
+
+  /// Returns the CPU time, the serial time, and then the shares that apply to the path.
   private func details(_ pass: Pass, _ path: DataPath, _ name: String) -> [Metric] {
-    let key = "\(path)_\(name.lowercased().replacing(" ", with: "_"))"
+    let key = "\(path.rawValue)_\(name.replacing(" ", with: "_"))"
     let title = "\(path.title), \(name)"
-    let gibibytes = Double(byteCount) / 1_073_741_824
+    let serial = pass.stages.map(\.seconds).max() ?? 0
     return [
       Metric("\(key)_cpu", "\(title): CPU seconds per GiB", pass.cpuSeconds / gibibytes, .ratio),
+      Metric("\(key)_serial", "\(title): serial time per GiB", serial, .seconds),
       Metric("\(key)_stray", "\(title): from other sources", pass.strayShare, .share),
       Metric("\(key)_unwritten", "\(title): not written to disk", pass.unwrittenShare, .share),
-      Metric("\(key)_thread", "\(title): the busiest thread's share", pass.threadShare, .share),
+      Metric("\(key)_forwarded", "\(title): sent on by one peer", pass.forwardedShare, .share),
     ].filter { $0.value != nil }
-  }
-}
-
-/// A new MDS and two empty peers, each on its own node, without rate limits.
-///
-/// The origin of the data is checked with the kernel's counters, which every build shares.
-private struct PathTestBed {
-  private let paths: ComparePaths
-  private let cluster: Cluster
-  private let mds: Daemon
-  private let peers: [Daemon]
-
-  init(_ paths: ComparePaths, on network: Network, program: String?, memoryBytes: Int) async throws
-  {
-    self.paths = paths
-    cluster = try await Cluster(on: network, nodeCount: 2)
-    cluster.mds.program = program
-    mds = try await cluster.mds.start {
-      $0.exports[0].path = paths.root
-      $0.exports[0].servesMetadata = paths.isMount
-    }
-    for peer in cluster.peers {
-      peer.program = program
-      // With less free space, the first peer would hand part of the file off to the second.
-      peer.configuration.cache.bytes = 8 * paths.byteCount + (64 << 20)
-      if let threads = paths.threads, program == nil {
-        peer.configuration.overrides = ["limits: {threads: \(threads)}"]
-      }
-      peer.configuration.cache.memoryBytes = memoryBytes
-    }
-    try await cluster.startPeers()
-    peers = try cluster.peers.map { try $0.daemon }
-    // The peers learn of each other by gossip.
-    try await Task.sleep(until: max(paths.settled, .now + .seconds(1)))
-  }
-
-  /// Returns one result for each ``DataPath``.
-  func measure() async throws -> [ComparePaths.Pass] {
-    var passes = [try await read(at: peers[0], .direct)]
-    for (index, source) in [mds, peers[0]].enumerated() {
-      let peer = peers[index]
-      let before = try await source.node.counters().sentBytes
-      var pass = try await read(at: peer, .layout)
-      pass.strayShare = shortfall(Int(try await source.node.counters().sentBytes - before))
-      let unwritten = { shortfall(ServerProcess(pid: peer.pid).diskBytes.written) }
-      pass.unwrittenShare = unwritten()
-      passes.append(pass)
-      // A peer skips cache writes when its disk falls behind, but the next path needs them.
-      for _ in 0..<3 where unwritten() > 0.01 { _ = try await read(at: peer, .layout) }
-      try evictFromPageCache(cluster.peers[index].configuration.cache.path)
-    }
-    let process = ServerProcess(pid: peers[1].pid)
-    let before = process.diskBytes.read
-    var pass = try await read(at: peers[1], .layout)
-    pass.strayShare = shortfall(process.diskBytes.read - before)
-    return passes + [pass]
-  }
-
-  private func shortfall(_ byteCount: Int) -> Double {
-    max(0, 1 - Double(byteCount) / Double(paths.storedBytes))
-  }
-
-  /// Reads the file once, with a new client on a peer's node.
-  private func read(at peer: Daemon, _ route: ReadLoad.Route) async throws -> ComparePaths.Pass {
-    let file = paths.file
-    let isMount = paths.isMount && route == .layout
-    let server = ServerAddress(host: (isMount ? peer : mds).node.address)
-    let export = paths.isMount && !isMount ? "/.direct/export" : "/export"
-    let process = ServerProcess(pid: peer.pid)
-    let cpuSeconds = { try (peers + [mds]).map { try $0.cpuSeconds() }.reduce(0, +) }
-    let before = try cpuSeconds()
-    let threadsBefore = process.threads()
-    let seconds: Double = try await peer.node.inside {
-      let load = try ReadLoad(
-        path: export + "/d0/f0", route: isMount ? .direct : route, readBytes: 1 << 20,
-        access: .sequential, connectionCount: 1, slotCount: 8, seconds: 86_400
-      ).prepare(
-        server, as: ClientIdentity(name: UUID().uuidString, verifier: 1), copy: FileCopy(path: file)
-      )
-      guard route == .direct || isMount || load.dataServer?.host == peer.node.address else {
-        throw LabError("the layout does not name \(peer.name)", logTail: peer.logTail)
-      }
-      load.plan.turnLimit = load.plan.fileBytes >> 20
-      return try ContinuousClock().measure { _ = try load.run() } / Duration.seconds(1)
-    }
-    // The CPU time includes the cache writes that follow the last reply.
-    try await Task.sleep(for: .milliseconds(500))
-    var pass = ComparePaths.Pass(seconds: seconds, cpuSeconds: try cpuSeconds() - before)
-    let threads = process.threads().map { $1.seconds - (threadsBefore[$0]?.seconds ?? 0) }
-    if route == .layout { pass.threadShare = threads.max().map { $0 / threads.reduce(0, +) } }
-    return pass
-  }
-
-  private func evictFromPageCache(_ directory: String) throws {
-    for name in try FileManager.default.subpathsOfDirectory(atPath: directory) {
-      let descriptor = open(directory + "/" + name, O_RDONLY | O_CLOEXEC)
-      guard descriptor >= 0 else { continue }
-      fdatasync(descriptor)
-      posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
-      close(descriptor)
-    }
   }
 }

@@ -9,9 +9,11 @@ public struct ComparisonReport: Encodable, Sendable {
   public var metrics: [ComparedMetric] = []
   /// Values that explain the results.
   public var details: [Metric] = []
+  /// The busiest threads, queues and locks on each data path.
+  public var stages: [SerialStages] = []
 
   private enum CodingKeys: String, CodingKey {
-    case benchmark, coreCount, details
+    case benchmark, coreCount, details, stages
     case metrics = "figures"
   }
 
@@ -36,6 +38,7 @@ public struct ComparisonReport: Encodable, Sendable {
       lines.append(
         "A ratio is the first server's value over that row's, ± the noise of the rounds.")
     }
+    if !stages.isEmpty { lines += [""] + SerialStages.table(stages) }
     if !details.isEmpty { lines += [""] + Metric.table(details) }
     return lines.joined(separator: "\n")
   }

@@ -1,0 +1,56 @@
+import Terminal
+
+/// The parts of one daemon that only one CPU can run at a time, with their cost on a data path. The
+/// busiest one limits the path's rate, however many CPUs the machine has.
+public struct SerialStages: Encodable, Sendable {
+  /// What makes a stage serial.
+  public enum Kind: String, Encodable, Sendable {
+    case thread, queue, lock
+  }
+
+  /// A thread, dispatch queue or lock.
+  public struct Stage: Encodable, Sendable {
+    public var name: String
+    /// CPU seconds per GiB.
+    public var seconds: Double
+  }
+
+  public var path = ""
+  public var build = ""
+  public let daemon: String
+  public let kind: Kind
+  /// The four busiest stages with different names, the busiest first.
+  public let stages: [Stage]
+
+  /// - Parameter times: CPU seconds per GiB. Stages with the same name, such as the threads of a
+  ///   pool, run in parallel, so only the busiest counts.
+  public init(daemon: String, kind: Kind, times: [(String, Double)]) {
+    self.daemon = daemon
+    self.kind = kind
+    stages = Dictionary(times, uniquingKeysWith: max).sorted { $0.value > $1.value }.prefix(4)
+      .map { Stage(name: $0.key, seconds: $0.value) }
+  }
+
+  /// The CPU seconds per GiB of the busiest stage.
+  public var seconds: Double { stages.first?.seconds ?? 0 }
+
+  /// Returns, for each daemon and kind, the round whose busiest stage is the median.
+  public static func medians(_ rounds: [[SerialStages]]) -> [SerialStages] {
+    (rounds.first ?? []).map { first in
+      let all = rounds.joined().filter { $0.daemon == first.daemon && $0.kind == first.kind }
+      return all.sorted { $0.seconds < $1.seconds }[all.count / 2]
+    }
+  }
+
+  /// Formats the stages that take at least a millisecond per GiB.
+  static func table(_ all: [SerialStages]) -> [String] {
+    let rows = all.filter { $0.seconds >= 0.001 }.map { entry in
+      let stages = entry.stages.filter { $0.seconds >= 0.001 }
+        .map { "\(Text.fixed($0.seconds, digits: 3)) \($0.name)" }
+      return [
+        entry.path, entry.build, entry.daemon, entry.kind.rawValue, stages.joined(separator: ", "),
+      ]
+    }
+    return TextTable.lines([["path", "build", "daemon", "busiest", "CPU s/GiB"]] + rows)
+  }
+}
