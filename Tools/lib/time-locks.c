@@ -84,16 +84,17 @@ static struct entry *find(const void *key) {
 }
 
 // A serial queue moves between threads, so no thread's CPU time shows its load. It is charged with
-// what its current thread has used since the last checkpoint.
-static void take_checkpoint(void) {
-  int64_t cpu = now(CLOCK_THREAD_CPUTIME_ID);
+// what its current thread has used since the last call. Only TableLock's trylock calls this,
+// because other locks are also taken while a thread exits, when Dispatch must not be called.
+static void charge_queue(void) {
+  static __thread int64_t charged;
   const char *label = queue_label ? queue_label(NULL) : "";
   if (strncmp(label, "p2pnfs.", 7) == 0) {
     struct entry *queue = find(label);
     strncpy(queue->label, label, sizeof queue->label - 1);
-    queue->nanoseconds += cpu - checkpoint.cpu;
+    queue->nanoseconds += checkpoint.cpu - charged;
   }
-  checkpoint = (struct moment){now(CLOCK_MONOTONIC), cpu};
+  charged = checkpoint.cpu;
 }
 
 static int note_acquisition(pthread_mutex_t *mutex, int error) {
@@ -110,8 +111,8 @@ static int note_acquisition(pthread_mutex_t *mutex, int error) {
   }
   int64_t wall = now(CLOCK_MONOTONIC);
   if (wall - checkpoint.wall > brief_nanoseconds) {
-    take_checkpoint();
-    wall = checkpoint.wall;
+    checkpoint.cpu = now(CLOCK_THREAD_CPUTIME_ID);
+    wall = checkpoint.wall = now(CLOCK_MONOTONIC);
   }
   entry->holder = &checkpoint;
   entry->acquired = (struct moment){wall, checkpoint.cpu + wall - checkpoint.wall};
@@ -125,7 +126,9 @@ int pthread_mutex_lock(pthread_mutex_t *mutex) {
 
 int pthread_mutex_trylock(pthread_mutex_t *mutex) {
   NEXT(pthread_mutex_trylock);
-  return note_acquisition(mutex, next(mutex));
+  int error = note_acquisition(mutex, next(mutex));
+  if (entries) charge_queue();
+  return error;
 }
 
 int pthread_mutex_unlock(pthread_mutex_t *mutex) {
