@@ -46,8 +46,9 @@ cache:
   # The memory for blocks, in bytes. Memory that is not needed for transfers or the disk write queue
   # caches decompressed blocks. Blocks in transit and those just received take up to 32MiB even if
   # this is less. The peer uses at most half of its cgroup's limit, because it also needs memory for
-  # connections and for the indexes of its disk cache and of other peers' blocks. Default 256MiB.
-  memory_bytes: 256MiB
+  # connections and for the indexes of its disk cache and of other peers' blocks.
+  # Default: a 64th of the machine's memory, from 256MiB to 4GiB.
+  # memory_bytes: 1GiB
   # The free space to leave on the cache's file system, even below "bytes". Default 1GiB.
   free_space_floor: 1GiB
 

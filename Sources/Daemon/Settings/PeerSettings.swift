@@ -5,7 +5,7 @@ public struct PeerSettings: Hashable, Sendable {
   /// The settings of the disk and memory caches.
   public struct Cache: Hashable, Sendable {
     /// The default of `memoryBytes`. A small machine uses less, and reports no problem.
-    public static let defaultMemoryBytes = 256 << 20
+    public static let defaultMemoryBytes = NodeSize.local.cacheMemoryBytes
 
     /// A directory that is used only by the cache.
     public var path: String
@@ -13,7 +13,7 @@ public struct PeerSettings: Hashable, Sendable {
     public var bytes: Int
     /// The block size: a power of two from 64 KiB to 1 MiB, 256 KiB by default.
     public var blockBytes: Int
-    /// The size of the memory cache of decompressed blocks in bytes, 256 MiB by default.
+    /// The size of the memory cache of decompressed blocks in bytes.
     public var memoryBytes: Int
     /// The bytes that the cache leaves free on its file system, even under quota; 1 GiB by default.
     public var freeSpaceFloorBytes: Int

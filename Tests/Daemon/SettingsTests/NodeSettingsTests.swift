@@ -67,7 +67,7 @@ import Testing
     #expect(settings.serve)
     #expect(settings.cache.bytes == 1 << 30)
     #expect(settings.cache.blockBytes == 256 << 10)
-    #expect(settings.cache.memoryBytes == 256 << 20)
+    #expect(settings.cache.memoryBytes == NodeSize.local.cacheMemoryBytes)
     #expect(settings.cache.freeSpaceFloorBytes == 1 << 30)
     #expect(settings.limits.egressBytesPerSecond == nil)
     #expect(settings.locality == LocalitySettings())
