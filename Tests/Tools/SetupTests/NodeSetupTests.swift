@@ -127,9 +127,43 @@ import Testing
   }
 
   private func mount(over line: String) async throws -> MountEntry {
+    try await mount(over: line, processors: 2).entry
+  }
+
+  private func mount(over line: String, processors: Int, connections: Int? = nil) async throws
+    -> NodeMount
+  {
     let wanted = MountEntry(
       server: Endpoint(host: "mds", port: 2049), export: "/a", directory: "/m n")
-    return try await NodeMount(wanted, table: MountEntry.parse(line)) { $0.host != "old" }.entry
+    return try await NodeMount(
+      wanted, table: MountEntry.parse(line), connections: connections,
+      size: NodeSize(processors: processors, memoryBytes: 0)
+    ) { $0.host != "old" }
+  }
+
+  @Test("nconnect comes from the argument, or else the listed line, or else the machine")
+  func connections() async throws {
+    let small = try await mount(over: "")
+    let large = try await mount(over: "", processors: 64).entry
+    #expect(!small.line.contains("nconnect") && large.has("nconnect=8"))
+    #expect(try await mount(over: "", processors: 64, connections: 1).entry == small)
+    #expect(try await mount(over: small.line, processors: 2, connections: 8).entry == large)
+    for line in [small.line, large.line, small.line.replacing("nodev", with: "nconnect=3,nodev")] {
+      #expect(try await mount(over: line, processors: 64).entry.line == line)
+    }
+  }
+
+  @Test("join says when the site's line or an earlier mount leaves too few connections")
+  func fewConnections() async throws {
+    let large = try await mount(over: "", processors: 64)
+    let small = try await mount(over: "")
+    #expect(large.connectionAdvice(present: large.entry) == nil)
+    #expect(large.connectionAdvice(present: small)?.contains("first mount") == true)
+    for (options, hasAdvice) in [("ro", true), ("nconnect=1", false)] {
+      let site = try await mount(over: #"mds:/a /m\040n nfs4 "# + options, processors: 64)
+      #expect(site.entry.options == options)
+      #expect((site.connectionAdvice(present: nil) != nil) == hasAdvice)
+    }
   }
 
   @Test("join uses the site's line in fstab, and replaces only its own")

@@ -60,6 +60,15 @@ extension MountEntry {
       .map { String($0.dropFirst(name.count + 1)) }
   }
 
+  /// The option `nconnect`.
+  var connections: Int {
+    get { option("nconnect").flatMap { Int($0) } ?? 1 }
+    set {
+      guard newValue != connections else { return }
+      options = options(without: "nconnect") + (newValue > 1 ? ",nconnect=\(newValue)" : "")
+    }
+  }
+
   private var port: Int { option("port").flatMap { $0 == "0" ? nil : Int($0) } ?? 2049 }
 
   /// The server of an NFS mount; nil for other types.

@@ -13,20 +13,30 @@ struct NodeMount {
   private(set) var entry: MountEntry
   /// What /etc/fstab has for the mount point.
   private let listed: MountEntry?
+  /// The number of connections that the mount should have.
+  private let connections: Int
 
-  /// - Parameter isCluster: whether an address belongs to the server that is being joined.
+  /// - Parameters:
+  ///   - connections: the value of `nconnect`; nil for the listed one, or else that of `size`.
+  ///   - isCluster: whether an address belongs to the server that is being joined.
   /// - Throws: if the site's line for the mount point cannot be used.
-  init(_ wanted: MountEntry, table: [MountEntry], isCluster: (Endpoint) async -> Bool) async throws
-  {
+  init(
+    _ wanted: MountEntry, table: [MountEntry], connections: Int? = nil, size: NodeSize = .local,
+    isCluster: (Endpoint) async -> Bool
+  ) async throws {
     entry = wanted
     entry.options += "," + MountEntry.marker
     listed = table.last { $0.directory == wanted.directory }
+    let isChosen = listed.map { $0.isAdded || $0.options.contains("nconnect=") } ?? false
+    entry.connections = listed?.connections ?? connections ?? size.connections
+    self.connections = connections ?? (isChosen ? entry.connections : size.connections)
     guard let listed else { return }
     let hasExport = listed.export.normalizedPath == wanted.export
     if listed.isAdded {
       // The administrator may have changed the options, which are then kept.
       let kept = listed.redirected(to: wanted.server)
       if hasExport, kept.options(without: "ro") != entry.options(without: "ro") { entry = kept }
+      entry.connections = self.connections
       return
     }
     let line = "\(MountEntry.table) already mounts \(listed.source) on \(listed.directory)"
@@ -99,11 +109,24 @@ struct NodeMount {
       try LocalHost.makeDirectory(entry.directory)
       LocalHost.report("When the peer is running: mount \(entry.directory.shellWord)")
     }
+    if let advice = connectionAdvice(present: entry.present) { LocalHost.report(advice) }
     if listed == nil { return try await entry.addToTable() }
     try await MountEntry.changeTable { $0 == listed ? entry : $0 }
     if !entry.isAdded {
       LocalHost.report("Kept the line for \(entry.directory) in \(MountEntry.table)")
     }
+  }
+
+  /// Says what to do if the mount has fewer connections than it should.
+  func connectionAdvice(present: MountEntry?) -> String? {
+    if entry.connections < connections {
+      return "For faster reads, set nconnect=\(connections) for \(entry.directory) in "
+        + "\(MountEntry.table)."
+    }
+    guard let present, present.connections < connections else { return nil }
+    return "Warning: nconnect=\(connections) is not in effect, because Linux keeps the value of a "
+      + "server's first mount. Set it for all that 'p2pnfs mounts' lists, unmount them all, and "
+      + "mount them again."
   }
 
   private func mount(isNewPeer: Bool) async throws {

@@ -27,6 +27,8 @@ public struct PeerSetup: Sendable {
   public var advertise: AdvertisedAddress?
   /// An export to mount and to add to `/etc/fstab`, and the absolute path of its mount point.
   public var mount: (export: String, directory: String)?
+  /// The mount's `nconnect`; nil for the current value, or else one that fits the machine.
+  public var connections: Int?
   /// The NFS client's read-ahead for this cluster's mounts, or 0 to leave it alone; nil for the
   /// current setting, or else the default.
   public var readAheadKiB: Int?
@@ -75,7 +77,7 @@ public struct PeerSetup: Sendable {
     let table = try MountEntry.all()
     var nodeMount: NodeMount?
     if let entry {
-      nodeMount = try await NodeMount(entry, table: table) {
+      nodeMount = try await NodeMount(entry, table: table, connections: connections) {
         await self.authority(at: $0) == authority
       }
       try nodeMount?.check()

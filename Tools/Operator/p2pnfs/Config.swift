@@ -4,13 +4,14 @@ import Commands
 import Glibc
 import NodeIdentity
 import Settings
+import Support
 import Telemetry
 
 /// `p2pnfs config`
 struct Config: ParsableCommand {
   static let configuration = CommandConfiguration(
     abstract: "Validate, explain, compare and import configuration files.",
-    subcommands: [Check.self, Explain.self, Diff.self, Example.self, Import.self])
+    subcommands: [Check.self, Explain.self, Diff.self, Example.self, Defaults.self, Import.self])
 
   /// Loads a configuration file. If it is invalid, prints every problem and exits.
   private static func load(_ file: String) throws -> NodeSettings {
@@ -147,6 +148,17 @@ struct Config: ParsableCommand {
         if let value = after[key] { print("+ \(key): \(value)") }
       }
       if !keys.isEmpty { throw Exit.failed }
+    }
+  }
+
+  /// `p2pnfs config defaults`
+  struct Defaults: ParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Print the defaults that depend on this machine's size, as YAML.")
+
+    func run() {
+      print("nconnect: \(NodeSize.local.connections)")
+      print("cache.memory_bytes: \(ByteSize(bytes: NodeSize.local.cacheMemoryBytes))")
     }
   }
 

@@ -56,6 +56,12 @@ struct JoinCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
+      "The mount's number of connections, 1 to 16. (default: the last value, or else a quarter of "
+        + "the processors, at most 8)", valueName: "COUNT"))
+  var nconnect: Int?
+
+  @Option(
+    help: ArgumentHelp(
       "An empty or new directory on a local disk. (default: /var/cache/p2pnfs)", valueName: "DIR"),
     completion: .directory)
   var cacheDir: String?
@@ -87,6 +93,8 @@ struct JoinCommand: AsyncParsableCommand {
   func validate() throws {
     if key != nil, keyFile != nil { throw ValidationError("give either --key or --key-file") }
     if export != nil, mount == nil { throw ValidationError("--export needs --mount") }
+    if nconnect != nil, mount == nil { throw ValidationError("--nconnect needs --mount") }
+    try check("nconnect", nconnect, 1...16)
     for case let path? in [mount, export, cacheDir] where !path.hasPrefix("/") {
       throw ValidationError("'\(path)' must be an absolute path")
     }
@@ -105,6 +113,7 @@ struct JoinCommand: AsyncParsableCommand {
     setup.cacheDirectory = cacheDir
     setup.cacheBytes = cacheSize.flatMap { ByteSize($0) }?.bytes
     setup.advertise = advertise.flatMap { AdvertisedAddress($0) }
+    setup.connections = nconnect
     setup.readAheadKiB = readAhead
     setup.sharesMachineKey = KerberosCheck.isServiceOfComputer
     setup.mount = mount.map { (export: export ?? "/", directory: $0) }
