@@ -29,6 +29,10 @@ p2pnfs_keytab: ""
 # Each gets nosuid and nodev, and ro if the inventory shows that its export is read-only.
 p2pnfs_mounts: []
 
+# The nconnect of mounts whose opts have none, or 0 for what "p2pnfs config defaults" prints on the
+# host. Linux uses the value of a server's first mount for all its mounts.
+p2pnfs_nconnect: 0
+
 # On a peer, the NFS client's read-ahead for this cluster's mounts, or 0 for the kernel's.
 p2pnfs_read_ahead_kib: 512
 

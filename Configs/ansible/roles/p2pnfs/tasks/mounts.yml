@@ -37,6 +37,14 @@
     - p2pnfs_mounts | map(attribute='opts', default='') | join(',') is search('sec=[^,]*krb5')
     - not ansible_check_mode
 
+# In check mode, the package may not be installed yet.
+- name: Ask for the defaults that fit the host
+  ansible.builtin.command: p2pnfs config defaults
+  register: p2pnfs_defaults
+  check_mode: false
+  changed_when: false
+  failed_when: p2pnfs_defaults.rc != 0 and not ansible_check_mode
+
 # The peer is only ordered before the mount. If it were required, its restart would unmount.
 - name: Update /etc/fstab
   ansible.builtin.lineinfile:
@@ -45,10 +53,15 @@
     line: >-
       {{ item.src | replace(' ', p2pnfs_space) }} {{ p2pnfs_mount_point }} nfs4
       {{ lookup('template', 'access.j2') | trim }}nosuid,nodev,{{
-        item.opts | default('noatime') }},x-systemd.after={{ p2pnfs_unit }} 0 0
+        item.opts | default('noatime') }}{{ p2pnfs_nconnect_option }},x-systemd.after={{ p2pnfs_unit }} 0 0
     state: "{{ item.state | default('present') }}"
     backup: true
   vars:
+    p2pnfs_connections: >-
+      {{ p2pnfs_nconnect | int or (p2pnfs_defaults.stdout | d('nconnect: 1', true) | from_yaml).nconnect }}
+    p2pnfs_nconnect_option: >-
+      {{ ',nconnect=' ~ p2pnfs_connections
+         if p2pnfs_connections | int > 1 and 'nconnect=' not in item.opts | default('') else '' }}
     p2pnfs_space: '\040'
     p2pnfs_mount_point: "{{ item.path.rstrip('/') | replace(' ', p2pnfs_space) }}"
   loop: "{{ p2pnfs_mounts }}"
