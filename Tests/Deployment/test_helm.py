@@ -61,7 +61,8 @@ def cluster(network):
         definition("PrometheusRule"),
         manifest("Node", "control", labels={**linux, "node-role.kubernetes.io/control-plane": ""}),
         manifest("Node", "windows", labels={"kubernetes.io/os": "windows"}),
-        manifest("Node", "gpu", labels=linux, spec={"taints": [GPU, TAINT]}),
+        manifest("Node", "gpu", labels={**linux, "p2pnfs/size": "large"},
+                 spec={"taints": [GPU, TAINT]}),
         manifest("Node", "storage", labels={**linux, "role": "mds"}, spec={"taints": [TAINT]}),
     )
     # The command fails instead of waiting while a new definition has no conditions.
@@ -117,7 +118,7 @@ def test_only_the_volumes_of_a_read_only_export_are_mounted_read_only():
     options = {name.split(".")[2]: set(item["spec"]["mountOptions"])
                for (kind, name), item in objects.items() if kind == "PersistentVolume"}
     assert options["models"] == options["home"] | {"ro"} and "ro" not in options["home"]
-    assert options["home"] >= {"nosuid", "nodev"}
+    assert options["home"] >= {"nosuid", "nodev", "nconnect=8"}
 
 
 def test_only_the_mds_gets_its_kerberos_key_and_the_users():
@@ -162,6 +163,25 @@ def test_the_daemon_accepts_the_installed_configuration_and_secrets(cluster, pro
 
 def test_peers_are_placed_on_linux_workers_even_with_taints(cluster):
     wait_until(lambda: peer_nodes(cluster) == {"gpu", "storage"}, "the peers' pods")
+
+
+def test_each_node_gets_one_peer_with_the_requests_of_its_size(cluster):
+    fields = "{range .items[*]}{..matchFields[*].values[*]}={.spec.containers[0]..cpu} {end}"
+    pods = f"get pods -l app.kubernetes.io/component=peer -o jsonpath='{fields}'"
+    wait_until(lambda: sorted(cluster.kubectl(pods).split()) == ["gpu=4", "storage=200m"], "pods")
+
+
+def test_explicit_memory_and_resources_apply_to_both_sizes():
+    def sizes(*arguments):
+        objects = render(*arguments)
+        for name in "p2pnfs-peer", "p2pnfs-peer-large":
+            pod = objects["DaemonSet", name]["spec"]["template"]["spec"]
+            cache = json.loads(pod["initContainers"][0]["env"][-1]["value"])["cache"]
+            yield cache.get("memory_bytes"), pod["containers"][0]["resources"]["requests"]["memory"]
+
+    assert list(sizes()) == [("256MiB", "768Mi"), (None, "6Gi")]
+    own = "peer.config.cache.memory_bytes=1GiB,peer.resources.requests.memory=3Gi"
+    assert list(sizes("--set", own)) == [("1GiB", "3Gi")] * 2
 
 
 def test_the_claim_is_bound_to_a_volume_that_names_the_service(cluster):

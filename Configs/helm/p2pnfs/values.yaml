@@ -102,7 +102,6 @@ peer:
   config:
     cache:
       bytes: 20GiB
-      memory_bytes: 256MiB
     log_format: json
   # The directory on each node for the cache and the peer's identity. If it shares a disk with the
   # kubelet, keep cache.bytes small enough not to cause disk pressure.
@@ -125,10 +124,24 @@ peer:
     key: p2pnfs/peer-not-ready
   # How many peers an upgrade restarts at a time.
   maxUnavailable: 10%
-  # Raise the memory together with cache.memory_bytes.
-  resources:
-    requests: {cpu: 200m, memory: 768Mi}
-    limits: {memory: 2Gi}
+  # The label of large nodes, with about 32 processors and 256 GiB or more. You can name one that
+  # they already have, such as node.kubernetes.io/instance-type. All other nodes are small.
+  largeNodes: {key: p2pnfs/size, values: [large]}
+  # Each size has a DaemonSet, and peer.config overrides its config. Raise the memory together with
+  # cache.memory_bytes, whose default is at most 4GiB. A CPU limit would delay every read.
+  sizes:
+    small:
+      config: {cache: {memory_bytes: 256MiB}}
+      resources:
+        requests: {cpu: 200m, memory: 768Mi}
+        limits: {memory: 2Gi}
+    large:
+      config: {}
+      resources:
+        requests: {cpu: 4, memory: 6Gi}
+        limits: {memory: 12Gi}
+  # If set, it replaces the resources of both sizes.
+  resources: {}
   nodeSelector: {}
   # Tainted nodes, such as those with GPUs, need a peer too.
   tolerations: [{operator: Exists}]
@@ -148,8 +161,9 @@ csi:
   forClaims: false
   driver: nfs.csi.k8s.io
   clusterDomain: cluster.local
-  # The volumes of a read-only export also get "ro".
-  mountOptions: [nfsvers=4.2, nosuid, nodev, noatime]
+  # The volumes of a read-only export also get "ro". A volume has the same options on all nodes, so
+  # nconnect suits large ones. Without such nodes, remove it to spare the MDS the connections.
+  mountOptions: [nfsvers=4.2, nosuid, nodev, noatime, nconnect=8]
   # Whether deleting a claim of a StorageClass deletes its files: Delete or Retain.
   reclaimPolicy: Retain
 

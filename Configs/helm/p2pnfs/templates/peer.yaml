@@ -2,7 +2,6 @@
 {{- $peer := .Values.peer }}
 {{- $mdsAddress := printf "$(%s_MDS_SERVICE_HOST)" (upper $name | replace "-" "_") }}
 {{- $krb5Conf := get .Values.kerberos.files "krb5.conf" }}
-{{- $labels := include "p2pnfs.podLabels" (list . "peer") }}
 {{- /* A peer that serves mounts needs the capability to lock its code in memory, and for PR_SET_IO_FLUSHER. */}}
 {{- $privileges := list . 990 }}
 {{- range .Values.exports }}
@@ -10,13 +9,20 @@
 {{- $privileges = list $ 990 "SYS_RESOURCE" }}
 {{- end }}
 {{- end }}
+{{- /* The pods of a DaemonSet all have the same requests, so each size of node needs its own. */}}
+{{- range $sizeName, $size := $peer.sizes }}
+{{- with $ }}
+{{- $isLarge := eq $sizeName "large" }}
+{{- $labels := print (include "p2pnfs.podLabels" (list . "peer")) "\np2pnfs/size: " $sizeName }}
 {{- $nodes := list (dict "key" "kubernetes.io/os" "operator" "In" "values" (list "linux")) }}
+{{- $nodes = append $nodes (merge (dict "operator" (ternary "In" "NotIn" $isLarge)) $peer.largeNodes) }}
 {{- if not $peer.runOnControlPlane }}
 {{- $nodes = append $nodes (dict "key" "node-role.kubernetes.io/control-plane" "operator" "DoesNotExist") }}
-{{- end -}}
+{{- end }}
+---
 apiVersion: apps/v1
 kind: DaemonSet
-{{ include "p2pnfs.metadata" (list . "-peer") }}
+{{ include "p2pnfs.metadata" (list . (ternary "-peer-large" "-peer" $isLarge)) }}
 spec:
   selector:
     matchLabels:
@@ -80,7 +86,7 @@ spec:
             - {name: ZONE_LABEL, value: {{ quote $peer.zoneLabel }}}
             - {name: RACK_LABEL, value: {{ quote $peer.rackLabel }}}
             - name: CONFIG
-              value: {{ mergeOverwrite (include "p2pnfs.peerConfig" . | fromYaml) $peer.config | toJson | quote }}
+              value: {{ mergeOverwrite (include "p2pnfs.peerConfig" . | fromYaml) ($size.config | default dict) (deepCopy $peer.config) | toJson | quote }}
           resources: {{ toJson .Values.scriptResources }}
           volumeMounts:
             {{- include "p2pnfs.scriptMounts" . | nindent 12 }}
@@ -136,7 +142,7 @@ spec:
             httpGet: {path: /healthz, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: {{ toJson $peer.resources }}
+          resources: {{ $peer.resources | default $size.resources | toJson }}
           volumeMounts:
             - {name: config, mountPath: /etc/p2pnfs, readOnly: true}
             - {name: secret, mountPath: /run/p2pnfs, readOnly: true}
@@ -187,3 +193,5 @@ spec:
         - name: etc
           configMap: {name: {{ $name }}-etc}
         {{- end }}
+{{- end }}
+{{- end }}
