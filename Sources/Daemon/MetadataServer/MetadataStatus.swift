@@ -33,6 +33,7 @@ struct MetadataStatus: ServingLeader {
   private let localPolicy: @Sendable () -> Policy?
   private let peerProblems: @Sendable () -> [Problem]
   private let versions: @Sendable () -> (protocol: UInt32, peers: [String: Int])
+  private let bottlenecks: @Sendable () -> [Bottleneck]
   private let spared: @Sendable () -> Savings?
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
@@ -54,6 +55,7 @@ struct MetadataStatus: ServingLeader {
       return cluster.state.withLock { $0.reports.problems(now: now) }
     }
     versions = { cluster.state.withLock { ($0.reports.protocolVersion, $0.reports.versions) } }
+    bottlenecks = { cluster.state.withLock { $0.reports }.bottlenecks(now: cluster.now) }
     spared = { cluster.state.withLock { $0.reports.spared } }
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
@@ -119,6 +121,7 @@ struct MetadataStatus: ServingLeader {
     document.peerVersions = versions.peers
     document.sharing = service.sharing.documents
     document.filers = service.sharing.filers
+    document.bottlenecks = bottlenecks()
     document.spared = spared() ?? Savings()
     document.hostShares = hostShares
     return document

@@ -14,6 +14,8 @@ package final class PeerCounters: Sendable {
   package let readBytes = Atomic<Int>(0)
   /// The bytes of replies that have not been delivered to clients yet.
   package let backlogBytes = Atomic<Int>(0)
+  /// The same for clients on this host, which `backlogBytes` leaves out.
+  package let localBacklogBytes = Atomic<Int>(0)
   package let memoryBytes = Atomic<Int>(0)
   package let diskBytes = Atomic<Int>(0)
   package let peerBytes = Atomic<Int>(0)
@@ -53,6 +55,7 @@ package final class PeerCounters: Sendable {
   private let downloadedByRack = Mutex<[String: Int]>([:])
   /// READ latency histograms, by the most distant source of each READ's data.
   private let durations = PeerCounters.sources.map { _ in Histogram() }
+  package let waits = ReadWaits()
   package let fileUses = FileUses()
 
   package init() {}

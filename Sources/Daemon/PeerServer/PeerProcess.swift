@@ -142,7 +142,7 @@ struct PeerProcess {
       exchange: exchange,
       gossip: gossip, service: service, events: events, problemTracker: problems,
       credentials: credentials, kerberos: kerberos, live: live, ready: ready,
-      adminAddress: adminAddress)
+      monitor: BottleneckMonitor(counters: counters, group: group), adminAddress: adminAddress)
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger,
       onServing: { host, port in
@@ -328,6 +328,7 @@ struct PeerProcess {
         server.reader.expire(now: MonotonicClock.now())
         memory.tick(hasMounts: server.mounts.hasMounts)
         cacheDirectory.tick()
+        reporter.status.monitor.tick()
         mountPort.tick()
         ready.tick(now: MonotonicClock.now())
         credentials.tick()

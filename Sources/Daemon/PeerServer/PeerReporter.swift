@@ -235,6 +235,7 @@ extension PeerStatus {
     report.state = service.reported
     report.acceptsKerberos = kerberos.keys.isUsable ? true : nil
     report.problems = reportedProblems
+    report.bottleneck = monitor.bottleneck
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count
     report.latencies = Dictionary(counters.latencies) { first, _ in first }

@@ -45,6 +45,7 @@ struct PeerStatus: AdminSource {
   let kerberos: GSSServer
   let live: LiveSettings
   let ready: ReadyLine
+  let monitor: BottleneckMonitor
   /// The address of the admin API, once it is listening.
   let adminAddress: AdminAddress
 
@@ -118,6 +119,8 @@ struct PeerStatus: AdminSource {
         "exchange": exchange.account, "policy": JSONValue(exchange.policy),
       ])
     document.protocolVersion = exchange.links.version
+    let bottleneck = monitor.bottleneck?.listed(for: name, uptimeSeconds: document.uptimeSeconds)
+    document.bottlenecks = bottleneck.map { [$0] } ?? []
     let descriptors = MetricFamily.process.first { $0.name == "process_open_fds" }?.samples.first
     document.hostShares =
       HostShare.ofProcess + [

@@ -49,6 +49,30 @@ extension ProcessTests {
       #expect(mds.isRunning)
     }
 
+    @Test("the status of a peer and of the MDS names a slow link, and lists no problem")
+    func bottleneck() async throws {
+      let cluster = try await Cluster.create()
+      try Noise.write(32 << 20, seed: 1, to: cluster.exportPath + "/large")
+      let daemons = [try await cluster.mds.start(), try await cluster.peer.start()]
+      try await cluster.peerNode.limit(megabitsPerSecond: 8)
+      let isNamed = Flag()
+      async let reading: Void = cluster.peerNode.inside {
+        let reader = try PeerReader(cluster)
+        for index in UInt64(0)..<128 where !isNamed.isSet {
+          _ = try reader.read(offset: index << 18, count: 1 << 18)
+        }
+      }
+      defer { isNamed.set() }
+      for daemon in daemons {
+        try await eventually("the link is named") {
+          try await daemon.status().bottlenecks?.first?.limit == "link"
+        }
+        isNamed.set()
+        #expect(try await daemon.status().problems.isEmpty)
+      }
+      try await reading
+    }
+
     /// Reads all of `large`, then its prefix until that changes, then all of it again.
     /// - Throws: if a READ fails, returns wrong data, or returns old data although it was sent
     ///   after the write.

@@ -21,6 +21,19 @@ import Testing
     #expect(StatusReport(StatusDocument.sample).counters == "counters\n  reads  7")
   }
 
+  @Test("a limit of reads is shown with its remedy, and the node stays healthy")
+  func bottlenecks() {
+    var document = StatusDocument.sample
+    let disk = Bottleneck(
+      limit: "cache_disk", detail: "waited", remedy: "move it", bytesPerSecond: .max,
+      uptimeSeconds: 10)
+    document.bottlenecks = (1...7).map { disk.listed(for: "n\($0)", uptimeSeconds: 15) }
+    let text = StatusReport(document).summary
+    #expect(text.hasPrefix("HEALTHY"))
+    #expect(text.contains("reads were limited by the cache disk\n  n1, 5s ago, at "))
+    #expect(text.contains("waited\n  and 2 more, which --json lists\n    remedy: move it\n"))
+  }
+
   @Test("problems follow the health line, with a bounded list and one remedy for each kind")
   func problems() {
     var document = StatusDocument.sample

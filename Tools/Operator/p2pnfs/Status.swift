@@ -12,6 +12,9 @@ struct Status: AsyncParsableCommand {
       not serve clients). A standby without problems is healthy. The metadata server also lists \
       the problems of its peers. For live rates, use "p2pnfs top".
 
+      If the link, the cache disk, the CPU or one connection has limited the reads through a peer \
+      for some seconds, that is shown for ten minutes. It does not affect the health.
+
       The exit status does not depend on the health unless you pass --ready or --healthy. It is 2 \
       if the daemon does not reply.
       """)

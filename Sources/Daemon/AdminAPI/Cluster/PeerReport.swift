@@ -116,6 +116,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var state = State.serving
   /// The peer's current problems.
   public var problems: [Problem] = []
+  /// What has recently limited its clients' reads, if anything.
+  public var bottleneck: Bottleneck?
   /// The number of clients that have a session.
   public var clients = 0
   /// The number of files that the peer may read on behalf of clients, or nil if not reported.

@@ -246,6 +246,16 @@ package struct PeerReportTable: Sendable {
     return Dictionary(names.map { ($0, 1) }, uniquingKeysWith: +)
   }
 
+  /// What has recently limited the reads through each peer, the slowest first.
+  package func bottlenecks(now: Instant) -> [Bottleneck] {
+    let names = distinctNames
+    return entries.compactMap { peer, entry in
+      entry.report.bottleneck?.listed(
+        for: names[peer] ?? entry.report.name,
+        uptimeSeconds: Self.sum(entry.uptime.seconds, Int((now - entry.uptime.at) / .seconds(1))))
+    }.sorted { ($0.bytesPerSecond, $0.node) < ($1.bytesPerSecond, $1.node) }
+  }
+
   /// A unique display name for each peer.
   var distinctNames: [MemberID: String] {
     let distinct = DistinctNames(entries.values.lazy.map(\.report.name))

@@ -210,7 +210,8 @@ package final class BlockReader: Sendable {
 
   /// Reads a block from the disk cache. Blocks on disk I/O.
   private func fromDisk(_ key: BlockKey, of file: BlockFile) -> ByteBuffer? {
-    guard let plain = exchange.readFromDisk(key) else { return nil }
+    let plain = exchange.counters.waits.loading { exchange.readFromDisk(key) }
+    guard let plain else { return nil }
     if isWhole(plain, key.index, of: file) { return plain }
     store.drop(key)
     return nil

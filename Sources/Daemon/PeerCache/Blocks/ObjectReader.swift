@@ -242,15 +242,21 @@ package final class ObjectReader: Sendable {
     guard !missing.isEmpty else { return completion(.success(read)) }
     let first = read.part(at: 0).index
     let pending = TableLock<ObjectRead?>(read)
+    let start = MonotonicClock.now()
+    let delayed = counters.delayedBlocks.load(ordering: .relaxed)
     blocks.load(
       missing.map { first + UInt32($0) }, of: read.file
-    ) { index, result in
+    ) { [counters] index, result in
       let outcome = pending.withLock { pending -> Result<ObjectRead, BlockFailure>? in
         if case .success(let block) = result {
           pending?.blocks[Int(index - first)] = block
           guard pending?.isComplete == true else { return nil }
         }
         return pending.take().map { read in result.map { _ in read } }
+      }
+      if case .success(let read)? = outcome {
+        let wasDelayed = counters.delayedBlocks.load(ordering: .relaxed) != delayed
+        counters.waits.record(since: start, for: read.awaited, wasDelayed: wasDelayed)
       }
       if let outcome { completion(outcome) }
     }

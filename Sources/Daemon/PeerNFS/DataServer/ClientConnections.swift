@@ -1,5 +1,6 @@
 import NIOCore
 import RPC
+import Supervision
 import Support
 
 /// The client connections of one event loop.
@@ -12,7 +13,7 @@ final class ClientConnections: @unchecked Sendable {
 
   private var all: [ConnectionID: RPCConnection] = [:]
   private var relays: [ConnectionID: Relay] = [:]
-  private var lastBacklogBytes = 0
+  private var lastBacklogBytes = (local: 0, remote: 0)
 
   func insert(_ connection: RPCConnection) { all[connection.id] = connection }
   /// - Returns: the connection's relay, if it has one.
@@ -29,17 +30,22 @@ final class ClientConnections: @unchecked Sendable {
     return relay
   }
 
-  /// Returns the change in undelivered reply bytes since the last call.
-  func backlogGrowth() -> Int {
-    var bytes = 0
+  /// Returns the change in undelivered reply bytes since the last call. Clients on this host are
+  /// counted apart, because their traffic does not use the network link.
+  func backlogGrowth() -> (local: Int, remote: Int) {
+    var bytes = (local: 0, remote: 0)
     for connection in all.values {
-      let local = min(connection.unconfirmedBytes, Self.countedLimitBytes)
-      // Traffic to a client on this host does not use the network link.
-      if local > 0, connection.localAddress?.hostAddress != connection.remoteHost {
-        bytes += local
+      let count = min(connection.unconfirmedBytes, Self.countedLimitBytes)
+      guard count > 0 else { continue }
+      if connection.localAddress?.hostAddress == connection.remoteHost
+        || connection.localAddress?.isMountAddress == true
+      {
+        bytes.local += count
+      } else {
+        bytes.remote += count
       }
     }
     defer { lastBacklogBytes = bytes }
-    return bytes - lastBacklogBytes
+    return (bytes.local - lastBacklogBytes.local, bytes.remote - lastBacklogBytes.remote)
   }
 }

@@ -82,8 +82,9 @@ package final class DataServer: RPCService {
 
   /// Updates `PeerCounters.backlogBytes` for the clients of the current event loop.
   package func measureBacklog() {
-    let growth = clients.currentValue?.backlogGrowth() ?? 0
-    counters.backlogBytes.wrappingAdd(growth, ordering: .relaxed)
+    guard let growth = clients.currentValue?.backlogGrowth() else { return }
+    counters.localBacklogBytes.wrappingAdd(growth.local, ordering: .relaxed)
+    counters.backlogBytes.wrappingAdd(growth.remote, ordering: .relaxed)
   }
 
   // MARK: Connections

@@ -66,9 +66,29 @@ public struct StatusReport: Sendable {
     return lines
   }
 
+  /// The limits of recent reads, grouped so that each remedy appears once.
+  private var bottleneckLines: [String] {
+    let names = [
+      "link": "the link", "cache_disk": "the cache disk", "cpu": "the CPU",
+      "connection": "one connection",
+    ]
+    let groups = Dictionary(grouping: document.bottlenecks ?? [], by: \.limit)
+    return groups.sorted { $0.key < $1.key }.flatMap { limit, group in
+      var lines = ["", "reads were limited by \(names[limit] ?? limit)"]
+      lines += group.prefix(Self.problemLimit).map {
+        "  \($0.node), \(Quantity.duration($0.secondsAgo ?? 0)) ago, at "
+          + "\(Quantity.rate(Double($0.bytesPerSecond))): \($0.detail)"
+      }
+      if group.count > Self.problemLimit {
+        lines.append("  and \(group.count - Self.problemLimit) more, which --json lists")
+      }
+      return lines + ["    remedy: \(group[0].remedy)"]
+    }
+  }
+
   /// The health line, the problems with their remedies, and the node's main figures.
   public var summary: String {
-    var lines = [healthLine] + problemLines
+    var lines = [healthLine] + problemLines + bottleneckLines
     let uptime = Quantity.duration(document.uptimeSeconds)
     lines += ["", "listening on \(document.nfs), up \(uptime), version \(document.version)"]
     if case .object(let detail) = document.detail, detail["trial"] == .bool(true) {
