@@ -297,10 +297,12 @@ final class SegmentWriter: Sendable {
         passThrough(after: error)
         return false
       }
-      state.withLock { state in
+      // Closing a deleted segment can take long, so it happens after the lock is released.
+      let file = state.withLock { state in
         state.index.table.discarded(number)
-        state.files[number] = nil
+        return state.files.removeValue(forKey: number)
       }
+      withExtendedLifetime(file) {}
       return true
     case .append, .present, .refuse, .idle: return false
     }
