@@ -19,6 +19,7 @@ public struct WriteQueue: Sendable {
   /// The number of blocks dropped because the queue was full.
   public private(set) var droppedCount: UInt64 = 0
 
+  private var inFlightBytes = 0
   private var order = Deque<BlockKey>()
   private var blocks: [BlockKey: StoredBlock] = [:]
   /// A queued block with each digest.
@@ -33,6 +34,9 @@ public struct WriteQueue: Sendable {
 
   /// The number of blocks queued or in flight.
   public var count: Int { blocks.count }
+
+  /// The part of `bytes` that is not yet in flight.
+  public var waitingBytes: Int { bytes - inFlightBytes }
 
   /// Returns the block if it is queued or in flight and has not been removed.
   public func block(for key: BlockKey) -> StoredBlock? {
@@ -81,6 +85,7 @@ public struct WriteQueue: Sendable {
   public mutating func take() -> (key: BlockKey, block: StoredBlock)? {
     guard let key = order.popFirst(), let block = blocks[key] else { return nil }
     inFlight[key] = true
+    inFlightBytes += Self.charge(block)
     return (key, block)
   }
 
@@ -89,6 +94,7 @@ public struct WriteQueue: Sendable {
   public mutating func finish() -> Int {
     defer { inFlight.removeAll(keepingCapacity: true) }
     for key in inFlight.keys { forget(key) }
+    inFlightBytes = 0
     return inFlight.values.count { $0 }
   }
 

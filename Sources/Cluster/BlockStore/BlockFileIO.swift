@@ -83,16 +83,17 @@ extension BlockFileIO {
 
 /// The implementation that uses real system calls.
 final class SystemBlockFileIO: BlockFileIO {
-  private let scratch = Mutex(PageBuffer())
+  private let stripes: StripeWriter
+
+  init(stripes: StripeWriter = StripeWriter()) {
+    self.stripes = stripes
+  }
 
   func append(
     _ records: [RecordBytes], to file: OpenFile, at offset: Int, allowsBuffering: Bool
   ) throws(BlockFileError) {
-    if !allowsBuffering {
-      let isWritten = try scratch.withLock { scratch throws(BlockFileError) in
-        try file.tail.append(records, to: file, at: offset, scratch: &scratch)
-      }
-      if isWritten { return }
+    if !allowsBuffering, try file.tail.append(records, to: file, at: offset, with: stripes) {
+      return
     }
     file.hasBufferedRecords.store(true, ordering: .relaxed)
     try writeThroughCache(records, to: file, at: offset)

@@ -10,12 +10,17 @@ import Synchronization
 /// (appending, moving and discarding), writes checkpoints, and suspends writes while the disk
 /// fails.
 ///
+/// It has one batch of records in progress, which the index gets as a whole or not at all. Other
+/// threads checksum, copy and write the stripes of a large batch; see ``DirectTail``.
+///
 /// Everything here runs on `dispatchQueue`, except `schedule()`, `scheduleSoon()`,
 /// `checkProgress()` and `passThrough(after:)`.
 final class SegmentWriter: Sendable {
-  /// The maximum number and total size of the records that are batched into one write after the
-  /// first record.
-  private static let runLimit = (count: 63, bytes: 2 << 20)
+  /// The maximum number of records that follow the first one of a batch.
+  private static let runLimit = 127
+  /// The size of the waiting blocks at which a batch starts at once. A larger value divides the
+  /// work among more threads; with a smaller one, more of the data is still in processors' caches.
+  private static let startBytes = 4 * DirectTail.stripeBytes
 
   /// The serial queue on which all changes to the directory are made.
   let dispatchQueue = DispatchQueue(label: "p2pnfs.BlockStore")
@@ -28,6 +33,8 @@ final class SegmentWriter: Sendable {
   private let options: BlockStore.Options
   private let corruption: CorruptionCounter
   private let logger: Logger
+  private let threads = WriterThreads()
+  private let pace: Mutex<WritePace>
 
   init(
     directory: BlockStoreDirectory, state: TableLock<BlockStore.State>, options: BlockStore.Options,
@@ -38,6 +45,7 @@ final class SegmentWriter: Sendable {
     self.options = options
     self.corruption = corruption
     self.logger = logger
+    pace = Mutex(WritePace(queueBytes: options.queueBytes))
   }
 
   /// The cache directory. Any thread may read it, but it is replaced only on `dispatchQueue`.
@@ -49,9 +57,10 @@ final class SegmentWriter: Sendable {
   /// Schedules the writer once enough blocks are queued for a batch, or after `Options.linger`.
   /// Waking the writer and the disk for each block would cost more than writing its data.
   func scheduleSoon() {
+    let startBytes = min(Self.startBytes, options.queueBytes / 5)
     let (isEnough, wasLingering) = state.withLock { state in
       defer { state.isWriterLingering = true }
-      return (state.queue.bytes > 2 * Self.runLimit.bytes, state.isWriterLingering)
+      return (state.queue.waitingBytes > startBytes, state.isWriterLingering)
     }
     if isEnough { schedule() }
     guard !wasLingering else { return }
@@ -160,9 +169,12 @@ final class SegmentWriter: Sendable {
     }
   }
 
-  /// Writes a bounded number of queued blocks and returns whether more may remain.
+  /// Writes the blocks that are queued now, in at most 64 batches, and returns whether some of them
+  /// may remain. Later blocks gather for a full batch.
   func drain() -> Bool {
+    var remainingCount = state.withLock { $0.queue.count }
     for _ in 0..<64 {
+      guard remainingCount > 0 else { return false }
       let next = state.withLock { state in
         if state.writingSince != nil { state.writingSince = .now }
         return state.queue.take()
@@ -170,6 +182,7 @@ final class SegmentWriter: Sendable {
       guard let (key, block) = next else { return false }
       let isStored = store(block, for: key)
       let wantedCount = state.withLock { $0.queue.finish() }
+      remainingCount -= wantedCount
       if !isStored { drops.wrappingAdd(UInt64(wantedCount), ordering: .relaxed) }
       applyMarks()
     }
@@ -206,8 +219,8 @@ final class SegmentWriter: Sendable {
       }
       switch step {
       case .append(let location):
-        let first = Record(stored, for: key, at: location)
-        return append([first] + takeRun(after: first, freeBytes: freeBytes))
+        let first = (key, stored, location)
+        return append(checksummed([first] + takeRun(after: first, freeBytes: freeBytes)))
       case .present:
         return true
       case .refuse(.belowFreeSpaceFloor):
@@ -220,6 +233,8 @@ final class SegmentWriter: Sendable {
       }
     }
   }
+
+  private typealias Placed = (key: BlockKey, block: StoredBlock, location: BlockLocation)
 
   private struct Record {
     var header: RecordHeader
@@ -239,34 +254,32 @@ final class SegmentWriter: Sendable {
 
   /// Returns the queued blocks that can be written directly after a record, and marks them as in
   /// flight.
-  private func takeRun(after first: Record, freeBytes: Int) -> [Record] {
-    let run = state.withLock { state in
+  private func takeRun(after first: Placed, freeBytes: Int) -> [Placed] {
+    let batchBytes = pace.withLock { $0.batchBytes }
+    return state.withLock { state in
       var blocks = [(key: BlockKey, block: StoredBlock)]()
       var byteCount = 0
       var digests: Set = [first.block.digest]
-      for (key, queued) in state.queue.waiting.prefix(Self.runLimit.count) {
+      for (key, queued) in state.queue.waiting.prefix(Self.runLimit) {
         let isRepeated = !queued.digest.isEmpty && !digests.insert(queued.digest).inserted
         let block = isRepeated ? queued.link : state.stored(queued)
         byteCount += block.bytes.readableBytes
-        guard byteCount <= Self.runLimit.bytes, queued.isStorable else { break }
+        guard byteCount <= batchBytes, queued.isStorable else { break }
         blocks.append((key, block))
       }
       let targets = state.index.batchLocations(
         behind: first.location, for: blocks.map { ($0.key, $0.block.recordBytes) },
         diskFreeBytes: freeBytes)
       for _ in targets { _ = state.queue.take() }
-      return zip(blocks, targets)
+      return zip(blocks, targets).map { ($0.key, $0.block, $1) }
     }
-    let pairs = Array(run)
-    // If blocks arrive faster than one thread can checksum them, others help.
-    let isBehind = state.withLock { $0.queue.bytes > 8 * Self.runLimit.bytes }
-    guard isBehind else { return pairs.map { Record($0.block, for: $0.key, at: $1) } }
-    let records = Mutex([Record?](repeating: nil, count: pairs.count))
-    DispatchQueue.concurrentPerform(iterations: pairs.count) { index in
-      let record = Record(pairs[index].0.block, for: pairs[index].0.key, at: pairs[index].1)
-      records.withLock { $0[index] = record }
-    }
-    return records.withLock { $0.compactMap { $0 } }
+  }
+
+  private func checksummed(_ run: [Placed]) -> [Record] {
+    let stripeCount = max(1, run.reduce(0) { $0 + $1.block.recordBytes } / DirectTail.stripeBytes)
+    return threads.map(run.indices, by: (run.count + stripeCount - 1) / stripeCount) { indices in
+      run[indices].map { Record($0.block, for: $0.key, at: $0.location) }
+    }.flatMap { $0 }
   }
 
   private func append(_ run: [Record]) -> Bool {
@@ -372,9 +385,16 @@ final class SegmentWriter: Sendable {
         head.writeBytes(record.block.manifest)
         return (head, record.block.bytes)
       }
+      let isBuffered =
+        options.buffersWrites
+        || waitingBytes > options.queueBytes / 2 && pace.withLock { $0.gainsFromBuffering }
+      let start = ContinuousClock.now
       try options.io.append(
-        pieces, to: segment.file, at: location.offset,
-        allowsBuffering: options.buffersWrites || waitingBytes > options.queueBytes / 2)
+        pieces, to: segment.file, at: location.offset, allowsBuffering: isBuffered)
+      if !isBuffered {
+        let byteCount = run.reduce(0) { $0 + $1.location.recordBytes }
+        pace.withLock { $0.record(byteCount: byteCount, elapsed: .now - start) }
+      }
       return true
     } catch {
       // Remove the partial record, because the next record will be written here.

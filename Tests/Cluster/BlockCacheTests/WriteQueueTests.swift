@@ -27,7 +27,7 @@ import Testing
     #expect(queue.offer(block, for: key(2)) == true)
     #expect(queue.block(for: key(1)) == block)
     #expect(queue.take()?.key == key(1))
-    #expect(queue.waiting.map(\.key) == [key(2)])
+    #expect(queue.waiting.map(\.key) == [key(2)] && queue.waitingBytes == chargeBytes)
     #expect(queue.block(for: key(1)) == block)
     #expect(queue.finish() == 1)
     #expect(queue.finish() == 0)

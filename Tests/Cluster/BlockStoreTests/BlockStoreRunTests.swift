@@ -84,13 +84,13 @@ private final class RunNotingIO: BlockFileIO {
 
   @Test(
     "queued blocks are flushed automatically after a delay or when the queue is large",
-    .timeLimit(.minutes(1)), arguments: [(.zero, 1), (.seconds(3600), 20)] as [(Duration, UInt32)])
+    .timeLimit(.minutes(1)), arguments: [(.zero, 1), (.seconds(3600), 36)] as [(Duration, UInt32)])
   func unasked(linger: Duration, count: UInt32) async throws {
     let store = try open(linger: linger)
     offer((0..<count).map { key(1, $0) }, byteCount: 256 << 10, to: store)
     while store.statistics.writes == 0 { try await Task.sleep(for: .milliseconds(1)) }
     store.close()
-    #expect(io.lengths.withLock { $0.allSatisfy { $0 <= 9 } })
+    #expect(io.lengths.withLock { $0.enumerated().allSatisfy { $1 <= 1 + 8 << $0 } })
   }
 
   @Test("a block that is removed while its run is written does not come back after a crash")
