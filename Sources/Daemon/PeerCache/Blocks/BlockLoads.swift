@@ -28,6 +28,8 @@ final class BlockLoads: Sendable {
     var count = 0
     /// The number of loads that started as a prefetch.
     var prefetchCount = 0
+    /// The size of the blocks that are requested over the network.
+    var fetchingBytes = 0
     /// When a load last succeeded, and when one last did so over the network.
     var loadedAt = Instant.zero
     var fetchedAt = Instant.zero
@@ -47,6 +49,15 @@ final class BlockLoads: Sendable {
       loads[key] = load
       self[exportOf: key].count += 1
       if load.isPrefetch { self[exportOf: key].prefetchCount += 1 }
+    }
+
+    /// Sets when a block was requested over the network, and returns the previous value.
+    mutating func setFetching(_ key: BlockKey, since: Instant?) -> Instant? {
+      guard let load = loads[key] else { return nil }
+      let change = (since == nil ? 0 : 1) - (load.fetchingSince == nil ? 0 : 1)
+      self[exportOf: key].fetchingBytes += change * (load.expectedBytes ?? 0)
+      loads[key]?.fetchingSince = since
+      return load.fetchingSince
     }
 
     /// - Parameter source: where the block came from, or nil if the load has failed.
@@ -87,6 +98,11 @@ final class BlockLoads: Sendable {
     }
   }
 
+  /// Returns the size of an export's blocks that are requested over the network.
+  func fetchingBytes(inExportOf key: BlockKey) -> Int {
+    state.withLock { $0[exportOf: key].fetchingBytes }
+  }
+
   /// Adds a waiter to a block's load, unless the result is `fail`.
   func join(_ key: BlockKey, of file: BlockFile, isDemand: Bool, _ waiter: @escaping Completion)
     -> Step
@@ -120,13 +136,13 @@ final class BlockLoads: Sendable {
 
   /// Records that a load now waits for the network.
   func beginFetch(_ key: BlockKey, now: Instant) {
-    state.withLock { $0.loads[key]?.fetchingSince = now }
+    state.withLock { _ = $0.setFetching(key, since: now) }
   }
 
   /// Takes over a load that waits for the network, and returns when it began to wait. The result is
   /// nil for a duplicate, and for a block that was fetched only for other peers.
   func endFetch(_ key: BlockKey) -> Instant? {
-    state.withLock { $0.loads[key]?.fetchingSince.take() }
+    state.withLock { $0.setFetching(key, since: nil) }
   }
 
   /// Removes a load and calls its waiters. The caller must not hold a lock.

@@ -19,8 +19,6 @@ public final class BlockMemory: Sendable {
     public fileprivate(set) var poolBytes: Int
     var recentBytes: Int { min(RecentBlocks.peerLimitBytes, poolBytes / 8 * 3) }
     package var writeQueueBytes: Int { min(160 << 20, poolBytes / 8 * 5) }
-    /// Fetching slows down at this size of the write queue. The rest is for blocks in transit.
-    var backlogBytes: Int { writeQueueBytes / 8 * 5 }
     var windowBytes: Int { poolBytes / 4 }
 
     public init(configuredBytes: Int) {

@@ -17,21 +17,24 @@ import Swarm
 ///                                                       ▼
 ///                                   BlockExchange, which verifies and caches it ─▶ waiters
 package final class BlockReader: Sendable {
-  /// How long a reader's fetch may wait for the write queue. A longer time gets more blocks
-  /// onto a slow disk, and so to other peers; a shorter one lets the reader outrun that disk.
-  private static let backlogWait = Duration.milliseconds(500)
-
   package let blockBytes: Int
   package let memory: BlockMemory
   private let store: BlockStore
   private let exchange: BlockExchange
   private let threads: NIOThreadPool
+  private let backpressure: DiskBackpressure
   private let predecompressBytes: Int
   private let readAhead: TableLock<ReadAhead>
 
-  /// - Parameter predecompressBytes: the minimum memory cache size at which prefetching also
-  ///   decompresses blocks from disk. A smaller cache could evict them before they are used.
-  package init(exchange: BlockExchange, predecompressBytes: Int = 64 << 20) {
+  /// - Parameters:
+  ///   - predecompressBytes: the minimum memory cache size at which prefetching also decompresses
+  ///     blocks from disk. A smaller cache could evict them before they are used.
+  ///   - diskWait: how long a reader's fetch may wait for the write queue. A longer time gets more
+  ///     blocks onto a slow disk, and so to other peers; a shorter one lets readers outrun it.
+  package init(
+    exchange: BlockExchange, predecompressBytes: Int = 64 << 20, diskWait: Duration = .seconds(3)
+  ) {
+    backpressure = DiskBackpressure(exchange: exchange, waitLimit: diskWait)
     self.exchange = exchange
     blockBytes = exchange.blockBytes
     memory = exchange.memory
@@ -92,7 +95,7 @@ package final class BlockReader: Sendable {
       case .fail: completion(index, .failure(.unavailable))
       }
     }
-    start(started, of: file)
+    start(started, of: file, isDemand: isDemand)
   }
 
   /// Records that a client receives `bytes`, which are offsets in a cached block.
@@ -124,18 +127,16 @@ package final class BlockReader: Sendable {
     }
   }
 
-  /// Starts loading blocks that a reader is likely to need soon. None is fetched while the disk
-  /// is behind.
+  /// Starts loading blocks that a reader is likely to need soon.
   func prefetch(_ indices: [UInt32], of file: BlockFile) {
     let decompressesAhead = memory.limitBytes >= predecompressBytes
-    let mayFetch = !isDiskBehind
     var started: [BlockKey] = []
     for index in indices {
       let key = BlockKey(version: file.version, index: index)
-      guard !memory.contains(key), isHeld(key) ? decompressesAhead : mayFetch else { continue }
+      guard !memory.contains(key), decompressesAhead || !isHeld(key) else { continue }
       if exchange.loads.addPrefetch(key, of: file) { started.append(key) }
     }
-    start(started, of: file)
+    start(started, of: file, isDemand: false)
   }
 
   /// Whether a block can be loaded without the network.
@@ -150,27 +151,8 @@ package final class BlockReader: Sendable {
     file.expectedBytes(ofBlock: index).map { $0 == plain.readableBytes } ?? true
   }
 
-  private func start(_ keys: [BlockKey], of file: BlockFile) {
-    let missing = keys.filter { !startFromCache($0, of: file) }
-    // A program that reads small files in turn would wait for each, and spare the disk little.
-    guard !missing.isEmpty, file.size > 64 << 10, isDiskBehind else {
-      return exchange.fetch(missing, of: file)
-    }
-    exchange.counters.delayedBlocks.wrappingAdd(missing.count, ordering: .relaxed)
-    fetch(missing, of: file, by: MonotonicClock.now() + Self.backlogWait)
-  }
-
-  private var isDiskBehind: Bool { store.backlogBytes > memory.budget.backlogBytes }
-
-  /// Fetches blocks when the disk has caught up, or at a deadline.
-  private func fetch(_ keys: [BlockKey], of file: BlockFile, by deadline: Instant) {
-    exchange.control.loop.scheduleTask(in: .milliseconds(10)) { [self] in
-      // Without the blocks in transit, all waiting fetches would start together.
-      let coming = exchange.state.withLock { $0.exchange.wantedCount } * blockBytes
-      let isFull = store.backlogBytes + coming > memory.budget.backlogBytes
-      guard isFull, MonotonicClock.now() < deadline else { return exchange.fetch(keys, of: file) }
-      fetch(keys, of: file, by: deadline)
-    }
+  private func start(_ keys: [BlockKey], of file: BlockFile, isDemand: Bool) {
+    backpressure.fetch(keys.filter { !startFromCache($0, of: file) }, of: file, isDemand: isDemand)
   }
 
   /// Starts loading a block from the local cache, and returns false if it is not there.

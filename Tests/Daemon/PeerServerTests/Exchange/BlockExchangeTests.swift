@@ -98,11 +98,11 @@ import Testing
     }
   }
 
-  @Test("a full write queue stops prefetching, and only delays a reader")
+  @Test("a full write queue holds prefetching back, and only delays a reader")
   func fullWriteQueue() async throws {
     try await RunningExchange.with(Self.script()) { running in
       let exchange = running.exchange
-      let reader = BlockReader(exchange: exchange)
+      let reader = BlockReader(exchange: exchange, diskWait: .milliseconds(50))
       exchange.store.writer.dispatchQueue.suspend()
       var filler = StoredBlock(
         encoding: .plain, uncompressedBytes: 1, bytes: ByteBuffer(bytes: [0]))
@@ -117,9 +117,7 @@ import Testing
       let block = try result.get()
       #expect(block.source == .mds)
       let delayed = exchange.counters.delayedBlocks.load(ordering: .relaxed)
-      #expect(delayed == 1)
-      await eventually { exchange.store.statistics.waitingBytes == 0 }
-      reader.prefetch([1], of: running.file)
+      #expect(delayed == 2)
       await eventually { exchange.store.contains(running.key(1)) }
     }
   }

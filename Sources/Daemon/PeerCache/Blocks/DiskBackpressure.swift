@@ -1,0 +1,106 @@
+import BlockStore
+import Coherence
+import NIOCore
+import Support
+import Swarm
+
+/// Starts a peer's own fetches when the write queue will have room for their blocks. A block that
+/// finds the queue full is not cached, so the next node would get it from the MDS again.
+///
+/// The blocks in transit count as queued, but only against their own export, whose server may hang.
+final class DiskBackpressure: Sendable {
+  /// Blocks of one chunk. Each has an entry in `BlockLoads`, which bounds their number.
+  private struct Fetch: Sendable {
+    let keys: [BlockKey]
+    let file: BlockFile
+    /// When the fetch starts even without room; nil while no reader waits for it.
+    var deadline: Instant?
+    var isCounted = false
+
+    /// Readers go first, and among them those of smaller files, so that a program can start while
+    /// a model is loading.
+    var rank: (Int, UInt64) { (deadline == nil ? 1 : 0, min(file.size, 64 << 20)) }
+  }
+
+  private static let interval = TimeAmount.milliseconds(10)
+
+  private let exchange: BlockExchange
+  private let waitLimit: Duration
+  /// Nil unless a call of `release` is scheduled or running.
+  private let waiting = TableLock<[Fetch]?>(nil)
+
+  init(exchange: BlockExchange, waitLimit: Duration) {
+    self.exchange = exchange
+    self.waitLimit = waitLimit
+  }
+
+  /// Calls `BlockExchange.fetch`, now or later.
+  func fetch(_ keys: [BlockKey], of file: BlockFile, isDemand: Bool) {
+    guard !keys.isEmpty else { return }
+    let backlogBytes = exchange.store.backlogBytes
+    let isNext = !isBehind(backlogBytes) || waiting.withLock { $0 == nil }
+    // A program that reads small files in turn would wait for each, and spare the disk little.
+    if file.size <= 64 << 10 || isNext && fits(keys, of: file, isDemand, after: backlogBytes) {
+      return exchange.fetch(keys, of: file)
+    }
+    let chunks = Dictionary(grouping: keys) { Chunk(of: $0) }.sorted { $0.key < $1.key }
+    let isFirst = waiting.withLock { waiting in
+      let earlier = waiting.take()
+      waiting = (earlier ?? []) + chunks.map { Fetch(keys: $0.value, file: file) }
+      return earlier == nil
+    }
+    if isFirst { scheduleRelease() }
+  }
+
+  private func isBehind(_ backlogBytes: Int) -> Bool {
+    backlogBytes > exchange.memory.budget.writeQueueBytes / 4
+  }
+
+  /// The last eighth of the queue is left for small files and for the fetches of other peers.
+  private func fits(
+    _ keys: [BlockKey], of file: BlockFile, _ isDemand: Bool, after backlogBytes: Int
+  ) -> Bool {
+    if isDemand, !isBehind(backlogBytes) { return true }
+    let comingBytes =
+      exchange.loads.fetchingBytes(inExportOf: keys[0]) + keys.count * file.blockBytes
+    return backlogBytes + comingBytes
+      <= exchange.memory.budget.writeQueueBytes / 8 * (isDemand ? 7 : 5)
+  }
+
+  private func scheduleRelease() {
+    exchange.control.loop.scheduleTask(in: Self.interval) { self.release() }
+  }
+
+  private func release() {
+    let now = MonotonicClock.now()
+    var fetches = waiting.withLock { waiting in
+      defer { waiting = [] }
+      return waiting ?? []
+    }
+    for index in fetches.indices where fetches[index].deadline == nil {
+      guard fetches[index].keys.contains(where: exchange.loads.isDemand) else { continue }
+      fetches[index].deadline = now + waitLimit
+    }
+    var backlogBytes = exchange.store.backlogBytes
+    var kept: [Fetch] = []
+    for var fetch in fetches.sorted(by: { $0.rank < $1.rank }) {
+      if !fetch.isCounted, isBehind(backlogBytes) {
+        fetch.isCounted = true
+        exchange.counters.delayedBlocks.wrappingAdd(fetch.keys.count, ordering: .relaxed)
+      }
+      let isDue = fetch.deadline.map { $0 <= now } ?? false
+      if isDue || fits(fetch.keys, of: fetch.file, fetch.deadline != nil, after: backlogBytes) {
+        exchange.fetch(fetch.keys, of: fetch.file)
+        backlogBytes = exchange.store.backlogBytes
+      } else {
+        kept.append(fetch)
+      }
+    }
+    let isMore = waiting.withLock { waiting in
+      kept += waiting ?? []
+      waiting = kept.isEmpty ? nil : kept
+      return !kept.isEmpty
+    }
+    if isMore { scheduleRelease() }
+  }
+}
