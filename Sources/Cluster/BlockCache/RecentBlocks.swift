@@ -10,7 +10,7 @@ import Support
 /// unsent blocks, because every peer is last in a chain for some blocks, which are never
 /// requested.
 public struct RecentBlocks: Sendable {
-  /// The capacity that a peer uses. A requester that is further behind is served from disk.
+  /// The capacity at a small peer. A requester that is further behind is served from disk.
   public static let peerLimitBytes = 24 << 20
   /// The maximum number of blocks that a daemon keeps in this cache. Without this limit, a workload
   /// of small files would need hundreds of thousands of files to fill the cache.

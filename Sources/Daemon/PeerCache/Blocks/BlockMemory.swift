@@ -17,8 +17,10 @@ public final class BlockMemory: Sendable {
     package let cacheBytes: Int
     /// The limit of the `BufferPool`. Transfers need 32 MiB even without a memory cache.
     public fileprivate(set) var poolBytes: Int
-    var recentBytes: Int { min(RecentBlocks.peerLimitBytes, poolBytes / 8 * 3) }
-    package var writeQueueBytes: Int { min(160 << 20, poolBytes / 8 * 5) }
+    var recentBytes: Int {
+      min(max(RecentBlocks.peerLimitBytes, poolBytes / 32), poolBytes / 8 * 3)
+    }
+    package var writeQueueBytes: Int { poolBytes / 8 * 5 }
     var windowBytes: Int { poolBytes / 4 }
 
     public init(configuredBytes: Int) {
