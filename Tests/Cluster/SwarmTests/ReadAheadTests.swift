@@ -184,6 +184,21 @@ private struct ReadingClient {
     #expect(client.prefetches.isEmpty)
   }
 
+  @Test("readers share one budget equally, and those that stop give their share back")
+  func commonBudget() {
+    var client = ReadingClient()
+    client.readAhead.budgetBytes = 32 * mib
+    var windows: [Int] = []
+    for step in 0..<24 {
+      windows = (0..<8).map { client.scan(from: step * mib, mib, file: $0) }
+      #expect(windows.reduce(0, +) <= 128 + 8)
+    }
+    #expect(windows.allSatisfy { $0 == 16 })
+    for second in 1...2 { client.readAhead.expire(now: .seconds(second)) }
+    let alone = client.scan(from: 24 * mib, mib)
+    #expect(alone == 64)
+  }
+
   @Test("the tables are bounded, and empty once the clients have stopped")
   func bounded() {
     var readAhead = ReadAhead(blockBytes: 65_536)

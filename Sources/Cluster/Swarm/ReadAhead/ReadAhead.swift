@@ -60,6 +60,7 @@ public struct ReadAhead: Sendable {
     /// the last file that it read whole. Nil if this is its first file.
     let unfinishedFiles: Int?
     var runs = SequentialRuns()
+    var claim = WindowBudget.Claim()
     var askedBytes = 0
     /// The bytes that were loaded for this reader and that it has not read.
     var unusedBytes = 0
@@ -119,6 +120,9 @@ public struct ReadAhead: Sendable {
   /// For each client, the number of large files that it has begun since it last read one whole.
   private var clients = BoundedCache<UInt64, Int>(capacity: 4096)
   private var ledger = Ledger()
+  private var budget = WindowBudget()
+  /// The limit for the sum of all windows. Each run may have one block beyond it.
+  public var budgetBytes = Int.max
   private var nextReader: UInt64 = 0
 
   /// - Parameter blockBytes: the block size, greater than zero.
@@ -162,8 +166,11 @@ public struct ReadAhead: Sendable {
         advice.pageBytes = Self.pageSizes.last { $0 <= access.bytes.count } ?? Self.pageSizes[0]
         advice.hasFewSparseReads = reader.skipped.count < (isRemote ? Self.skippedLimit : 5)
       }
-      advice.prefetch = access.prefetch(after: &run, &reader, &ledger)
+      budget.renew(&reader.claim, for: reader.runs.ahead)
+      let shareBytes = max(access.blockBytes, budget.share(of: budgetBytes))
+      advice.prefetch = access.prefetch(after: &run, atMost: shareBytes, &reader, &ledger)
       reader.runs.add(run)
+      budget.renew(&reader.claim, for: reader.runs.ahead)
       if run.start == 0, run.end == size, !access.isSmallFile { clients[client] = 0 }
     }
     return advice
@@ -221,7 +228,8 @@ public struct ReadAhead: Sendable {
 
     /// Advances the window of a run, and returns the blocks to prefetch.
     func prefetch(
-      after run: inout SequentialRuns.Run, _ reader: inout Reader, _ ledger: inout Ledger
+      after run: inout SequentialRuns.Run, atMost shareBytes: Int, _ reader: inout Reader,
+      _ ledger: inout Ledger
     ) -> [UInt32] {
       guard windowLimit > 0, !isExact(run, reader) else { return [] }
       var chosen: [UInt32] = []
@@ -233,7 +241,9 @@ public struct ReadAhead: Sendable {
         for index in 0..<blocks(covering: size) where load(index) { chosen.append(UInt32(index)) }
         return chosen
       }
-      let window = min(windowLimit, reader.window(after: run, blockBytes: blockBytes) / blockBytes)
+      let window = min(
+        shareBytes / blockBytes, windowLimit,
+        reader.window(after: run, blockBytes: blockBytes) / blockBytes)
       var end = blocks(covering: run.end) + window
       // A whole chunk costs one LOCATE and one FETCH.
       if window >= Int(Chunk.blockCount) { end -= end % Int(Chunk.blockCount) }
@@ -250,6 +260,7 @@ public struct ReadAhead: Sendable {
 
   /// Forgets clients and files without a READ in 30 seconds. Call it about once a second.
   public mutating func expire(now: Instant) {
+    budget.beginPeriod()
     readers.expire(now: now)
     clients.expire(now: now)
     ledger.blocks.expire(now: now)

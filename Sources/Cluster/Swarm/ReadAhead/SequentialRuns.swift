@@ -18,6 +18,15 @@ struct SequentialRuns: Sendable {
   /// From the least to the most recently extended.
   private var runs: [Run] = []
 
+  /// What has been prefetched for the runs and not been reached.
+  var ahead: WindowBudget.Use {
+    runs.reduce(into: WindowBudget.Use()) { use, run in
+      guard run.prefetchEnd > run.end else { return }
+      use.runCount += 1
+      use.bytes += run.prefetchEnd - run.end
+    }
+  }
+
   /// Removes the runs that a READ extends at either end, and returns their union with it. A READ
   /// inside a run starts a new one, because the client is reading the file again.
   /// - Parameter gapLimit: the most bytes that a run may skip, such as pages that the client has

@@ -21,7 +21,9 @@ public final class BlockMemory: Sendable {
       min(max(RecentBlocks.peerLimitBytes, poolBytes / 32), poolBytes / 8 * 3)
     }
     package var writeQueueBytes: Int { poolBytes / 8 * 5 }
+    /// The limits of one reader's window, and of all windows together.
     var windowBytes: Int { poolBytes / 4 }
+    var readAheadBytes: Int { poolBytes / 8 * 3 }
 
     public init(configuredBytes: Int) {
       cacheBytes = min(configuredBytes, MachineMemory.bytes.map { $0 / 2 } ?? .max)

@@ -54,7 +54,8 @@ package final class BlockReader: Sendable {
   /// Records a client's READ and returns what to load for it, without the blocks that are in RAM.
   func advise(_ bytes: Range<UInt64>, of file: BlockFile, client: UInt64) -> ReadAhead.Advice {
     var advice = readAhead.withLock {
-      $0.access(
+      $0.budgetBytes = memory.budget.readAheadBytes
+      return $0.access(
         bytes, of: file.id.high ^ file.version.change, size: file.size, by: client,
         windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes),
         isRemote: file.isRemote)
