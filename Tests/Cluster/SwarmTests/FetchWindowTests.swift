@@ -14,6 +14,13 @@ import Testing
     #expect(mebibytes == [4, 4, 8, 16, 47, 256])
   }
 
+  @Test("the window grows with the rate even if the latency is short")
+  func nearby() {
+    var window = FetchWindow()
+    window.record(latency: .microseconds(300), now: .zero)
+    #expect(window.bytes(at: 5e9) >> 20 == 190)
+  }
+
   @Test("queueing does not enlarge the window, but a lasting rise in latency does")
   func latency() {
     var window = FetchWindow()

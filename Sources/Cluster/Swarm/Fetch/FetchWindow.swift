@@ -23,7 +23,8 @@ struct FetchWindow: Sendable {
     guard let latency else { return Int(Self.limits.lowerBound) }
     // A chunk takes two round trips, LOCATE and FETCH. The bandwidth-delay product is then doubled
     // so that the rate can grow.
-    let product = 4 * bytesPerSecond * min(latency.current, latency.last).inSeconds
+    let delay = max(min(latency.current, latency.last) * 4, ReadAhead.leadTime)
+    let product = bytesPerSecond * delay.inSeconds
     // On a slow link, a longer window would commit other members to this one for too long.
     let bytes = min(max(Self.chainBytes, product), bytesPerSecond * Timing.recentRate.inSeconds)
     return Int(min(max(bytes, Self.limits.lowerBound), Self.limits.upperBound))

@@ -26,6 +26,10 @@ public struct ReadAhead: Sendable {
   /// like other blocks. The larger size needs fewer messages for longer READs.
   public static let pageSizes = [4 << 10, 32 << 10]
 
+  /// A window lasts at least this long at the rate at which blocks are loaded. One thread receives
+  /// and verifies a chunk, so only a longer window uses more threads. It also takes more memory.
+  public static let leadTime = Duration.milliseconds(40)
+
   /// Files up to this size are loaded whole at their first READ.
   static let smallFileBytes = 1 << 20
   /// For a run that began at the start of the file, the window is the run's length times this

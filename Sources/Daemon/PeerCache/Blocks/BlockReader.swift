@@ -7,6 +7,7 @@ import NIOPosix
 import RPC
 import Support
 import Swarm
+import Synchronization
 
 /// Loads blocks from the nearest source: RAM, disk, other peers or the MDS.
 ///
@@ -25,6 +26,10 @@ package final class BlockReader: Sendable {
   private let backpressure: DiskBackpressure
   private let predecompressBytes: Int
   private let readAhead: TableLock<ReadAhead>
+  /// The bytes that were loaded from the local cache in this second, and the window that suits the
+  /// last second's rate.
+  private let localBytes = Atomic(0)
+  private let localWindowBytes = Atomic(0)
 
   /// - Parameters:
   ///   - predecompressBytes: the minimum memory cache size at which prefetching also decompresses
@@ -53,11 +58,12 @@ package final class BlockReader: Sendable {
 
   /// Records a client's READ and returns what to load for it, without the blocks that are in RAM.
   func advise(_ bytes: Range<UInt64>, of file: BlockFile, client: UInt64) -> ReadAhead.Advice {
+    let windowBytes = window(after: bytes.upperBound, of: file)
     var advice = readAhead.withLock {
       $0.budgetBytes = memory.budget.readAheadBytes
       return $0.access(
         bytes, of: file.id.high ^ file.version.change, size: file.size, by: client,
-        windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes),
+        windowLimit: UInt32(windowBytes / blockBytes),
         isRemote: file.isRemote)
     }
     guard !advice.prefetch.isEmpty else { return advice }
@@ -65,8 +71,22 @@ package final class BlockReader: Sendable {
     return advice
   }
 
+  /// Returns the limit of a window in bytes. It follows the disk's rate where the file is cached.
+  private func window(after offset: UInt64, of file: BlockFile) -> Int {
+    let remote = exchange.windowBytes.load(ordering: .relaxed)
+    let local = localWindowBytes.load(ordering: .relaxed)
+    guard local > remote, offset < file.size else { return remote }
+    let last = offset + min(UInt64(local), file.size - offset) - 1
+    let index = UInt32(clamping: last / UInt64(file.blockBytes))
+    return store.contains(BlockKey(version: file.version, index: index)) ? local : remote
+  }
+
   /// Forgets the access patterns of readers that have stopped. Call it about once a second.
-  func expire(now: Instant) { readAhead.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) {
+    readAhead.withLock { $0.expire(now: now) }
+    let bytes = Double(localBytes.exchange(0, ordering: .relaxed)) * ReadAhead.leadTime.inSeconds
+    localWindowBytes.store(min(Int(bytes), memory.budget.windowBytes), ordering: .relaxed)
+  }
 
   /// The bytes that read-ahead has selected, and the part of them that has not been read.
   package var prefetchedBytes: (total: Int, unused: Int) {
@@ -166,6 +186,7 @@ package final class BlockReader: Sendable {
         return self.exchange.fetch([key], of: file)
       }
       self.memory.insert(plain, for: key)
+      self.localBytes.wrappingAdd(plain.readableBytes, ordering: .relaxed)
       if let since { self.record(key, of: file, since: since) }
       self.exchange.loads.finish(key, .success(LoadedBlock(bytes: plain, source: source)))
     }
