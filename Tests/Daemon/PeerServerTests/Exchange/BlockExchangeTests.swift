@@ -122,6 +122,34 @@ import Testing
     }
   }
 
+  @Test("fetches that start together get only the write queue's room", arguments: [false, true])
+  func roomInWriteQueue(isDemand: Bool) async throws {
+    var script = ScriptedServer.Script()
+    var random = SplitMix64(seed: 1)
+    script.content = (0..<1 << 18).map { _ in random.next() }.withUnsafeBytes(Array.init)
+    try await RunningExchange.with(script) { running in
+      let exchange = running.exchange
+      let reader = BlockReader(exchange: exchange, diskWait: .seconds(3600))
+      exchange.store.writer.dispatchQueue.suspend()
+      // This leaves room for a quarter of the file.
+      let filler = StoredBlock(
+        encoding: .plain, uncompressedBytes: 1 << 20,
+        bytes: ByteBuffer(repeating: 0, count: 1 << 20))
+      for index: UInt32 in 0..<(isDemand ? 17 : 12) {
+        exchange.store.enqueue(filler, for: running.key(100 + index))
+      }
+      for index: UInt32 in 0..<32 {
+        reader.load([index], of: running.file, isDemand: isDemand) { _, _ in }
+      }
+      let keys = (0..<32).map(running.key)
+      await eventually { exchange.loads.fetchingBytes(inExportOf: keys[0]) == 0 }
+      let fetchedCount = keys.count { exchange.store.contains($0) }
+      #expect((1...16).contains(fetchedCount))
+      exchange.store.writer.dispatchQueue.resume()
+      await eventually { keys.allSatisfy { exchange.store.contains($0) } }
+    }
+  }
+
   @Test("a valid block from a member is accepted without a fetch from the MDS")
   func rightBlock() async throws {
     let script = Self.script()
