@@ -35,6 +35,39 @@ import Testing
     }
   }
 
+  @Test(
+    "a serial stage limits the data that passes through it, however many cores there are",
+    arguments: [
+      (ProcessorCost.Stage.clientLoop, 1, 0), (.downloadLoop, 1, 0), (.diskWriter, 1, 0),
+      (.uploadLoop, 0, 1), (.exchangeLock, 2, 2), (.controlLoop, 2, 2),
+    ])
+  func serial(stage: ProcessorCost.Stage, receiving: Int, sending: Int) throws {
+    var cluster = cluster(ProcessorCost(cores: 64, serialPerGiB: [stage: .seconds(64)]))
+    cluster.send(1, bytes: 16 << 20, from: 0, to: 1)
+    cluster.send(1, bytes: 16 << 20, from: 1, to: 2)
+    cluster.run(until: .seconds(3))
+    let received = try #require(cluster.arrival(1, at: 1))
+    let sent = try #require(cluster.arrival(1, at: 2, from: 1))
+    #expect(received.isNear(.seconds(receiving), within: .milliseconds(10)))
+    #expect(sent.isNear(.seconds(sending), within: .milliseconds(10)))
+  }
+
+  @Test("serial stages overlap, and the report names the slowest")
+  func pipeline() throws {
+    let text = """
+      topology:
+        peers: 1
+        link: {up: 10Gbit, down: 10Gbit}
+        cpu: {cores: 64, serial_per_gib: {client_loop: 48s, disk_writer: 64s, exchange_lock: 32s}}
+      files: {list: [{name: a, size: 16MiB}]}
+      """
+    let report = StormReport(Workload(try scenario(text), seed: 1).runWithoutPeers().counters)
+    #expect(report.narrowestLink == "peer-1 disk_writer")
+    #expect(report.boundSeconds == 1)
+    let ratio = try #require(report.makespanOverBound)
+    #expect(ratio >= 1 && ratio < 1.25, "\(ratio)")
+  }
+
   @Test("each message is charged once, whatever its size", arguments: [100, 100_000])
   func messages(bytes: Int) throws {
     var cluster = cluster(ProcessorCost(cores: 2, perMessage: .milliseconds(1)))

@@ -33,6 +33,9 @@ topology:
   # A peer's cores, and the time of one core for each GiB and each message that the peer sends or
   # receives, and for each handshake. All connections share the cores. Default: no CPU time.
   # cpu: {cores: 4, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us, per_handshake: 3ms}
+  # Its key serial_per_gib limits the rate whatever the number of cores, as in {client_loop: 100ms}.
+  # Received data passes client_loop, download_loop and disk_writer, and sent data upload_loop. Both
+  # pass exchange_lock and control_loop.
 
 # The metadata server is in a rack of peers (default rack-1), or with 'own' in a separate rack whose
 # uplink is rack_link. By default its link and cpu are the same as a peer's.

@@ -73,12 +73,8 @@ extension SimulatedNetwork {
     let tier = topology.tier(Int(source), Int(destination))
     var path = path(from: Int(source), to: Int(destination), tier)
     // The sender's uplink stays first, because send notices follow the first hop.
-    if topology.nodes[Int(source)].processor != nil {
-      path.insert(Int32(firstProcessor) + source, at: 1)
-    }
-    if topology.nodes[Int(destination)].processor != nil {
-      path.append(Int32(firstProcessor) + destination)
-    }
+    path.insert(contentsOf: processing(on: Int(source), .sending), at: 1)
+    path += processing(on: Int(destination), .receiving)
     connections.append(
       SimulatedConnection(
         source: source, destination: destination, channel: channel, tier: tier,

@@ -4,7 +4,8 @@
 /// Reliable messages cross each link of their path in store-and-forward pieces, with connections
 /// served round-robin, and then incur the tier's latency. Each connection has a bounded window, so
 /// a slow receiver does not delay others. The effects of packet loss and of the round-trip time on
-/// TCP throughput are not modelled. A node's processor, if it has a cost, is one more link.
+/// TCP throughput are not modelled. A node's processor, if it has a cost, is one more link, and so
+/// is its slowest serial stage on each side.
 struct SimulatedNetwork {
   let settings: NetworkSettings
   let topology: Topology
@@ -13,6 +14,8 @@ struct SimulatedNetwork {
   let stallNanoseconds: Int64
   let datagramQueueNanoseconds: Int64
   var links: ContiguousArray<SimulatedLink> = []
+  /// The index in ``links`` of node 0's serial stages, one for each side.
+  private let firstStage: Int
   /// The index in ``links`` of node 0's processor. Those of the other nodes follow it.
   let firstProcessor: Int
   var flows: ContiguousArray<SimulatedFlow> = []
@@ -48,12 +51,19 @@ struct SimulatedNetwork {
     traffic = Array(repeating: NodeTraffic(), count: topology.nodes.count)
     let rates =
       topology.nodes.map(\.link) + topology.racks.map(\.link) + topology.zones.map(\.link)
-    firstProcessor = 2 * rates.count
+    firstStage = 2 * rates.count
+    firstProcessor = firstStage + ProcessorCost.Side.allCases.count * topology.nodes.count
     for rate in rates {
       for bytesPerSecond in [rate.up, rate.down] {
         links.append(
           SimulatedLink(
             bytesPerSecond: bytesPerSecond ?? 0, lossProbability: topology.lossProbability))
+      }
+    }
+    for node in topology.nodes {
+      links += ProcessorCost.Side.allCases.map {
+        let rate = node.processor?.slowestStage(of: $0)?.bytesPerSecond
+        return SimulatedLink(bytesPerSecond: rate ?? 0, lossProbability: 0)
       }
     }
     // A processor's speed comes from its cost. Any rate but 0 makes flows queue for it.
@@ -71,6 +81,14 @@ struct SimulatedNetwork {
     if tier > .sameRack { directions.append(.down(.rack(racks.1))) }
     if tier > .sameNode { directions.append(.down(.node(destination))) }
     return directions.map { Int32(index(of: $0)) }
+  }
+
+  /// Returns the links that stand for a node's serial stages and cores, when it sends or receives.
+  func processing(on node: Int, _ side: ProcessorCost.Side) -> [Int32] {
+    guard topology.nodes[node].processor != nil else { return [] }
+    let first = firstStage + ProcessorCost.Side.allCases.count * node
+    let all = [side, .both].map { first + $0.rawValue } + [firstProcessor + node]
+    return all.filter { links[$0].bytesPerSecond > 0 }.map { Int32($0) }
   }
 
   /// Returns a link's index in ``links``.

@@ -124,6 +124,12 @@ extension StormCounters {
       processor.bytesPerSecond = cost.bytesPerSecond(
         messageBytes: workload.files.blockBytes, isReceiving: node != mds)
       links.append(processor)
+      let sides: [ProcessorCost.Side] = [node == mds ? .sending : .receiving, .both]
+      for (stage, rate) in sides.compactMap(cost.slowestStage) {
+        processor.name = "\(topology.nodes[node].name) \(stage.rawValue)"
+        processor.bytesPerSecond = Double(rate)
+        links.append(processor)
+      }
     }
     append(
       link(.up(.node(mds)), "mds up", bytes(workload.scenario.peers), carried.sent[mds]), of: mds)

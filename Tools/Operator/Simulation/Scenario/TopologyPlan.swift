@@ -123,18 +123,26 @@ extension ProcessorCost {
   fileprivate init?(in parent: Section, _ usual: ProcessorCost? = nil) {
     guard parent.has("cpu") else { return nil }
     let section = parent.section(
-      "cpu", keys: ["cores", "send_per_gib", "receive_per_gib", "per_message", "per_handshake"])
-    func time(_ key: String) -> Duration? {
+      "cpu",
+      keys: [
+        "cores", "send_per_gib", "receive_per_gib", "per_message", "per_handshake",
+        "serial_per_gib",
+      ])
+    func time(_ key: String, in section: Section) -> Duration? {
       guard let duration = section.duration(key) else { return nil }
       if duration > .seconds(3600) { section.refuse(key, expected: "a duration of at most 1h") }
       return duration
     }
     self = usual ?? ProcessorCost(cores: 1)
     cores = section.optional("cores", .number("a number", 1...4096)) ?? cores
-    sendPerGiB = time("send_per_gib") ?? sendPerGiB
-    receivePerGiB = time("receive_per_gib") ?? receivePerGiB
-    perMessage = time("per_message") ?? perMessage
-    perHandshake = time("per_handshake") ?? perHandshake
+    sendPerGiB = time("send_per_gib", in: section) ?? sendPerGiB
+    receivePerGiB = time("receive_per_gib", in: section) ?? receivePerGiB
+    perMessage = time("per_message", in: section) ?? perMessage
+    perHandshake = time("per_handshake", in: section) ?? perHandshake
+    let serial = section.section("serial_per_gib", keys: Stage.allCases.map(\.rawValue))
+    for stage in Stage.allCases {
+      serialPerGiB[stage] = time(stage.rawValue, in: serial) ?? serialPerGiB[stage]
+    }
   }
 }
 
