@@ -85,6 +85,10 @@ struct PathTestBed {
   }
 
   private func readFromDisk(_ files: PathFiles) async throws -> Pass {
+    // A restart empties the peer's memory cache.
+    try await start(cluster.peers[1...1])
+    try await cluster.waitUntilRegistered(cluster.peers[1])
+    try evictFromPageCache(cluster.peers[1].configuration.cache.path)
     let process = ServerProcess(pid: try cluster.peers[1].daemon.pid)
     let before = process.diskBytes.read
     var pass = try await observe { try await read(files, at: cluster.peers[1]) }
@@ -156,6 +160,7 @@ struct PathTestBed {
     let totals = { try daemons.map(timesLocks ? build.probe.locks : build.probe.threads) }
     let cpuSeconds = { try daemons.map { try $0.cpuSeconds() }.reduce(0, +) }
     let before = try (totals: totals(), cpuSeconds: cpuSeconds())
+    let pids = daemons.map(\.pid)
     let seconds = try await transfer() / Duration.seconds(1)
     // The CPU time includes the cache writes that follow the last reply.
     let written = { daemons.dropFirst().map { ServerProcess(pid: $0.pid).diskBytes.written } }
@@ -163,6 +168,9 @@ struct PathTestBed {
       let earlier = written()
       try await Task.sleep(for: .milliseconds(500))
       if zip(written(), earlier).allSatisfy({ $0 - $1 < 16 << 20 }) { break }
+    }
+    for (daemon, pid) in zip(daemons, pids) where daemon.pid != pid {
+      throw LabError("\(daemon.name) restarted during a transfer", logTail: daemon.logTail)
     }
     var pass = Pass(seconds: seconds, cpuSeconds: try cpuSeconds() - before.cpuSeconds, stages: [])
     for (index, after) in try totals().enumerated() {
