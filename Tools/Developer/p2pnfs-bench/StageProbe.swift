@@ -40,7 +40,7 @@ struct StageProbe {
           size = substr(rest, 1, RLENGTH) + 0
           name = substr(rest, RLENGTH + 1, size); rest = substr(rest, RLENGTH + size + 1)
         }
-        if ($2 !~ /[tT]/) name = ""
+        if ($2 !~ /[tT]/ || name ~ /^_Z/) name = ""
         if (name != last) print $1, name
         last = name
       }'

@@ -42,15 +42,15 @@ public struct SerialStages: Encodable, Sendable {
     }
   }
 
-  /// Formats the stages that take at least a millisecond per GiB.
+  /// Formats the stages that take at least 5 ms per GiB.
   static func table(_ all: [SerialStages]) -> [String] {
-    let rows = all.filter { $0.seconds >= 0.001 }.map { entry in
-      let stages = entry.stages.filter { $0.seconds >= 0.001 }
-        .map { "\(Text.fixed($0.seconds, digits: 3)) \($0.name)" }
-      return [
-        entry.path, entry.build, entry.daemon, entry.kind.rawValue, stages.joined(separator: ", "),
-      ]
+    let busy = all.filter { $0.seconds >= 0.005 }
+    let rows = busy.map { [$0.path, $0.build, $0.daemon, $0.kind.rawValue] }
+    let lists = busy.map { entry in
+      entry.stages.filter { $0.seconds >= 0.005 }
+        .map { "\(Text.fixed($0.seconds, digits: 3)) \($0.name)" }.joined(separator: ", ")
     }
-    return TextTable.lines([["path", "build", "daemon", "busiest", "CPU s/GiB"]] + rows)
+    let lines = TextTable.lines([["path", "build", "daemon", "busiest"]] + rows)
+    return zip(lines, ["CPU s/GiB"] + lists).map { "\($0)   \($1)" }
   }
 }
