@@ -65,6 +65,18 @@ import Testing
     #expect(text.ranges(of: #""turnsPerSecond":"#).count == 4)
   }
 
+  @Test("a pool costs as much as its busiest thread, and the text has the median round")
+  func stages() {
+    let rounds = [0.9, 0.3, 0.4].map { seconds in
+      let times = [("loop", 0.1), ("writer", 0.25), ("loop", seconds)]
+      return [SerialStages(daemon: "peer", kind: .thread, times: times)]
+    }
+    var report = ComparisonReport(coreCount: 2)
+    report.stages = SerialStages.medians(rounds)
+    #expect(report.stages.map(\.seconds) == [0.4])
+    #expect(report.text.contains("0.400 loop, 0.250 writer"))
+  }
+
   @Test("the page has a chart and escapes markup")
   func page() {
     let report = Self.report(ours: [100], other: [100])
