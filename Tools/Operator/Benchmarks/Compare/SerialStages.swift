@@ -13,6 +13,14 @@ public struct SerialStages: Encodable, Sendable {
     public var name: String
     /// CPU seconds per GiB.
     public var seconds: Double
+    /// The sum over all stages with this name.
+    public var totalSeconds: Double
+
+    var text: String {
+      let total =
+        totalSeconds > 1.5 * seconds ? " (all: \(Text.fixed(totalSeconds, digits: 2)))" : ""
+      return "\(Text.fixed(seconds, digits: 3)) \(name)\(total)"
+    }
   }
 
   public var path = ""
@@ -27,8 +35,10 @@ public struct SerialStages: Encodable, Sendable {
   public init(daemon: String, kind: Kind, times: [(String, Double)]) {
     self.daemon = daemon
     self.kind = kind
-    stages = Dictionary(times, uniquingKeysWith: max).sorted { $0.value > $1.value }.prefix(4)
-      .map { Stage(name: $0.key, seconds: $0.value) }
+    let all = Dictionary(times.map { ($0, [$1]) }, uniquingKeysWith: +).map {
+      Stage(name: $0, seconds: $1.max() ?? 0, totalSeconds: $1.reduce(0, +))
+    }
+    stages = Array(all.sorted { $0.seconds > $1.seconds }.prefix(4))
   }
 
   /// The CPU seconds per GiB of the busiest stage.
@@ -47,8 +57,7 @@ public struct SerialStages: Encodable, Sendable {
     let busy = all.filter { $0.seconds >= 0.005 }
     let rows = busy.map { [$0.path, $0.build, $0.daemon, $0.kind.rawValue] }
     let lists = busy.map { entry in
-      entry.stages.filter { $0.seconds >= 0.005 }
-        .map { "\(Text.fixed($0.seconds, digits: 3)) \($0.name)" }.joined(separator: ", ")
+      entry.stages.filter { $0.seconds >= 0.005 }.map(\.text).joined(separator: ", ")
     }
     let lines = TextTable.lines([["path", "build", "daemon", "busiest"]] + rows)
     return zip(lines, ["CPU s/GiB"] + lists).map { "\($0)   \($1)" }
