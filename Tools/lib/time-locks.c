@@ -109,10 +109,10 @@ static int note_acquisition(pthread_mutex_t *mutex, int error) {
       entry->callers[index] = (uintptr_t)frames[index] - executable;
     }
   }
-  int64_t wall = now(CLOCK_MONOTONIC);
+  int64_t wall = now(CLOCK_MONOTONIC_RAW);
   if (wall - checkpoint.wall > brief_nanoseconds) {
     checkpoint.cpu = now(CLOCK_THREAD_CPUTIME_ID);
-    wall = checkpoint.wall = now(CLOCK_MONOTONIC);
+    wall = checkpoint.wall = now(CLOCK_MONOTONIC_RAW);
   }
   entry->holder = &checkpoint;
   entry->acquired = (struct moment){wall, checkpoint.cpu + wall - checkpoint.wall};
@@ -135,7 +135,7 @@ int pthread_mutex_unlock(pthread_mutex_t *mutex) {
   NEXT(pthread_mutex_unlock);
   struct entry *entry = entries && !is_unwinding ? find(mutex) : NULL;
   if (entry && entry->holder == &checkpoint) {
-    int64_t held = now(CLOCK_MONOTONIC) - entry->acquired.wall;
+    int64_t held = now(CLOCK_MONOTONIC_RAW) - entry->acquired.wall;
     if (held > brief_nanoseconds) held = now(CLOCK_THREAD_CPUTIME_ID) - entry->acquired.cpu;
     if (held > 0) entry->nanoseconds += held;
     entry->holder = NULL;

@@ -26,7 +26,7 @@ struct PathTestBed {
     try Data().write(to: URL(filePath: cluster.exportPath + "/file"))
     chmod(cluster.exportPath + "/file", 0o666)
     cluster.mds.program = build.probe.program
-    cluster.mds.prefix = build.probe.prefix(timingLocks: timesLocks)
+    cluster.mds.prefix = try build.probe.prefix(timingLocks: timesLocks, on: network)
     cluster.mds.configuration.exports = [
       Export(path: paths.root, servesMetadata: paths.options.mount),
       Export(path: cluster.exportPath, pseudo: "/scratch", isWritable: true, servesMetadata: true),
@@ -159,9 +159,11 @@ struct PathTestBed {
     let daemons = try [cluster.mds.daemon] + cluster.peers.filter(\.isRunning).map { try $0.daemon }
     let totals = { try daemons.map(timesLocks ? build.probe.locks : build.probe.threads) }
     let cpuSeconds = { try daemons.map { try $0.cpuSeconds() }.reduce(0, +) }
+    try await build.probe.switchClocks(on: cluster.network)
     let before = try (totals: totals(), cpuSeconds: cpuSeconds())
     let pids = daemons.map(\.pid)
     let seconds = try await transfer() / Duration.seconds(1)
+    try await build.probe.switchClocks(on: cluster.network)
     // The CPU time includes the cache writes that follow the last reply.
     let written = { daemons.dropFirst().map { ServerProcess(pid: $0.pid).diskBytes.written } }
     for _ in 0..<120 {

@@ -2,6 +2,7 @@ import Benchmarks
 import Foundation
 import Lab
 import LoadGenerator
+import Support
 
 /// Runs an unmodified `p2pnfsd` as if on a larger machine, and reads the CPU time of its threads,
 /// locks and queues. It preloads `pretend-cores.c` and `time-locks.c` from `Tools/lib`.
@@ -25,9 +26,11 @@ struct StageProbe {
     self.program = program
     directory = node.network.directory
     let sources = URL(filePath: #filePath).deletingLastPathComponent().path + "/../../lib"
+    let slowdown = max(1, cores / ProcessInfo.processInfo.activeProcessorCount)
     for name in ["pretend-cores", "time-locks"] {
       try await node.run([
-        "clang", "-O2", "-shared", "-fPIC", "-DCORES=\(cores)", "-o", "\(directory)/\(name).so",
+        "clang", "-O2", "-shared", "-fPIC", "-DCORES=\(cores)", "-DSLOWDOWN=\(slowdown)", "-o",
+        "\(directory)/\(name).so",
         "\(sources)/\(name).c",
       ])
     }
@@ -56,13 +59,30 @@ struct StageProbe {
     return (address, String(decoding: line.dropFirst(17), as: UTF8.self))
   }
 
-  /// Returns the words that precede a daemon's command line.
-  func prefix(timingLocks: Bool) -> [String] {
+  /// Returns the words that precede the command lines of a network's daemons.
+  func prefix(timingLocks: Bool, on network: Network) throws -> [String] {
+    try Data(count: 4096).write(to: periods(on: network))
     let libraries = ["pretend-cores"] + (timingLocks ? ["time-locks"] : [])
     return [
       "env", "LD_PRELOAD=" + libraries.map { "\(directory)/\($0).so" }.joined(separator: ":"),
       "LOCK_TIMES=\(directory)", "QUEUE_LABEL=\(queueLabel)",
+      "SLOW_PERIODS=" + periods(on: network).path,
     ]
+  }
+
+  private func periods(on network: Network) -> URL { URL(filePath: network.directory + "/periods") }
+
+  /// Slows the clocks of a network's daemons, or restores their speed if they are slow.
+  func switchClocks(on network: Network) async throws {
+    let file = try FileHandle(forUpdating: periods(on: network))
+    let count = try file.readToEnd()?.withUnsafeBytes {
+      $0.bindMemory(to: UInt64.self).firstIndex(of: 0)
+    }
+    try file.seek(toOffset: UInt64(8 * (count ?? 0)))
+    // A time in the past would set the clocks back.
+    try file.write(
+      contentsOf: withUnsafeBytes(of: monotonicNanoseconds() + 50_000_000) { Data($0) })
+    try await Task.sleep(for: .milliseconds(50))
   }
 
   /// Returns a daemon's threads by ID. The threads of a pool have the same name.
