@@ -13,7 +13,8 @@ import Testing
     log.add(
       ReadLog.Arrival(
         key: BlockKey(version: version, index: index), handle: [UInt8(truncatingIfNeeded: file)],
-        size: 1 << 30, source: source, use: .waited, wantedAt: .seconds(seconds)),
+        size: 1 << 30, blockBytes: 1 << 18, source: source, use: .waited,
+        wantedAt: .seconds(seconds)),
       now: .seconds(seconds + took))
   }
 

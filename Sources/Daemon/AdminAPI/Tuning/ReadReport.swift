@@ -6,11 +6,14 @@ public struct ReadReport: Codable, Hashable, Sendable {
     public var handle: String
     /// The file size in bytes.
     public var size: UInt64
+    /// The size of the blocks or pages in its runs; nil for the report's.
+    public var blockBytes: Int?
 
     /// Creates a file entry.
-    public init(handle: String, size: UInt64) {
+    public init(handle: String, size: UInt64, blockBytes: Int? = nil) {
       self.handle = handle
       self.size = size
+      self.blockBytes = blockBytes
     }
   }
 

@@ -94,9 +94,10 @@ struct ReadTable: Sendable {
         numbers.indices.contains(run.file), let file = numbers[run.file],
         (0...Int(UInt32.max)).contains(run.first), (1...1 << 20).contains(run.count)
       else { continue }
-      let offset = run.first * report.blockBytes
-      let end = min(
-        offset + run.count * report.blockBytes, Int(clamping: report.files[run.file].size))
+      let unit = report.files[run.file].blockBytes ?? report.blockBytes
+      guard (1...1 << 30).contains(unit) else { continue }
+      let offset = run.first * unit
+      let end = min(offset + run.count * unit, Int(clamping: report.files[run.file].size))
       guard end > offset else { continue }
       runs.append(
         Run(

@@ -198,7 +198,8 @@ package final class BlockReader: Sendable {
     exchange.reads.add(
       ReadLog.Arrival(
         key: key, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
-        source: .here, use: exchange.loads.isDemand(key) ? .waited : .ahead, wantedAt: since),
+        blockBytes: file.blockBytes, source: .here,
+        use: exchange.loads.isDemand(key) ? .waited : .ahead, wantedAt: since),
       now: MonotonicClock.now())
   }
 

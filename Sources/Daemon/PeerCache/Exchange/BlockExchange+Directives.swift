@@ -189,7 +189,7 @@ extension BlockExchange {
       let now = MonotonicClock.now()
       reads.add(
         ReadLog.Arrival(
-          key: key, handle: file.handle, size: file.size,
+          key: key, handle: file.handle, size: file.size, blockBytes: file.blockBytes,
           source: byteCount > 0 ? sender.logged : .here,
           use: wantedAt == nil ? .others : loads.isDemand(key) ? .waited : .ahead,
           wantedAt: wantedAt ?? now), now: now)

@@ -24,6 +24,7 @@ package final class ReadLog: Sendable {
     var handle: [UInt8]
     /// The size of the file.
     var size: UInt64
+    var blockBytes: Int
     var source: Source
     var use: ReadReport.Use
     var wantedAt: Instant
@@ -52,7 +53,7 @@ package final class ReadLog: Sendable {
   /// The number of recent runs that a block may be merged into, one per file read concurrently.
   private static let openRuns = 8
   /// The maximum encoded size of a run, and of a file entry without its filehandle, in bytes.
-  private static let (runBytes, fileBytes) = (56, 48)
+  private static let (runBytes, fileBytes) = (56, 72)
 
   private let isWanted = Atomic<Bool>(false)
   private let state = Mutex(State())
@@ -85,7 +86,8 @@ package final class ReadLog: Sendable {
       }
       if state.files[block.key.version] == nil {
         state.files[block.key.version] = ReadReport.File(
-          handle: Data(block.handle).base64EncodedString(), size: block.size)
+          handle: Data(block.handle).base64EncodedString(), size: block.size,
+          blockBytes: block.blockBytes)
       }
       state.runs.append(
         Run(
