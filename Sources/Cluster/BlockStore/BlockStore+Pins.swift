@@ -7,15 +7,15 @@ import Support
 extension BlockStore {
   private var pinsPath: String { directory.path + "/pins" }
 
-  /// Pins or unpins a file. Blocks on disk I/O.
+  /// Pins or unpins a file under each of its IDs. Blocks on disk I/O.
   /// - Returns: whether the change was persisted. If not, nothing changed.
-  public func setPinned(_ isPinned: Bool, _ file: FileID) -> Bool {
+  public func setPinned(_ isPinned: Bool, _ ids: FileID...) -> Bool {
     writer.dispatchQueue.sync {
       let before = state.withLock { $0.index.table.pinnedFiles }
-      let after = isPinned ? before.union([file]) : before.subtracting([file])
+      let after = isPinned ? before.union(ids) : before.subtracting(ids)
       guard after != before else { return true }
       guard keep(after) else { return false }
-      state.withLock { $0.index.table.setPinned(isPinned, file) }
+      for id in ids { state.withLock { $0.index.table.setPinned(isPinned, id) } }
       return true
     }
   }

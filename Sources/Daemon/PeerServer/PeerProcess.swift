@@ -115,7 +115,7 @@ struct PeerProcess {
       mounts: makeMountServer(client, ObjectReader(blocks: reader, exchange: exchange)),
       grants: grants,
       broker: GrantBroker(
-        store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
+        store: grants, client: client, counters: counters, geometry: settings.cache.geometry),
       members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
     unmounts.watch { [weak server] in server?.mounts.hasMounts == true }
@@ -162,7 +162,7 @@ struct PeerProcess {
     let reporter = PeerReporter(
       status: status, links: links,
       jobs: JobRunner(
-        worker: worker, perform: service.perform, blockBytes: settings.cache.blockBytes,
+        worker: worker, perform: service.perform, geometry: settings.cache.geometry,
         logger: logger),
       registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)
@@ -185,7 +185,7 @@ struct PeerProcess {
         zone: settings.locality.zone, rack: settings.locality.rack, node: settings.locality.node),
       isServing: settings.serve)
     return BlockExchange(
-      local: local, links: links, blockBytes: settings.cache.blockBytes,
+      local: local, links: links, geometry: settings.cache.geometry,
       egressBytesPerSecond: settings.limits.egressBytesPerSecond,
       policy: settings.placement.policy, store: store,
       memory: BlockMemory(limitBytes: settings.cache.memoryBytes), threads: threads,

@@ -13,6 +13,8 @@ public struct PeerSettings: Hashable, Sendable {
     public var bytes: Int
     /// The block size: a power of two from 64 KiB to 1 MiB, 256 KiB by default.
     public var blockBytes: Int
+    /// The block sizes that follow from it.
+    public var geometry: BlockGeometry { BlockGeometry(baseBytes: blockBytes) }
     /// The size of the memory cache of decompressed blocks in bytes.
     public var memoryBytes: Int
     /// The bytes that the cache leaves free on its file system, even under quota; 1 GiB by default.

@@ -5,7 +5,8 @@ import Testing
 /// A client of a peer that starts with an empty cache and follows the advice.
 private struct ReadingClient {
   static let block = 256 << 10
-  var readAhead = ReadAhead(blockBytes: ReadingClient.block)
+  var readAhead = ReadAhead(baseBytes: ReadingClient.block)
+  var blockBytes = ReadingClient.block
   var id: UInt64 = 1
   var size = 1 << 30
   var limit: UInt32 = 64
@@ -19,17 +20,18 @@ private struct ReadingClient {
 
   var fetchedOverAsked: Double {
     let blocks: Int = held.values.reduce(0) { $0 + $1.count }
-    return Double(blocks * Self.block + rangeBytes) / Double(askedBytes)
+    return Double(blocks * blockBytes + rangeBytes) / Double(askedBytes)
   }
 
   @discardableResult
   mutating func read(_ offset: Int, _ count: Int = 128 << 10, file: Int = 0) -> ReadAhead.Advice {
     let end = offset + count
     let advice = readAhead.access(
-      UInt64(offset)..<UInt64(end), of: UInt64(file), size: UInt64(size), by: id,
+      UInt64(offset)..<UInt64(end), of: UInt64(file), size: UInt64(size), blockBytes: blockBytes,
+      by: id,
       windowLimit: limit, isRemote: isRemote)
     askedBytes += count
-    let (first, last) = (offset / Self.block, (end - 1) / Self.block)
+    let (first, last) = (offset / blockBytes, (end - 1) / blockBytes)
     for index in first...last where held[file]?.contains(index) != true {
       misses += 1
       if advice.pageBytes != nil {
@@ -47,7 +49,7 @@ private struct ReadingClient {
   @discardableResult
   mutating func scan(from start: Int = 0, _ count: Int, file: Int = 0) -> Int {
     for offset in stride(from: start, to: start + count, by: 128 << 10) { read(offset, file: file) }
-    let next = (start + count) / Self.block
+    let next = (start + count) / blockBytes
     return held[file, default: []].count { $0 >= next }
   }
 }
@@ -149,9 +151,12 @@ private struct ReadingClient {
     #expect(client.fetchedOverAsked == 1)
   }
 
-  @Test("scattered small READs trigger no read-ahead and fetch at most twice their size")
-  func scattered() {
+  @Test(
+    "scattered small READs trigger no read-ahead and fetch at most twice their size",
+    arguments: [256 << 10, 1 << 20])
+  func scattered(blockBytes: Int) {
     var client = ReadingClient()
+    client.blockBytes = blockBytes
     for number in 1...2000 { client.read(((number * 104_729) % 262_144) << 12, 4096) }
     #expect(client.prefetches.isEmpty)
     #expect(client.fetchedOverAsked <= 2)
@@ -162,6 +167,15 @@ private struct ReadingClient {
     var client = ReadingClient()
     for tensor in 0..<30 { client.scan(from: (32 * tensor + 12) * mib + 4096, 4 * mib) }
     #expect(client.fetchedOverAsked < 1.2)
+  }
+
+  @Test("unaligned READs of 1 MiB get large blocks whole, which other peers can have")
+  func largeBlocks() {
+    var client = ReadingClient()
+    client.blockBytes = mib
+    let pages = (1...30).compactMap { client.read(32 * $0 * mib + 4096, mib).pageBytes }
+    #expect(pages.isEmpty)
+    #expect(client.prefetches.isEmpty)
   }
 
   @Test("a small file is loaded whole")
@@ -201,9 +215,10 @@ private struct ReadingClient {
 
   @Test("the tables are bounded, and empty once the clients have stopped")
   func bounded() {
-    var readAhead = ReadAhead(blockBytes: 65_536)
+    var readAhead = ReadAhead(baseBytes: 65_536)
     for id in UInt64(0)..<5000 {
-      _ = readAhead.access(0..<65_536, of: id, size: 1 << 30, by: id, windowLimit: 4)
+      _ = readAhead.access(
+        0..<65_536, of: id, size: 1 << 30, blockBytes: 65_536, by: id, windowLimit: 4)
     }
     #expect(readAhead.tableSizes.map(\.entries) == [4096, 4096, 16_384])
     readAhead.expire(now: .seconds(31))

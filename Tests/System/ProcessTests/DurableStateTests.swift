@@ -77,7 +77,9 @@ extension ServiceTests {
       try await waitForReport(of: peer, at: second)
       try await waitUntil("the job ends") { try await jobStates(at: second).first != "running" }
       #expect(try await jobStates(at: second) == ["done", "done"])
-      #expect(await text("/metrics", of: peer).contains(#"table="pinned_files"} 1"#))
+      #expect(
+        await text("/metrics", of: peer).contains(#"table="pinned_files"} 2"#),
+        "one for each block size")
       let line = "policy override: fanout_cost 7"
       #expect(try await run("status", at: second).contains(line))
       #expect(try await run("status", "--admin", "127.0.0.1:9702", at: peer).contains(line))

@@ -3,7 +3,7 @@
 public struct BlockKey: Hashable, Sendable {
   /// The version of the file the block belongs to.
   public var version: FileVersion
-  /// The block's index in the file, from 0, in units of the cluster's block size.
+  /// The block's index in the file, from 0, in units of the file's block size.
   public var index: UInt32
 
   /// The block number `index` of `version`.

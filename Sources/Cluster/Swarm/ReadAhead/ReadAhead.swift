@@ -72,10 +72,10 @@ public struct ReadAhead: Sendable {
     var skipped: [UInt32] = []
 
     /// Returns the number of bytes to keep loaded beyond the end of a run.
-    func window(after run: SequentialRuns.Run, blockBytes: Int) -> Int {
+    func window(after run: SequentialRuns.Run, baseBytes: Int) -> Int {
       let length = run.end - run.start
-      if run.start == 0, unfinishedFiles == 0, length >= blockBytes / 4 { return .max }
-      guard length >= blockBytes else { return 0 }
+      if run.start == 0, unfinishedFiles == 0, length >= baseBytes / 4 { return .max }
+      guard length >= baseBytes else { return 0 }
       let head = run.start == 0 ? (length * headGain) >> ((unfinishedFiles ?? 0) / 2) : 0
       return max(length / floorDivisor, max(head, length / seekDivisor) - wastedBytes(run))
     }
@@ -119,7 +119,7 @@ public struct ReadAhead: Sendable {
     }
   }
 
-  private let blockBytes: Int
+  private let baseBytes: Int
   private var readers = BoundedCache<Key, Reader>(capacity: 4096)
   /// For each client, the number of large files that it has begun since it last read one whole.
   private var clients = BoundedCache<UInt64, Int>(capacity: 4096)
@@ -129,8 +129,9 @@ public struct ReadAhead: Sendable {
   public var budgetBytes = Int.max
   private var nextReader: UInt64 = 0
 
-  /// - Parameter blockBytes: the block size, greater than zero.
-  public init(blockBytes: Int) { self.blockBytes = blockBytes }
+  /// - Parameter baseBytes: the size of an ordinary block, greater than zero. Runs are measured
+  ///   against it in every file, so that larger blocks do not make a reader count as sparse.
+  public init(baseBytes: Int) { self.baseBytes = baseBytes }
 
   /// The total size of the blocks that were chosen for prefetching, whether cached or not.
   public var prefetchedBytes: Int { ledger.prefetchedBytes }
@@ -142,12 +143,13 @@ public struct ReadAhead: Sendable {
   ///   - bytes: the range of the file that the READ returns.
   ///   - file: a number that identifies the file version. A collision only costs efficiency.
   ///   - size: the file's size in bytes.
+  ///   - blockBytes: the size of its blocks.
   ///   - client: a number that identifies the client.
   ///   - windowLimit: the maximum window in blocks, or 0 to disable prefetching.
   ///   - isRemote: whether the MDS reads the file from a filer.
   public mutating func access(
-    _ bytes: Range<UInt64>, of file: UInt64, size: UInt64, by client: UInt64, windowLimit: UInt32,
-    isRemote: Bool = false
+    _ bytes: Range<UInt64>, of file: UInt64, size: UInt64, blockBytes: Int, by client: UInt64,
+    windowLimit: UInt32, isRemote: Bool = false
   ) -> Advice {
     let size = Int(min(size, UInt64(UInt32.max) * UInt64(blockBytes)))
     guard size > blockBytes, !bytes.isEmpty, bytes.upperBound <= UInt64(size) else {
@@ -155,7 +157,7 @@ public struct ReadAhead: Sendable {
     }
     let access = Access(
       bytes: Int(bytes.lowerBound)..<Int(bytes.upperBound), size: size, blockBytes: blockBytes,
-      windowLimit: Int(windowLimit), isRemote: isRemote)
+      baseBytes: baseBytes, windowLimit: Int(windowLimit), isRemote: isRemote)
     let key = Key(owner: client, item: file)
     if readers.use(key) == nil {
       nextReader += 1
@@ -164,7 +166,7 @@ public struct ReadAhead: Sendable {
     }
     var advice = Advice()
     readers.update(key) { reader in
-      var run = reader.runs.take(extendedBy: access.bytes, gapLimit: access.blockBytes)
+      var run = reader.runs.take(extendedBy: access.bytes, gapLimit: baseBytes)
       // The cache has no keys for more pages than this.
       if access.record(in: run, &reader, &ledger), size / Self.pageSizes[0] < 1 << 31 {
         advice.pageBytes = Self.pageSizes.last { $0 <= access.bytes.count } ?? Self.pageSizes[0]
@@ -185,6 +187,7 @@ public struct ReadAhead: Sendable {
     let bytes: Range<Int>
     let size: Int
     let blockBytes: Int
+    let baseBytes: Int
     let windowLimit: Int
     let isRemote: Bool
 
@@ -209,9 +212,9 @@ public struct ReadAhead: Sendable {
       reader.askedBytes += bytes.count
       let length = run.end - run.start
       let allowance = max(
-        reader.askedBytes / 3, length >= blockBytes / 4 ? unusedAllowanceBytes : 0)
+        reader.askedBytes / 3, length >= baseBytes / 4 ? unusedAllowanceBytes : 0)
       let needsBlocks =
-        isSmallFile || length >= 4 * blockBytes || (run.start == 0 && reader.unfinishedFiles == 0)
+        isSmallFile || length >= 4 * baseBytes || (run.start == 0 && reader.unfinishedFiles == 0)
         || reader.unusedBytes + blockBytes <= allowance
       var isSparse = false
       for index in bytes.lowerBound / blockBytes..<blocks(covering: bytes.upperBound) {
@@ -247,7 +250,7 @@ public struct ReadAhead: Sendable {
       }
       let window = min(
         shareBytes / blockBytes, windowLimit,
-        reader.window(after: run, blockBytes: blockBytes) / blockBytes)
+        reader.window(after: run, baseBytes: baseBytes) / blockBytes)
       var end = blocks(covering: run.end) + window
       // A whole chunk costs one LOCATE and one FETCH.
       if window >= Int(Chunk.blockCount) { end -= end % Int(Chunk.blockCount) }

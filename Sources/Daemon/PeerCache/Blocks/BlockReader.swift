@@ -18,7 +18,6 @@ import Synchronization
 ///                                                       ▼
 ///                                   BlockExchange, which verifies and caches it ─▶ waiters
 package final class BlockReader: Sendable {
-  package let blockBytes: Int
   package let memory: BlockMemory
   private let store: BlockStore
   private let exchange: BlockExchange
@@ -41,12 +40,11 @@ package final class BlockReader: Sendable {
   ) {
     backpressure = DiskBackpressure(exchange: exchange, waitLimit: diskWait)
     self.exchange = exchange
-    blockBytes = exchange.blockBytes
     memory = exchange.memory
     store = exchange.store
     threads = exchange.threads
     self.predecompressBytes = predecompressBytes
-    readAhead = TableLock(ReadAhead(blockBytes: blockBytes))
+    readAhead = TableLock(ReadAhead(baseBytes: exchange.geometry.baseBytes))
   }
 
   /// Returns a block if it is in the memory cache.
@@ -62,9 +60,8 @@ package final class BlockReader: Sendable {
     var advice = readAhead.withLock {
       $0.budgetBytes = memory.budget.readAheadBytes
       return $0.access(
-        bytes, of: file.id.high ^ file.version.change, size: file.size, by: client,
-        windowLimit: UInt32(windowBytes / blockBytes),
-        isRemote: file.isRemote)
+        bytes, of: file.id.high ^ file.version.change, size: file.size, blockBytes: file.blockBytes,
+        by: client, windowLimit: UInt32(windowBytes / file.blockBytes), isRemote: file.isRemote)
     }
     guard !advice.prefetch.isEmpty else { return advice }
     advice.prefetch.removeAll { memory.contains(BlockKey(version: file.version, index: $0)) }

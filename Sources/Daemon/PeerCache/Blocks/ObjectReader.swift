@@ -106,8 +106,7 @@ package final class ObjectReader: Sendable {
   /// - Parameter loaded: the object that the caller has just waited for, if any.
   package func contents(of listed: ListedFile, loaded: BlockFile?) -> FileContents {
     var file = BlockFile(
-      handle: listed.handle, change: listed.change, size: listed.size, blockBytes: blocks.blockBytes
-    )
+      handle: listed.handle, change: listed.change, size: listed.size, geometry: exchange.geometry)
     file.isRemote = listed.permissions.isRemote
     var contents = FileContents(file)
     // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
@@ -306,14 +305,17 @@ package final class ObjectReader: Sendable {
   }
 
   /// Describes the first block of a directory object, which states the size of the whole.
-  package func directory(_ name: ObjectName) -> BlockFile { named(name, size: blocks.blockBytes) }
+  package func directory(_ name: ObjectName) -> BlockFile {
+    named(name, size: exchange.geometry.baseBytes)
+  }
 
   package func bundle(_ bundle: ListedFile.Bundle) -> BlockFile {
     named(bundle.name, size: Int(bundle.byteCount))
   }
 
   private func named(_ name: ObjectName, size: Int) -> BlockFile {
-    BlockFile(.named(name), change: name.low, size: UInt64(size), blockBytes: blocks.blockBytes)
+    BlockFile(
+      .named(name), change: name.low, size: UInt64(size), blockBytes: exchange.geometry.baseBytes)
   }
 }
 

@@ -113,7 +113,7 @@ extension BlockExchange: ClusterView {
     return MemberLoad(
       egressBytesPerSecond: UInt64(rates.egress), capacityBytesPerSecond: UInt64(rates.capacity),
       receivedBytesPerSecond: UInt64(rates.received),
-      inFlightBytes: UInt64(waiting * blockBytes),
+      inFlightBytes: UInt64(waiting * geometry.baseBytes),
       queueMilliseconds: UInt32(clamping: Int(queue * 1000)), slowDownloader: slowDownloader)
   }
 }

@@ -60,7 +60,7 @@ package final class BlockExchange: Sendable {
   let fileSettings: Exchange.Settings
   let threads: NIOThreadPool
   let counters: PeerCounters
-  let blockBytes: Int
+  let geometry: BlockGeometry
   let logger: Logger
   let onVersionGone: @Sendable (BlockFile) -> Void
   package let control: ControlLoop
@@ -77,7 +77,8 @@ package final class BlockExchange: Sendable {
   ///   - links: the links to other members. `originLink` must have the address of the MDS.
   ///   - onVersionGone: called when the MDS reports that a file has changed or been removed.
   package init(
-    local: Neighbor, links: BlockLinks, blockBytes: Int, egressBytesPerSecond: Int?, policy: Policy,
+    local: Neighbor, links: BlockLinks, geometry: BlockGeometry, egressBytesPerSecond: Int?,
+    policy: Policy,
     store: BlockStore, memory: BlockMemory, threads: NIOThreadPool, control: ControlLoop,
     counters: PeerCounters, logger: Logger, onVersionGone: @escaping @Sendable (BlockFile) -> Void
   ) {
@@ -93,7 +94,7 @@ package final class BlockExchange: Sendable {
     self.links = links
     gate = UploadGate(links: links, logger: logger)
     requester = BlockRequester(links: links, store: store, threads: threads)
-    self.blockBytes = blockBytes
+    self.geometry = geometry
     self.store = store
     self.memory = memory
     self.threads = threads

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Logging
 import NFSv4
 import NIOCore
+import Support
 import Telemetry
 
 /// Runs the jobs that arrive in the MDS's replies to peer reports, and tracks their progress.
@@ -29,7 +30,7 @@ package actor JobRunner {
 
   private let worker: JobWorker
   private let perform: @Sendable (AdminAction) -> AdminOutcome
-  private let blockBytes: Int
+  private let geometry: BlockGeometry
   private let logger: Logger
   private var jobs: [String: Job] = [:]
   /// The job IDs in order of arrival.
@@ -37,12 +38,13 @@ package actor JobRunner {
 
   /// - Parameter perform: drains the peer, or switches it on or off.
   package init(
-    worker: JobWorker, perform: @escaping @Sendable (AdminAction) -> AdminOutcome, blockBytes: Int,
+    worker: JobWorker, perform: @escaping @Sendable (AdminAction) -> AdminOutcome,
+    geometry: BlockGeometry,
     logger: Logger
   ) {
     self.worker = worker
     self.perform = perform
-    self.blockBytes = blockBytes
+    self.geometry = geometry
     self.logger = logger
   }
 
@@ -186,7 +188,7 @@ package actor JobRunner {
     else { return nil }
     return BlockFile(
       handle: NfsFh4(ByteBuffer(bytes: handle)), change: entry.change, size: entry.size,
-      blockBytes: blockBytes)
+      geometry: geometry)
   }
 
   private func finished(

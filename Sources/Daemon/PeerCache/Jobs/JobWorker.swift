@@ -89,7 +89,10 @@ package struct JobWorker: Sendable {
         if isPinned, store.pinnedBytes > quotaBytes / 2 - size {
           return "pinned files would exceed half of cache.bytes"
         }
-        return store.setPinned(isPinned, file.version.file)
+        // The ID includes the block size, which can change when the file grows or shrinks.
+        let small = file.divided(into: exchange.geometry.baseBytes).version.file
+        let large = file.divided(into: exchange.geometry.largeBytes).version.file
+        return store.setPinned(isPinned, small, large)
           ? nil : "cannot write the list of pinned files; check the cache disk"
       }
       if let failure { return Outcome(failure: failure) }

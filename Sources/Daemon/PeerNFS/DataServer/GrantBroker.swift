@@ -24,20 +24,20 @@ package final class GrantBroker: Sendable {
   private let store: GrantStore
   private let client: MetadataClient
   private let counters: PeerCounters
-  private let blockBytes: Int
+  private let geometry: BlockGeometry
   private let keyLimit: Int
   private let asking = Mutex<[GrantKey: [Waiter]]>([:])
 
   /// - Parameter keyLimit: the maximum number of concurrent grant requests; further ones fail. It
   ///   must not exceed the queue limit of `client`, which also sends other requests.
   package init(
-    store: GrantStore, client: MetadataClient, counters: PeerCounters, blockBytes: Int,
+    store: GrantStore, client: MetadataClient, counters: PeerCounters, geometry: BlockGeometry,
     keyLimit: Int = MetadataClient.waitingLimit
   ) {
     self.store = store
     self.client = client
     self.counters = counters
-    self.blockBytes = blockBytes
+    self.geometry = geometry
     self.keyLimit = keyLimit
   }
 
@@ -48,7 +48,7 @@ package final class GrantBroker: Sendable {
   ) -> Grant? {
     guard let secret = client.state.withLock({ $0.grantSecret }) else { return nil }
     let grant = store.insertSigned(
-      key, from: address, over: transport, blockBytes: blockBytes, now: now,
+      key, from: address, over: transport, geometry: geometry, now: now,
       isAuthentic: secret.isCode)
     if grant != nil { counters.signedGrants.wrappingAdd(1, ordering: .relaxed) }
     return grant
@@ -106,7 +106,7 @@ package final class GrantBroker: Sendable {
     switch result {
     case .success(let resok):
       var file = BlockFile(
-        handle: resok.fh, change: resok.change, size: resok.size, blockBytes: blockBytes)
+        handle: resok.fh, change: resok.change, size: resok.size, geometry: geometry)
       file.isRemote = resok.lease != .max
       let grant = store.insert(
         key, file: file, clientid: resok.clientid, proxyStateid: resok.proxyStateid.other,

@@ -65,6 +65,12 @@ package struct BlockFile: Hashable, Sendable {
     self.init(.file(handle.detached()), change: change, size: size, blockBytes: blockBytes)
   }
 
+  /// Describes a file with the block size in which peers share it.
+  package init(handle: NfsFh4, change: Changeid4, size: UInt64, geometry: BlockGeometry) {
+    self.init(
+      handle: handle, change: change, size: size, blockBytes: geometry.blockBytes(forFileOf: size))
+  }
+
   package init(_ objectID: ObjectID, change: Changeid4, size: UInt64, blockBytes: Int) {
     let wire = objectID.wire
     self.objectID = objectID

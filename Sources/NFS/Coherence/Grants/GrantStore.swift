@@ -136,7 +136,7 @@ package final class GrantStore: Sendable {
   ///   request a grant from the MDS.
   package func insertSigned(
     _ key: GrantKey, from client: HostAddress, over transport: TransportSecurity = .plain,
-    blockBytes: Int, now: Instant,
+    geometry: BlockGeometry, now: Instant,
     isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool
   ) -> Grant? {
     guard key.mountCookie == nil, lease.isValid(now: now), let cookie,
@@ -150,7 +150,7 @@ package final class GrantStore: Sendable {
     var local = key
     local.handle = key.handle.detached()
     let file = BlockFile(
-      handle: signed.file, change: signed.change, size: signed.size, blockBytes: blockBytes)
+      handle: signed.file, change: signed.change, size: signed.size, geometry: geometry)
     return table.withLock {
       $0.insert(local, signed: signed, file: file, registration: registration, now: now)
     }

@@ -45,7 +45,8 @@ struct RunningExchange {
       local: 1, security: TestPKI.shared.credentials(id: 1), group: group, logger: quiet)
     links.setAddress(BlockExchange.originLink, ("127.0.0.1", server.port))
     let exchange = BlockExchange(
-      local: Neighbor(id: MemberID(1), locality: Locality()), links: links, blockBytes: blockBytes,
+      local: Neighbor(id: MemberID(1), locality: Locality()), links: links,
+      geometry: BlockGeometry(baseBytes: blockBytes),
       egressBytesPerSecond: nil, policy: Policy(), store: store,
       memory: BlockMemory(limitBytes: 1 << 20), threads: threads, control: ControlLoop(group.any()),
       counters: PeerCounters(), logger: quiet, onVersionGone: { _ in })

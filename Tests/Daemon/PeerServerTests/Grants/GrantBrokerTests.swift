@@ -47,7 +47,7 @@ import Testing
         grants: grants, group: MultiThreadedEventLoopGroup.singleton, logger: quiet,
         onRegistered: { _, _, _ in })
       broker = GrantBroker(
-        store: grants, client: client, counters: PeerCounters(), blockBytes: 65_536,
+        store: grants, client: client, counters: PeerCounters(), geometry: .init(baseBytes: 65_536),
         keyLimit: keyLimit)
       renew()
     }

@@ -1,4 +1,5 @@
 import AdminAPI
+import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
@@ -55,7 +56,7 @@ import Testing
         mayServe: false, cacheDirectory: "/nonexistent", client: client,
         exchange: running.exchange, gossip: gossip
       ).perform,
-      blockBytes: running.exchange.blockBytes, logger: quiet)
+      geometry: running.exchange.geometry, logger: quiet)
   }
 
   /// Returns files in the scripted server's export, all with the same content.
@@ -91,6 +92,22 @@ import Testing
       #expect(progress.map(\.bytesDone) == [100 * Self.fileBytes])
       #expect(running.server.seen.withLock { $0.fetchCount - $0.blocks.count } == 100)
       #expect(running.exchange.store.heldKeys().count == 100, "done is on disk")
+    }
+  }
+
+  @Test("a pin follows a file whose block size changes with its size")
+  func pinAcrossSizes() async throws {
+    try await RunningExchange.with(Self.script()) { running in
+      let grown = BlockFile(
+        handle: ScriptedServer.handle, change: 9, size: 128 << 20,
+        geometry: running.exchange.geometry)
+      #expect(grown.blockBytes == 4 * running.file.blockBytes)
+      let pace = JobThrottle(bytesPerSecond: nil)
+      let pins = { running.exchange.store.state.withLock { $0.index.table.pinnedFiles } }
+      _ = await worker(running).perform(.pin, running.file, pace: pace) { _ in }
+      #expect(pins() == [running.file.version.file, grown.version.file])
+      _ = await worker(running).perform(.unpin, grown, pace: pace) { _ in }
+      #expect(pins().isEmpty)
     }
   }
 

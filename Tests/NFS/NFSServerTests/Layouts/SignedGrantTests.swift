@@ -46,7 +46,9 @@ import Testing
     let key = GrantKey(
       client: 1, stateid: stateid(1).other, handle: handle, principal: .none,
       isPrivileged: isPrivileged)
-    return store.insertSigned(key, from: address ?? client, blockBytes: 65_536, now: now) {
+    return store.insertSigned(
+      key, from: address ?? client, geometry: .init(baseBytes: 65_536), now: now
+    ) {
       $0 == Self.code(for: $1)
     }
   }

@@ -151,7 +151,9 @@ public struct ExchangeNode: SimulatedNode {
   private func exchanged(_ key: BlockKey) -> ExchangedFile {
     let file = files.files[Int(key.version.file.low)]
     return ExchangedFile(
-      version: key.version, handle: [], size: UInt64(file.bytes), blockBytes: files.blockBytes)
+      version: key.version, handle: [], size: UInt64(file.bytes),
+      blockBytes: BlockGeometry(baseBytes: files.blockBytes).blockBytes(
+        forFileOf: UInt64(file.bytes)))
   }
 
   public mutating func start(_ context: inout Context) {

@@ -122,7 +122,7 @@ extension StormCounters {
       var processor = link
       processor.name = "\(topology.nodes[node].name) CPU"
       processor.bytesPerSecond = cost.bytesPerSecond(
-        messageBytes: workload.files.blockBytes, isReceiving: node != mds)
+        messageBytes: workload.files.largestBlockBytes, isReceiving: node != mds)
       links.append(processor)
       let sides: [ProcessorCost.Side] = [node == mds ? .sending : .receiving, .both]
       for (stage, rate) in sides.compactMap(cost.slowestStage) {

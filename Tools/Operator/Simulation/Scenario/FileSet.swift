@@ -1,3 +1,5 @@
+import Support
+
 /// The files of a workload, divided into consecutively numbered blocks. It has only sizes, no
 /// content.
 public struct FileSet: Hashable, Sendable {
@@ -13,8 +15,10 @@ public struct FileSet: Hashable, Sendable {
 
   /// The files, in reading order.
   public let files: [File]
-  /// The uncompressed block size. A file's last block may be smaller.
+  /// The uncompressed size of ordinary blocks. Large files have larger ones.
   public let blockBytes: Int
+  /// The size of the blocks of the largest file.
+  let largestBlockBytes: Int
   /// The file of each block.
   private let fileOfBlock: [Int32]
   /// The first block of each file, followed by the total number of blocks.
@@ -25,10 +29,13 @@ public struct FileSet: Hashable, Sendable {
     precondition(blockBytes > 0, "blocks of \(blockBytes) bytes")
     self.files = files
     self.blockBytes = blockBytes
+    let geometry = BlockGeometry(baseBytes: blockBytes)
+    largestBlockBytes = geometry.blockBytes(forFileOf: UInt64(files.map(\.bytes).max() ?? 0))
     var firstBlocks = [0]
     var fileOfBlock: [Int32] = []
     for (index, file) in files.enumerated() {
-      let count = (file.bytes + blockBytes - 1) / blockBytes
+      let size = geometry.blockBytes(forFileOf: UInt64(file.bytes))
+      let count = (file.bytes + size - 1) / size
       fileOfBlock += Array(repeating: Int32(index), count: count)
       firstBlocks.append(firstBlocks[index] + count)
     }
@@ -38,6 +45,11 @@ public struct FileSet: Hashable, Sendable {
 
   /// The number of blocks of all files.
   public var blockCount: Int { fileOfBlock.count }
+
+  /// Returns the uncompressed size of a file's blocks. The last may be smaller.
+  public func blockBytes(ofFile file: Int) -> Int {
+    BlockGeometry(baseBytes: blockBytes).blockBytes(forFileOf: UInt64(files[file].bytes))
+  }
 
   /// The blocks of a file.
   public func blocks(of file: Int) -> Range<Int> { firstBlocks[file]..<firstBlocks[file + 1] }
@@ -51,7 +63,8 @@ public struct FileSet: Hashable, Sendable {
   /// Returns the uncompressed size of a block.
   public func uncompressedBytes(of block: Int) -> Int {
     let file = file(of: block)
-    return min(blockBytes, files[file].bytes - (block - firstBlocks[file]) * blockBytes)
+    let size = blockBytes(ofFile: file)
+    return min(size, files[file].bytes - (block - firstBlocks[file]) * size)
   }
 
   /// Returns the size of a block as it is stored and sent. It stays uncompressed if compression

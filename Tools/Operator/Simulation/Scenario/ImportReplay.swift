@@ -1,6 +1,7 @@
 import ClusterWire
 import Coherence
 import LoadGenerator
+import Support
 import Swarm
 
 /// The directory objects, bundles and blocks that a peer with an empty cache must load to serve a
@@ -60,7 +61,7 @@ private struct ColdPeer {
   private static let windowLimit: UInt32 = 64
 
   private let trace: ImportTrace
-  private let blockBytes: Int
+  private let geometry: BlockGeometry
   private let compressionRatio: Double
   /// The paths in each directory, in the order of their names.
   private let entries: [String: [String]]
@@ -81,9 +82,9 @@ private struct ColdPeer {
 
   init(_ trace: ImportTrace, blockBytes: Int, compressionRatio: Double) {
     self.trace = trace
-    self.blockBytes = blockBytes
+    geometry = BlockGeometry(baseBytes: blockBytes)
     self.compressionRatio = compressionRatio
-    readAhead = ReadAhead(blockBytes: blockBytes)
+    readAhead = ReadAhead(baseBytes: blockBytes)
     let paths = trace.directories + Array(trace.files.keys) + Array(trace.links.keys)
     entries = Dictionary(grouping: paths.sorted(), by: Self.parent)
   }
@@ -106,10 +107,12 @@ private struct ColdPeer {
     }
     let all = add("file " + step.path, bytes: size)
     let end = min(size, start + Int(count))
+    let blockBytes = geometry.blockBytes(forFileOf: UInt64(size))
     let advice = readAhead.access(
-      UInt64(start)..<UInt64(end), of: UInt64(all.lowerBound), size: UInt64(size), by: 0,
+      UInt64(start)..<UInt64(end), of: UInt64(all.lowerBound), size: UInt64(size),
+      blockBytes: blockBytes, by: 0,
       windowLimit: Self.windowLimit)
-    // The simulator has one block size, so it loads whole blocks for sparse READs too.
+    // The simulator has no pages, so it loads whole blocks for sparse READs too.
     load(
       start / blockBytes..<(end - 1) / blockBytes + 1, of: all, bytes: size,
       prefetch: advice.prefetch.map { all.lowerBound + Int($0) })
@@ -163,6 +166,7 @@ private struct ColdPeer {
   private mutating func load(
     _ indices: Range<Int>, of all: Range<Int>, bytes: Int, prefetch: [Int] = []
   ) {
+    let blockBytes = geometry.blockBytes(forFileOf: UInt64(bytes))
     var steps: [ReadPlan.Step] = []
     for index in indices where loaded.insert(all.lowerBound + index).inserted {
       steps.append(
@@ -188,6 +192,7 @@ private struct ColdPeer {
   /// Returns the blocks of a file, which are numbered as in `FileSet`. Adds the file if it is new.
   private mutating func add(_ name: String, bytes: Int) -> Range<Int> {
     if let known = blocks[name] { return known }
+    let blockBytes = geometry.blockBytes(forFileOf: UInt64(bytes))
     let new = blockCount..<blockCount + (bytes + blockBytes - 1) / blockBytes
     files.append(FileSet.File(name: name, bytes: bytes, compressionRatio: compressionRatio))
     blocks[name] = new

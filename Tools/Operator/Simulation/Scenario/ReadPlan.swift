@@ -52,8 +52,8 @@ public struct ReadPlan: Hashable, Sendable {
       let end = min(read.offset + read.length, set.files[file].bytes)
       var offset = read.offset
       while offset < end {
-        let index = offset / set.blockBytes
-        let count = min(end, (index + 1) * set.blockBytes) - offset
+        let index = offset / set.blockBytes(ofFile: file)
+        let count = min(end, (index + 1) * set.blockBytes(ofFile: file)) - offset
         steps.append(
           Step(
             block: Int32(blocks.lowerBound + index), bytes: Int32(count),

@@ -131,7 +131,7 @@ public struct CacheSimulation {
   private func exchanged(_ file: Int) -> ExchangedFile {
     ExchangedFile(
       version: FileVersion(file: FileID(high: UInt64(file), low: 0), change: 1), handle: [],
-      size: UInt64(files.files[file].bytes), blockBytes: files.blockBytes)
+      size: UInt64(files.files[file].bytes), blockBytes: files.blockBytes(ofFile: file))
   }
 
   private func block(_ key: BlockKey) -> Int {

@@ -231,7 +231,7 @@ final class CoherencePeer: CoherenceParty {
     guard read.handle.carriesGrant else { return nil }
     var isAuthentic = false
     let grant = grants.insertSigned(
-      key, from: read.address, blockBytes: CoherenceTree.blockBytes, now: world.now
+      key, from: read.address, geometry: .init(baseBytes: CoherenceTree.blockBytes), now: world.now
     ) { code, message in
       isAuthentic = code == coherenceCode(for: message)
       return isAuthentic
