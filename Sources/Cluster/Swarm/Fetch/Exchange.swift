@@ -286,6 +286,7 @@ public struct Exchange: Sendable {
     let chunk = tracker.chunk(of: key)
     let bit = chunk.bit(of: key.index)
     guard let fetch = fetches[chunk], fetch.wanted & bit != 0 else { return }
+    window.record(blockBytes: fetch.file.blockBytes, now: now)
     if fetch.call == call {
       window.record(latency: now - fetch.since, now: now)
     } else if fetch.wanted == bit {
@@ -614,6 +615,8 @@ public struct Exchange: Sendable {
 
   /// The number of bytes that a sequential reader should have in flight.
   public var windowBytes: Int { window.bytes(at: uploads.speeds.incoming.bytesPerSecond) }
+  /// How many times larger than 256 KiB the recently fetched blocks are, at least 1.
+  public var blockScale: Int { window.blockScale }
   /// The best recent download rate; 0 while it is unknown.
   public var receivedBytesPerSecond: Double { uploads.speeds.incoming.bytesPerSecond }
   /// A member that downloads from this one many times more slowly than others do.

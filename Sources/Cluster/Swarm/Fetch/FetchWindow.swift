@@ -10,6 +10,19 @@ struct FetchWindow: Sendable {
   /// The shortest time from a request to its first block, in this period and in the last one.
   private var latency: (current: Duration, last: Duration, since: Instant)?
 
+  /// The largest block size of the files that were fetched recently.
+  private var largest = (bytes: 0, at: Instant.zero)
+
+  /// How many times larger than 256 KiB the recent blocks are, at least 1.
+  var blockScale: Int { max(1, largest.bytes >> 18) }
+
+  /// Records the block size of a file that is being fetched.
+  mutating func record(blockBytes: Int, now: Instant) {
+    if blockBytes >= largest.bytes || now - largest.at > Timing.recentRate {
+      largest = (blockBytes, now)
+    }
+  }
+
   /// Records the time from a request to one of its blocks.
   mutating func record(latency sample: Duration, now: Instant) {
     let known = latency ?? (sample, sample, now)
@@ -26,7 +39,9 @@ struct FetchWindow: Sendable {
     let delay = max(min(latency.current, latency.last) * 4, ReadAhead.leadTime)
     let product = bytesPerSecond * delay.inSeconds
     // On a slow link, a longer window would commit other members to this one for too long.
-    let bytes = min(max(Self.chainBytes, product), bytesPerSecond * Timing.recentRate.inSeconds)
+    let bytes = min(
+      max(Self.chainBytes * Double(blockScale), product),
+      bytesPerSecond * Timing.recentRate.inSeconds)
     return Int(min(max(bytes, Self.limits.lowerBound), Self.limits.upperBound))
   }
 }

@@ -46,15 +46,17 @@ public struct RateMeter: Sendable {
   public init() {}
 
   /// Updates the estimates from cumulative byte counts. Call it about five times a second.
-  /// - Parameter steady: the exchange's totals of back-to-back uploads.
+  /// - Parameters:
+  ///   - steady: the exchange's totals of back-to-back uploads.
+  ///   - blockScale: see ``Exchange/blockScale``. Larger blocks need longer measurements.
   /// - Returns: in bytes per second, the recent upload rate, the link capacity (0 while unknown)
   ///   and the best recent download rate. The last is rounded down to a power of two, so that small
   ///   changes are not gossiped.
   public mutating func sample(
-    sentBytes: Int, receivedBytes: Int, steady: SteadySending, now: Instant
+    sentBytes: Int, receivedBytes: Int, steady: SteadySending, blockScale: Int = 1, now: Instant
   ) -> (egress: Double, capacity: Double, received: Double) {
     takeSent(steady)
-    takeReceived(Mark(received: receivedBytes, at: now))
+    takeReceived(Mark(received: receivedBytes, at: now), blockScale: blockScale)
     let capacity = bestSent > 0 ? max(bestSent, bestReceived) : 0
     let received = (recentRates.map(\.rate).max() ?? 0).powerOfTwoBelow
     defer { last = (sentBytes, now) }
@@ -79,18 +81,19 @@ public struct RateMeter: Sendable {
     steady = latest
   }
 
-  private mutating func takeReceived(_ mark: Mark) {
+  private mutating func takeReceived(_ mark: Mark, blockScale: Int) {
+    let leastSeconds = Self.leastSeconds * Double(blockScale)
     if let last = marks.last, mark.at <= last.at || mark.received < last.received { marks = [] }
-    if let last = marks.last, mark.received - last.received > Self.burstBytes {
+    if let last = marks.last, mark.received - last.received > Self.burstBytes * blockScale {
       recentRates.append(
         (Double(mark.received - last.received) / (mark.at - last.at).inSeconds, mark.at))
     }
     marks.append(mark)
-    while marks.count > 2, (mark.at - marks[1].at).inSeconds >= Self.leastSeconds {
+    while marks.count > 2, (mark.at - marks[1].at).inSeconds >= leastSeconds {
       marks.removeFirst()
     }
     let seconds = (mark.at - marks[0].at).inSeconds
-    guard seconds >= Self.leastSeconds else { return }
+    guard seconds >= leastSeconds else { return }
     latestReceived = Double(mark.received - marks[0].received) / seconds
     bestReceived = max(bestReceived, latestReceived)
     recentRates.removeAll { (mark.at - $0.at).inSeconds > Self.recentSeconds }

@@ -7,6 +7,8 @@ public enum Run {
   static let blockLimit: UInt32 = 16
   /// The rate from which a link carries runs. On a slower one, a run would delay other members.
   static let leastBytesPerSecond = 50e6
+  /// The longest time for which a run may occupy the link, in seconds.
+  static let limitSeconds = 0.1
 
   static func continues(_ key: BlockKey, with next: BlockKey) -> Bool {
     next.version == key.version && next.index == key.index &+ 1 && next.index % blockLimit != 0

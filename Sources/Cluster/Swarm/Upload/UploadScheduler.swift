@@ -294,10 +294,12 @@ public struct UploadScheduler: Sendable {
   private mutating func takeRun(of flow: Flow) -> [Upload] {
     let isFast = settings.formsRuns && speeds.outgoing.bytesPerSecond >= Run.leastBytesPerSecond
     let formsRuns = isFast && settings.bytesPerSecond == nil && speeds.slow[flow.member] == nil
+    let limitBytes = speeds.outgoing.bytesPerSecond * Run.limitSeconds
     var run: [Upload] = []
     while let upload = queues[flow]?.uploads.popFirst() {
       run.append(upload)
       guard formsRuns, !upload.isFar, active.count + run.count < Self.runningLimit,
+        Double((run.count + 1) * upload.bytes) <= limitBytes,
         let next = queues[flow]?.uploads.first, Run.continues(upload.key, with: next.key)
       else { break }
     }

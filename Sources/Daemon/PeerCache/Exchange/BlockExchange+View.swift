@@ -88,15 +88,14 @@ extension BlockExchange: ClusterView {
 
   package func load() -> MemberLoad {
     let now = now
-    let (waiting, steady, slowDownloader) = state.withLock {
-      ($0.exchange.waitingCount, $0.exchange.steadySending, $0.exchange.slowDownloader)
-    }
+    let (waiting, steady) = state.withLock { ($0.exchange.waitingCount, $0.exchange.steadySending) }
+    let (slow, scale) = state.withLock { ($0.exchange.slowDownloader, $0.exchange.blockScale) }
     let rates = rates.withLock { rates in
       rates.sample(
         sentBytes: counters.sentBytes.load(ordering: .relaxed),
         receivedBytes: counters.downloadedBytes.load(ordering: .relaxed)
           + counters.fetchedBytes.load(ordering: .relaxed),
-        steady: steady, now: now)
+        steady: steady, blockScale: scale, now: now)
     }
     let local = MemberLoad(
       capacityBytesPerSecond: UInt64(rates.capacity),
@@ -114,7 +113,7 @@ extension BlockExchange: ClusterView {
       egressBytesPerSecond: UInt64(rates.egress), capacityBytesPerSecond: UInt64(rates.capacity),
       receivedBytesPerSecond: UInt64(rates.received),
       inFlightBytes: UInt64(waiting * geometry.baseBytes),
-      queueMilliseconds: UInt32(clamping: Int(queue * 1000)), slowDownloader: slowDownloader)
+      queueMilliseconds: UInt32(clamping: Int(queue * 1000)), slowDownloader: slow)
   }
 }
 

@@ -321,7 +321,7 @@ public struct ExchangeNode: SimulatedNode {
     }
     let (egress, capacity, received) = rates.sample(
       sentBytes: peer?.uploadedBytes ?? 0, receivedBytes: peer?.receivedBytes ?? 0, steady: steady,
-      now: context.now)
+      blockScale: exchange?.blockScale ?? 1, now: context.now)
     setLoad(
       MemberLoad(
         capacityBytesPerSecond: UInt64(capacity), receivedBytesPerSecond: UInt64(received)),
