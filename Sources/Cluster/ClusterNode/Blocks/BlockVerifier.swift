@@ -10,7 +10,7 @@ import Synchronization
 public final class BlockVerifier: Sendable {
   private let key: P256.Signing.PublicKey
   /// The verified manifests that cover more than one block, keyed by their first block.
-  private let verified = Mutex(BoundedCache<BlockKey, Manifest1>(capacity: 4096))
+  private let verified = TableLock(BoundedCache<BlockKey, Manifest1>(capacity: 4096))
   private let signatures = Atomic<Int>(0)
 
   /// - Returns: nil if `publicKey` is not a valid ``BlockSigner/publicKey``.

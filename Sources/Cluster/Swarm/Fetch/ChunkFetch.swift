@@ -130,6 +130,7 @@ struct ChunkFetch: Sendable {
   /// Removes and returns the matching waiters.
   mutating func release(where matches: (UploadScheduler.Upload) -> Bool) -> [UploadScheduler.Upload]
   {
+    guard !waiters.isEmpty else { return [] }
     defer { waiters.removeAll { matches($0.upload) } }
     return waiters.map(\.upload).filter(matches)
   }

@@ -96,10 +96,11 @@ public struct Exchange: Sendable {
   /// Starts fetching blocks of a file that are not cached.
   /// - Parameter isDemand: whether a reader is waiting for the blocks, which may be wanted already.
   public mutating func want(
-    _ indices: some Sequence<UInt32>, of file: ExchangedFile, isDemand: Bool, now: Instant
+    _ indices: [UInt32], of file: ExchangedFile, isDemand: Bool, now: Instant
   ) -> [ExchangeDirective] {
     var added: [Chunk: UInt32] = [:]
-    for key in indices.map({ BlockKey(version: file.version, index: $0) }) {
+    for index in indices {
+      let key = BlockKey(version: file.version, index: index)
       if !add(key, of: file, isDemand: isDemand, to: &added, now: now) {
         directives.append(.fail(key, .unavailable))
       }
@@ -195,6 +196,7 @@ public struct Exchange: Sendable {
   }
 
   private mutating func request(_ added: [Chunk: UInt32], now: Instant) {
+    guard !added.isEmpty else { return }
     for (chunk, bits) in added.sorted(by: <) {
       guard let fetch = fetches[chunk], fetch.call != nil else {
         start(chunk, now: now)
@@ -292,7 +294,8 @@ public struct Exchange: Sendable {
     } else if fetch.wanted == bit {
       cancel(chunk)
     }
-    emit(uploads.add(remove(bit, from: chunk, now: now), now: now))
+    let waiting = remove(bit, from: chunk, now: now)
+    if !waiting.isEmpty || uploads.count > 0 { emit(uploads.add(waiting, now: now)) }
   }
 
   /// Removes blocks from a fetch and returns the requests that waited for them.

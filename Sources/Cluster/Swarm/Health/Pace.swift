@@ -8,6 +8,8 @@ struct Pace: Sendable {
   /// The size of one measurement. It is complete at the lower bound if `Timing.ratePeriod` has
   /// passed, and at the upper bound regardless of the time.
   private static let sampleBytes = (2 << 20)...(8 << 20)
+  /// The least time over which a smaller sample is spread.
+  private static let leastTime = Timing.ratePeriod / 2
 
   /// The rate, or 0 while it is unknown.
   private(set) var bytesPerSecond = 0.0
@@ -22,7 +24,7 @@ struct Pace: Sendable {
     let isLarge = sample.bytes >= Self.sampleBytes.upperBound && elapsed > .zero
     let isComplete =
       isLarge || sample.bytes >= Self.sampleBytes.lowerBound && elapsed >= Timing.ratePeriod
-    let time = isLarge ? elapsed : max(elapsed, Timing.ratePeriod / 2)
+    let time = isLarge ? elapsed : max(elapsed, Self.leastTime)
     let rate = Double(sample.bytes - max(bytes, Self.bufferedBytes)) / time.inSeconds
     if rate >= bytesPerSecond || isComplete && now - measuredAt >= Timing.memory {
       bytesPerSecond = rate

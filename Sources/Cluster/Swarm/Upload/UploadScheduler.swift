@@ -72,9 +72,10 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Identifies one member's requests for the files of one export.
-  private struct Flow: Hashable, Sendable {
+  private struct Flow: FastHashable, Sendable {
     var member: MemberID
     var export: UInt32
+    var hashedWords: (UInt64, UInt64) { member.hashedWords(with: UInt64(export)) }
   }
 
   private struct Queue: Sendable {
@@ -224,13 +225,15 @@ public struct UploadScheduler: Sendable {
       steadySince = now
     }
     if !active.values.contains(where: { measuresLink($0.upload) }) { steadySince = nil }
-    return start(now: now)
+    // Only the end of a run frees a slot.
+    return ended.runLength > 0 ? start(now: now) : []
   }
 
   /// Looks for slow downloaders, and starts uploads in place of stalled ones.
   mutating func tick(now: Instant, comparesRates: Bool = true) -> [UploadDirective] {
     if comparesRates, !settings.disabled.contains(.slowDownloaders) {
-      speeds.check(among: Set(progressing(now).map(\.upload.member)).count, now: now)
+      let moving = active.values.filter { isProgressing($0, now) }
+      speeds.check(among: Set(moving.map(\.upload.member)).count, now: now)
     }
     return start(now: now) + refuseStuck(now: now)
   }
@@ -265,8 +268,8 @@ public struct UploadScheduler: Sendable {
     !upload.isFar && speeds.slow[upload.member] == nil
   }
 
-  private func progressing(_ now: Instant) -> [Active] {
-    active.values.filter { now <= $0.deadline ?? now && speeds.slow[$0.upload.member] == nil }
+  private func isProgressing(_ one: Active, _ now: Instant) -> Bool {
+    now <= one.deadline ?? now && speeds.slow[one.upload.member] == nil
   }
 
   private mutating func start(now: Instant) -> [UploadDirective] {
@@ -317,8 +320,9 @@ public struct UploadScheduler: Sendable {
   {
     let extra = Int(
       min(Self.extraLimit, speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
-    let started = active.values.lazy.filter { $0.competes(with: export) }.map(\.upload)
-    let moving = progressing(now).lazy.filter { $0.competes(with: export) }.map(\.upload)
+    let competing = active.values.filter { $0.competes(with: export) }
+    let started = competing.lazy.map { $0.upload }
+    let moving = competing.filter { isProgressing($0, now) }.lazy.map { $0.upload }
     let limit = Self.stalledFactor * settings.slots + 2 * extra
     guard moving.count < settings.slots + extra, started.count < limit else { return nil }
     let yields =

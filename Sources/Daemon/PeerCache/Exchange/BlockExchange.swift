@@ -172,8 +172,7 @@ package final class BlockExchange: Sendable {
     let directives = state.withLock { state -> [ExchangeDirective] in
       // The block may have just arrived.
       guard loads.isFetching(key) else { return [] }
-      return state.exchange.want(
-        CollectionOfOne(key.index), of: wanted, isDemand: true, now: MonotonicClock.now())
+      return state.exchange.want([key.index], of: wanted, isDemand: true, now: MonotonicClock.now())
     }
     apply(directives)
   }

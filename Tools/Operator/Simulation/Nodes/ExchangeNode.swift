@@ -577,7 +577,7 @@ public struct ExchangeNode: SimulatedNode {
       let file = exchanged(key)
       apply(
         exchange?.want(
-          CollectionOfOne(key.index), of: file, isDemand: true, now: context.now), &context)
+          [key.index], of: file, isDemand: true, now: context.now), &context)
     }
     if let moment = needs.againAtNanoseconds, moment < againAt {
       againAt = moment
