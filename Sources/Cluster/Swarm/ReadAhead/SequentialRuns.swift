@@ -12,8 +12,8 @@ struct SequentialRuns: Sendable {
     var prefetchEnd = 0
   }
 
-  /// The maximum number of runs, which is the most connections that a Linux client uses.
-  static let limit = 16
+  /// The maximum number of runs, which is the most READs that a Linux client has in flight.
+  static let limit = 64
 
   /// From the least to the most recently extended.
   private var runs: [Run] = []
