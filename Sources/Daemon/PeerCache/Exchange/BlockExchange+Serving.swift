@@ -148,17 +148,16 @@ extension BlockExchange: MemberCallHandler {
         if let ready = self.prepare(call, token, with: block, as: key) { self.write([ready]) }
       }
     }
-    guard !stored.isEmpty else { return }
-    threads.submit { [self, stored] _ in
-      let adjacent = store.readAdjacent(stored.filter { !$0.call.isDescribeOnly }.map { $0.key })
-      let ready = stored.compactMap { call, token, key -> Outgoing? in
-        let block =
-          adjacent[key] ?? recentBlock(key)
-          ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
-        return prepare(call, token, with: block, as: key)
-      }
-      for blocks in Dictionary(grouping: ready, by: { $0.call.connection.id }).values {
-        blocks[0].call.connection.eventLoop.execute { self.write(blocks[...]) }
+    for part in Dictionary(grouping: stored, by: { $0.call.connection.id }).values {
+      threads.submit { [self] _ in
+        let adjacent = store.readAdjacent(part.filter { !$0.call.isDescribeOnly }.map { $0.key })
+        let ready = part.compactMap { call, token, key -> Outgoing? in
+          let block =
+            adjacent[key] ?? recentBlock(key)
+            ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
+          return prepare(call, token, with: block, as: key)
+        }
+        part[0].call.connection.eventLoop.execute { self.write(ready[...]) }
       }
     }
   }
