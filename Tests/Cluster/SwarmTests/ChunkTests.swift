@@ -4,6 +4,18 @@ import Testing
 @testable import Swarm
 
 @Suite struct ChunkTests {
+  @Test("only on a slow link does a reader wait longer for a large block")
+  func waitLimit() {
+    let file = ExchangedFile(version: version(1), handle: [], size: 1 << 30, blockBytes: 1 << 20)
+    var fetch = ChunkFetch(Chunk(version: file.version, number: 0), of: file, turn: 0)
+    let call = ExchangeCall(chunk: fetch.chunk, number: 1)
+    fetch.enter(.fetching(parent: member(2), Rank(1)), as: call, now: .zero)
+    fetch.demand(1, now: .zero)
+    #expect(fetch.isDue(.seconds(15), slack: .zero, bytesPerSecond: 1e7))
+    #expect(!fetch.isDue(.seconds(59), slack: .zero, bytesPerSecond: 1e5))
+    #expect(fetch.isDue(.seconds(60), slack: .zero, bytesPerSecond: 1e5))
+  }
+
   @Test("a chunk of any size has one mask bit per block", arguments: [1, 4, 32] as [UInt32])
   func anySize(blockCount: UInt32) {
     for index: UInt32 in [0, 31, 32, 77, 0xffff_fffe] {

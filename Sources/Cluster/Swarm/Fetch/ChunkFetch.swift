@@ -93,13 +93,23 @@ struct ChunkFetch: Sendable {
   var isMovable: Bool { attempts < Self.peerAttempts / 2 }
 
   /// Returns whether the back-off has ended, or a reader has waited too long for the parent.
-  func isDue(_ now: Instant, slack: Duration) -> Bool {
+  /// - Parameter bytesPerSecond: the download rate; 0 if it is unknown.
+  func isDue(_ now: Instant, slack: Duration, bytesPerSecond: Double) -> Bool {
     switch state {
     case .backingOff(let until): now >= until
     case .fetching, .locating:
-      demanded != 0 && now - max(since, demandedAt) >= Timing.waitLimit + slack
+      demanded != 0 && now - max(since, demandedAt) >= waitLimit(at: bytesPerSecond) + slack
     case .fetchingFromOrigin: false
     }
+  }
+
+  /// Large blocks on a slow link need longer than `Timing.waitLimit` to pass through a chain.
+  private func waitLimit(at bytesPerSecond: Double) -> Duration {
+    guard case let scale = file.blockBytes >> 18, scale > 1, bytesPerSecond >= 1 else {
+      return Timing.waitLimit
+    }
+    let chain = Duration.seconds(Double(Sections.sizeLimit * file.blockBytes) / bytesPerSecond)
+    return min(max(chain, Timing.waitLimit), Timing.waitLimit * scale)
   }
 
   var brokenInvariant: String? {

@@ -370,7 +370,10 @@ public struct Exchange: Sendable {
     deliver(tracker.tick(in: neighborhood, now: now), now: now)
     checkSources(now: now)
     bypassSlowMembers(now: now)
-    let isDue = { [slack] (fetch: ChunkFetch) in fetch.isDue(now, slack: slack) }
+    let rate = uploads.speeds.incoming.bytesPerSecond
+    let isDue = { [slack] (fetch: ChunkFetch) in
+      fetch.isDue(now, slack: slack, bytesPerSecond: rate)
+    }
     for chunk in chunks(where: isDue) where fetches[chunk].map(isDue) == true {
       if let member = fetches[chunk]?.awaited {
         abandon(member, .overdue, now: now)
