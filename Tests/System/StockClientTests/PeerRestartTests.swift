@@ -44,7 +44,9 @@ extension WaitingClients {
       let guest = cluster.guests[0]
       let node = cluster.nodes[0]
       let peer = try await cluster.peer(0)
-      try await guest.mount(cluster.mds.node.address, path: "/export", at: "/mnt/other")
+      // Later mounts of this version, and their referrals, inherit the number of connections.
+      try await guest.mount(
+        cluster.mds.node.address, path: "/export", at: "/mnt/other", options: "vers=4.2,nconnect=8")
       try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/env")
       // An idle mount with a client ID of its own.
       try await guest.mount(

@@ -301,13 +301,16 @@ package final class MountServer: Sendable {
       reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
-    return relay.send(compound.arguments, as: credential) { [self] result in
+    return relay.send(compound.arguments, as: credential, over: compound.path(in: relay.session)) {
+      [self] result in
       let reply = result.map { response in
         if case let export = response.statement.admitted, export != 0 {
           lease.withCache { $0.admit(caller, to: export, epoch: epoch) }
         }
         var recorder = ReplyRecorder(response, to: compound, by: caller, self)
-        return recorder.run()
+        let reply = recorder.run()
+        if let id = recorder.boundSession { relay.becomeTrunk(of: session(id)) }
+        return reply
       }
       completion(reply)
     }

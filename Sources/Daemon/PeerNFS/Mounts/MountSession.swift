@@ -29,12 +29,15 @@ final class MountSession: Sendable {
     var hasEnded = false
     var isRenewing = false
     var relay: Relay?
+    var trunk: Relay.Trunk?
     var waitingCount = 0
     var progressedAt = Instant.zero
     /// The sequence ID of the peer's slot. An earlier process may have left it at any value.
     var sequenceid = UInt32.random(in: 0...(.max))
     var isAdmitted = false
     var properties: Properties?
+
+    var openTrunk: Relay.Trunk? { trunk?.connection.channel.isActive == true ? trunk : nil }
   }
 
   let id: Sessionid4
@@ -83,7 +86,8 @@ final class MountSession: Sendable {
     state.withLock { state in
       // Renew only a client that is alive, so that a dead one loses its locks in time.
       guard !state.isRenewing, now - lastCall < .seconds(Int64(PROXY_SYNC.shortLeaseSeconds)),
-        let relay = state.relay, now >= state.renewAt || !relay.isConnected
+        let relay = state.relay,
+        now >= state.renewAt || !relay.hasOwnConnection && state.openTrunk == nil
       else { return nil }
       state.isRenewing = true
       state.sequenceid &+= 1
@@ -104,11 +108,16 @@ final class MountSession: Sendable {
 
   func setRelay(_ relay: Relay) { state.withLock { $0.relay = relay } }
 
+  /// The connection to the MDS that the session's relays share; nil if it has closed.
+  var trunk: Relay.Trunk? { state.withLock { $0.openTrunk } }
+  func setTrunk(_ trunk: Relay.Trunk) { state.withLock { $0.trunk = trunk } }
+
   var hasEnded: Bool { state.withLock { $0.hasEnded } }
   func end() {
     state.withLock {
       $0.hasEnded = true
       $0.relay = nil
+      $0.trunk = nil
     }
   }
 

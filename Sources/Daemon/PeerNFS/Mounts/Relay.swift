@@ -15,8 +15,12 @@ import XDR
 /// Like a hard mount, it waits for an absent MDS and then sends the unanswered calls again. The
 /// session's reply cache at the MDS keeps them from running twice.
 ///
+/// With `nconnect`, a session has several relays. Their small calls share the session's ``Trunk``.
+/// Each opens a connection of its own only while it carries file data, so that several threads
+/// encrypt it. Otherwise the MDS would have `nconnect` TLS connections from every node.
+///
 /// It is `@unchecked Sendable` because only the client connection's event loop accesses it, apart
-/// from `isConnected`.
+/// from `hasOwnConnection`.
 final class Relay: @unchecked Sendable {
   /// The MDS's reply to a call, and the time at which the call was last sent.
   struct Response: Sendable {
@@ -27,14 +31,33 @@ final class Relay: @unchecked Sendable {
 
   typealias Completion = @Sendable (Result<Response, RPCCallError>) -> Void
 
+  /// The connection to the MDS that carries a session's callbacks.
+  struct Trunk: Sendable {
+    let connection: RPCConnection
+    /// The client for which the MDS takes every call on the connection.
+    let origin: RELAY1args
+  }
+
+  /// The connection to the MDS that a call should take.
+  enum Path {
+    case any
+    /// The relay's own, or the trunk until that is open.
+    case preferablyOwn
+    /// The relay's own, because the call may bind it to a session.
+    case own
+  }
+
   private struct Message {
     /// Nil for a COMPOUND.
     let procedure: BlockProtocol.Procedure?
     let arguments: [ByteBuffer]
     let credential: OpaqueAuth
+    let path: Path
     let completion: Completion
     /// Whether the MDS may have received the call.
     var wasSent: Bool
+    /// Whether a connection waits for the reply.
+    var isInFlight = false
   }
 
   /// How long a call may take before the connection is replaced, as in Linux's default `timeo`.
@@ -43,6 +66,9 @@ final class Relay: @unchecked Sendable {
   private static let silenceLimit = TimeAmount.seconds(10)
   /// How long calls wait for an unreachable MDS on one connection; see `watchForOutage`.
   private static let outageInterval = TimeAmount.seconds(1)
+  /// How long a connection that the trunk could replace stays open, at least. A shorter time costs
+  /// a program that writes in bursts more handshakes.
+  private static let idleLimit = TimeAmount.seconds(10)
 
   /// The client's connection.
   let connection: RPCConnection
@@ -69,20 +95,44 @@ final class Relay: @unchecked Sendable {
   private var lastMessage: UInt64 = 0
   private var isClosed = false
   private var hasEverConnected = false
+  private let origin: RELAY1args
+  /// Whether `upstream` is the trunk of a session.
+  private var isTrunk = false
+  /// Whether a call has needed `upstream` since the last check.
+  private var wasNeeded = false
+  private var idleCheck: Scheduled<Void>?
 
   init(for connection: RPCConnection, client: MetadataClient) {
     self.connection = connection
     self.client = client
+    origin = RELAY1args(
+      address: connection.isFromThisHost ? .unknown : connection.remoteHost,
+      isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport,
+      mounted: connection.localAddress?.hostAddress ?? .unknown)
   }
 
-  var isConnected: Bool { hasUpstream.load(ordering: .relaxed) }
+  var hasOwnConnection: Bool { hasUpstream.load(ordering: .relaxed) }
+  /// Whether a call in the session can be sent without waiting for a connection.
+  var isConnected: Bool { upstream != nil || trunk != nil }
+
+  /// The session's trunk, unless it would give the client another's address, port or transport.
+  private var trunk: RPCConnection? {
+    session?.trunk.flatMap { $0.origin == origin ? $0.connection : nil }
+  }
+
+  /// Keeps the relay's connection open, and shares it with the other relays of a session.
+  func becomeTrunk(of session: MountSession?) {
+    guard let upstream else { return }
+    isTrunk = true
+    session?.setTrunk(Trunk(connection: upstream, origin: origin))
+  }
 
   /// Sends a COMPOUND to the MDS, or a call of another procedure on behalf of the client.
   /// - Parameter completion: called once on the event loop, unless the call is cancelled.
   /// - Returns: a number for `cancel`.
   func send(
     _ arguments: [ByteBuffer], to procedure: BlockProtocol.Procedure? = nil,
-    as credential: OpaqueAuth,
+    as credential: OpaqueAuth, over path: Path = .any,
     completion: @escaping Completion
   ) -> UInt64 {
     connection.eventLoop.assertInEventLoop()
@@ -90,9 +140,9 @@ final class Relay: @unchecked Sendable {
     let number = lastMessage
     // A client starts a connection with its unanswered calls, which another relay may have sent.
     messages[number] = Message(
-      procedure: procedure, arguments: arguments, credential: credential, completion: completion,
-      wasSent: !hasEverConnected)
-    if isClosed { fail(.closed) } else if upstream == nil { connect() } else { transmit(number) }
+      procedure: procedure, arguments: arguments, credential: credential, path: path,
+      completion: completion, wasSent: !hasEverConnected)
+    if isClosed { fail(.closed) } else { transmit(number) }
     return number
   }
 
@@ -109,6 +159,7 @@ final class Relay: @unchecked Sendable {
     isClosed = true
     session = nil
     connecting?.cancel()
+    idleCheck.take()?.cancel()
     upstream.take()?.close()
     fail(.closed)
   }
@@ -153,16 +204,25 @@ final class Relay: @unchecked Sendable {
     return options.isEmpty || options.contains { !$0.contains("hard") }
   }
 
+  /// Sends a call if there is a connection for it, and opens one if it needs that.
   private func transmit(_ number: UInt64) {
-    guard let upstream, let message = messages[number] else { return }
+    guard let message = messages[number], !message.isInFlight else { return }
+    let shared = message.path == .own ? nil : trunk
+    if shared == nil || message.path != .any {
+      wasNeeded = true
+      if upstream == nil { connect() }
+    }
+    guard let carrier = upstream ?? shared else { return }
+    hasEverConnected = true
     messages[number]?.wasSent = true
+    messages[number]?.isInFlight = true
     let sentAt = MonotonicClock.now()
     // An MDS of another version makes no statements. The peer then relays all calls.
     let isStated = message.procedure == nil && !client.state.withLock { $0.isIncompatible }
     let (program, version, procedure) =
       message.procedure.map { (BlockProtocol.program, BlockProtocol.baseVersion, $0.rawValue) }
       ?? (NFS4.program, NFS4.version, isStated ? RelayStatement1.procedure : NFS4.PROC_COMPOUND)
-    upstream.call(
+    carrier.call(
       program: program, version: version, procedure: procedure,
       credential: message.credential, arguments: ByteBuffer(), payload: message.arguments,
       timeout: Self.callTimeout
@@ -171,12 +231,18 @@ final class Relay: @unchecked Sendable {
       var statement = isStated ? try RelayStatement1(from: &decoder) : RelayStatement1()
       if !isStated { statement.hasRun = SessionService.isOutsideSession(message.arguments[0]) }
       return Response(statement: statement, results: decoder.remainder, sentAt: sentAt)
-    }.whenComplete { result in
+    }.hop(to: connection.eventLoop).whenComplete { [self] result in
       let result = result.mapError { $0 as? RPCCallError ?? .closed }
       switch result {
       case .success, .failure(.refused):
-        self.messages.removeValue(forKey: number)?.completion(result)
-      case .failure: upstream.close()
+        messages.removeValue(forKey: number)?.completion(result)
+      case .failure:
+        carrier.close()
+        carrier.channel.closeFuture.hop(to: connection.eventLoop).whenComplete { [self] _ in
+          forget(carrier)
+          messages[number]?.isInFlight = false
+          transmit(number)
+        }
       }
     }
   }
@@ -195,19 +261,15 @@ final class Relay: @unchecked Sendable {
 
   /// Connects until the MDS has accepted or refused the client, or the task is cancelled.
   private func open() async -> RPCConnection? {
-    let arguments = RELAY1args(
-      address: connection.isFromThisHost ? .unknown : connection.remoteHost,
-      isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport,
-      mounted: connection.localAddress?.hostAddress ?? .unknown)
     var hasFailed = false
     while !Task.isCancelled {
       // The MDS may need the registration to know that another address is on this node.
-      if client.session.connection != nil, arguments.address.isEmpty || !client.isRegistering {
+      if client.session.connection != nil, origin.address.isEmpty || !client.isRegistering {
         var opened: RPCConnection?
         do {
           opened = try await client.connectForRelay(
             service: Callbacks(client: connection), on: connection.eventLoop)
-          if try await opened?.relay(arguments).get() == .NFS4_OK { return opened }
+          if try await opened?.relay(origin).get() == .NFS4_OK { return opened }
           opened?.close()
           return nil
         } catch {
@@ -228,12 +290,26 @@ final class Relay: @unchecked Sendable {
       return fail(.refused(.authError(.AUTH_TOOWEAK)))
     }
     upstream = opened
-    hasEverConnected = true
     opened.resetUnlessConfirmed(within: Self.silenceLimit)
     for number in messages.keys.sorted() { transmit(number) }
-    opened.channel.closeFuture.whenComplete { _ in
-      self.upstream = nil
-      if !self.messages.isEmpty { self.connect() }
+    closeWhenUnneeded(opened)
+    opened.channel.closeFuture.whenComplete { _ in self.forget(opened) }
+  }
+
+  private func forget(_ closed: RPCConnection) {
+    guard upstream === closed else { return }
+    upstream = nil
+    isTrunk = false
+  }
+
+  private func closeWhenUnneeded(_ opened: RPCConnection) {
+    wasNeeded = false
+    idleCheck?.cancel()
+    idleCheck = connection.eventLoop.scheduleTask(in: Self.idleLimit) { [self] in
+      idleCheck = nil
+      guard upstream === opened, !isTrunk else { return }
+      guard !wasNeeded, messages.isEmpty else { return closeWhenUnneeded(opened) }
+      upstream.take()?.close()
     }
   }
 

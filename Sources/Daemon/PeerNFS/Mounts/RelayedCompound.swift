@@ -62,6 +62,9 @@ struct RelayedCompound: Sendable {
     FATTR4.CLONE_BLKSIZE, FATTR4.CHANGE_ATTR_TYPE, FATTR4.XATTR_SUPPORT, FATTR4.OPEN_ARGUMENTS,
   ])
 
+  /// The size from which a READ or WRITE is worth a further connection to the MDS.
+  private static let bulkBytes = 128 << 10
+
   private var message: Splice
   let minorversion: UInt32
   /// The operations up to the first one that cannot be decoded.
@@ -109,6 +112,18 @@ struct RelayedCompound: Sendable {
 
   /// The session that the COMPOUND is sent in.
   var sessionid: Sessionid4? { operations.first?.arguments(SEQUENCE.self)?.sessionid }
+
+  /// Returns the connection that the COMPOUND should take from a relay of `session`.
+  func path(in session: MountSession?) -> Relay.Path {
+    guard let session, session.id == sessionid,
+      !operations.contains(where: { $0.opnum == .OP_CREATE_SESSION })
+    else { return .own }
+    let isBulk = operations.contains {
+      let count = $0.arguments(READ.self)?.count ?? $0.arguments(READ_PLUS.self)?.count
+      return count.map(Int.init) ?? $0.rest.remainingBytes >= Self.bulkBytes
+    }
+    return isBulk ? .preferablyOwn : .any
+  }
 
   /// Whether the COMPOUND is a change whose reply a new leader can give from its journal of
   /// intents. Such a COMPOUND uses no stateid and creates no state.

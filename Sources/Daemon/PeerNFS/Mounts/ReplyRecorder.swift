@@ -32,6 +32,8 @@ struct ReplyRecorder {
   private var isCreated = false
   /// The current stateid, as the client knows it.
   private var stateid: Stateid4?
+  /// The session whose callbacks the MDS now sends on the COMPOUND's connection.
+  private(set) var boundSession: Sessionid4?
 
   init(
     _ response: Relay.Response, to compound: RelayedCompound, by caller: Caller,
@@ -128,6 +130,9 @@ struct ReplyRecorder {
       _ = try LOCK4resok(from: &decoder)
       locked()
     case .OP_EXCHANGE_ID, .OP_CREATE_SESSION: created(by: operation)
+    case .OP_BIND_CONN_TO_SESSION:
+      let results = try BIND_CONN_TO_SESSION4resok(from: &decoder)
+      if results.dir != .CDFS4_FORE { boundSession = results.sessid }
     default:
       try OperationCatalogue.skipResults(of: operation.opnum, from: &decoder)
       if [.OP_CREATE, .OP_SECINFO, .OP_SECINFO_NO_NAME].contains(operation.opnum) { move(to: nil) }
@@ -232,6 +237,7 @@ struct ReplyRecorder {
       let session = MountClient.Session(
         id: results.sessionid, minorversion: compound.minorversion, channel: results.foreChanAttrs)
       mounts.adopt(session, of: arguments.clientid, by: caller)
+      boundSession = session.id
     }
   }
 

@@ -75,6 +75,32 @@ import Testing
     }
   }
 
+  @Test("the connections of a session share one to the MDS, until they carry file data")
+  func severalConnections() async throws {
+    try await withMount { cluster, first in
+      try cluster.put([1], at: "rw/file")
+      let file = try first.open("rw/file", access: OPEN4.SHARE_ACCESS_WRITE)
+      // Probes and the peer's other connections can add a few at any time.
+      let threshold = try cluster.mds.metric("connections ") + 8
+      var clients = [first]
+      func write(_ byteCount: Int) throws {
+        for _ in 0..<16 {
+          let client = RawClient(try connect(to: cluster.peers[0]), sharing: clients[0])
+          client.credential = first.credential
+          try client.write(file, [UInt8](repeating: 2, count: byteCount))
+          clients.insert(client, at: 0)
+        }
+      }
+      try write(100)
+      #expect(try cluster.mds.metric("connections ") < threshold)
+      try write(128 << 10)
+      try cluster.wait(for: "further connections") {
+        try cluster.mds.metric("connections ") > threshold
+      }
+      withExtendedLifetime(clients) {}
+    }
+  }
+
   @Test("the MDS's callbacks reach the client")
   func callback() async throws {
     try await withMount { cluster, client in
