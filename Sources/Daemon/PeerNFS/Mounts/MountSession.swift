@@ -24,8 +24,8 @@ final class MountSession: Sendable {
     /// The time until which the client's lease at the MDS is sure to last.
     var validUntil = Instant.zero
     var renewAt = Instant.zero
-    /// Whether the MDS's latest reply had status flags that the client has to see.
-    var hasNews = false
+    /// When a reply last had something that the client has to see; nil if a later one had nothing.
+    var newsAt: Instant?
     var hasEnded = false
     var isRenewing = false
     var relay: Relay?
@@ -59,7 +59,7 @@ final class MountSession: Sendable {
   /// Whether the peer may answer a call, with `DirectoryLease.margin` to spare. If not,
   /// the MDS may have revoked the client's locks, or has something to tell it.
   func mayAnswer(at now: Instant) -> Bool {
-    state.withLock { !$0.hasNews && now + DirectoryLease.margin < $0.validUntil }
+    state.withLock { $0.newsAt == nil && now + DirectoryLease.margin < $0.validUntil }
   }
 
   /// Records that a request has renewed the client's lease at the MDS.
@@ -69,12 +69,17 @@ final class MountSession: Sendable {
       state.validUntil = max(state.validUntil, sentAt + lease * (1 - LeaseClock.margin))
       state.renewAt = max(state.renewAt, sentAt + lease / 3)
       // A client that has asked for no backchannel always gets CB_PATH_DOWN.
-      state.hasNews = !flags.subtracting(.CB_PATH_DOWN).isEmpty
+      if !flags.subtracting(.CB_PATH_DOWN).isEmpty {
+        state.newsAt = MonotonicClock.now()
+      } else if let newsAt = state.newsAt, sentAt >= newsAt {
+        // The reply to an earlier request may have been overtaken on another connection.
+        state.newsAt = nil
+      }
     }
   }
 
-  /// Makes the peer relay all calls until the next `confirm`.
-  func doubt() { state.withLock { $0.hasNews = true } }
+  /// Makes the peer relay all calls until a later request is confirmed.
+  func doubt() { state.withLock { $0.newsAt = MonotonicClock.now() } }
 
   /// Whether an export has admitted a call in this session.
   var isAdmitted: Bool { state.withLock { $0.isAdmitted } }
