@@ -310,9 +310,9 @@ admin:
 limits:
   # The maximum number of TCP connections; further ones are closed. One in 16 is reserved for hosts
   # with few connections, so that no host can lock out the others. Each connection uses a file
-  # descriptor (raise LimitNOFILE accordingly) and tens of kilobytes. A node needs up to five. Default
-  # 65536.
-  connections: 65536
+  # descriptor (raise LimitNOFILE accordingly) and tens of kilobytes. A node needs up to four, and
+  # as many as its mounts' nconnect. Default 131072.
+  connections: 131072
   # The maximum number of NFS clients, in which a peer counts as one. A node needs up to three. One
   # address may have half of them, which suffices for 10,000 nodes behind NAT. Default 65536.
   clients: 65536

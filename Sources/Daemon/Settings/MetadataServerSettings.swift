@@ -117,7 +117,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
     root.checkPorts(listen, admin)
     let bounds = root.section("limits", keys: ["connections", "clients", "delegations_per_client"])
     limits = Limits(
-      connections: bounds.optional("connections", .number("a number", 1...1_000_000)) ?? 65_536,
+      connections: bounds.optional("connections", .number("a number", 1...1_000_000)) ?? 131_072,
       clients: bounds.optional("clients", .number("a number", 1...1_000_000)) ?? 65_536,
       delegationsPerClient: bounds.optional(
         "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500)

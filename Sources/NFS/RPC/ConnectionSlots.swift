@@ -3,8 +3,9 @@ import ONCRPC
 /// Enforces the limit on connections. Of every 1,024 slots, the last 64 are reserved for hosts with
 /// few connections, so that one host cannot lock out all others.
 struct ConnectionSlots: Sendable {
-  /// A host with fewer connections than this may use the reserved slots.
-  static let few = 16
+  /// A host with fewer connections than this may use the reserved slots. It allows for a
+  /// peer and a mount with `nconnect=16`, which hangs if any of its connections is refused.
+  static let few = 24
 
   let limit: Int
   /// The number of reserved slots.

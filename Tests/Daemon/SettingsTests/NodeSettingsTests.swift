@@ -44,7 +44,7 @@ import Testing
     #expect(settings.layouts == .files)
     #expect(settings.placement.minFileBytes == 0)
     #expect(settings.placement.firstReadBytes == 16_384)
-    #expect(settings.limits.connections == 65_536)
+    #expect(settings.limits.connections == 131_072)
     #expect(settings.logLevel == .notice)
     #expect(settings.localities.isEmpty)
     let export = try #require(settings.exports.first)

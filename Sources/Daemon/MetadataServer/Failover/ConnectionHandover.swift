@@ -114,7 +114,7 @@ final class ConnectionHandover: Sendable {
     let previous = state.withLock { $0 }
     // The inherited connections stay listed, in case this server fails before it resets them.
     var list = previous.inherited
-    for client in clients {
+    for client in clients.prefix(Self.capacity) {
       guard let local = Self.text(client.localAddress), let remote = Self.text(client.remoteAddress)
       else { continue }
       list[local, default: []].insert(remote)
