@@ -45,10 +45,7 @@ public final class BlockLinks: Sendable {
   /// have ended.
   static let linkLimit = 256
   /// The maximum number of connections for the blocks of one member.
-  private static let stripeLimit = 8
-  /// A member gets further stripes once it has sent this many bytes on the first. Brief transfers
-  /// from many members would otherwise multiply the handshakes.
-  private static let stripeAfterBytes: UInt64 = 16 << 20
+  private static let stripeLimit = 32
   /// The time without a call after which a connection is closed. Gossip over TCP contacts another
   /// member every second, so this also limits its connections to a few dozen.
   static let idleLimit = TimeAmount.seconds(20)
@@ -87,11 +84,10 @@ public final class BlockLinks: Sendable {
     case gossip
 
     static let kept: [Lane] = [.control, .blocks(stripe: 0)]
-    static let all: [Lane] = [.control, .gossip] + (0..<stripeLimit).map(Lane.blocks)
 
     init(_ procedure: BlockProtocol.Procedure, stripe: Int) {
       switch procedure {
-      case .FETCH, .CANCEL: self = .blocks(stripe: stripe % stripeLimit)
+      case .FETCH, .CANCEL: self = .blocks(stripe: stripe)
       case .GOSSIP: self = .gossip
       default: self = .control
       }
@@ -113,6 +109,10 @@ public final class BlockLinks: Sendable {
     var lastUse: NIODeadline
     /// Distinguishes a link from a later one to the same member.
     var generation: UInt64
+    /// The index in `loops` of a link for blocks.
+    var loop: Int?
+    /// Used only in a member's first link for blocks.
+    var stripes = StripeCount()
 
     var isOpen: Bool { if case .open = state { true } else { false } }
   }
@@ -130,7 +130,7 @@ public final class BlockLinks: Sendable {
   /// The next step of a call.
   private enum Next {
     case send(RPCConnection)
-    case connect(UInt64)
+    case connect(UInt64, loop: Int?)
     case wait
     case refuse
   }
@@ -138,7 +138,11 @@ public final class BlockLinks: Sendable {
   public let local: MemberID
   /// This member's certificates.
   public let security: any ConnectionSecurity
-  private let group: any EventLoopGroup
+  private let loops: [any EventLoop]
+  /// The number of stripes that can run in parallel. Half of the processors are left for the other
+  /// stages of a read; without a free one, a further stripe only costs context switches.
+  private let stripeCount: Int
+  private let lanes: [Lane]
   private let control: ControlLoop
   private let recordBytes: Int
   private let silenceLimit: TimeAmount
@@ -160,7 +164,9 @@ public final class BlockLinks: Sendable {
   ) {
     self.local = local
     self.security = security
-    self.group = group
+    loops = Array(group.makeIterator())
+    stripeCount = min(Self.stripeLimit, (loops.count + 1) / 2)
+    lanes = [.control, .gossip] + (0..<stripeCount).map(Lane.blocks)
     self.control = control ?? ControlLoop(group.next())
     self.recordBytes = recordBytes
     self.silenceLimit = silenceLimit
@@ -183,10 +189,6 @@ public final class BlockLinks: Sendable {
     addresses.withLock { $0[member] = address }
   }
 
-  /// The number of stripes that can run in parallel. Half of the processors are left for the other
-  /// stages of a read; without a free one, a further stripe only costs context switches.
-  public var stripeCount: Int { min(Self.stripeLimit, (Array(group.makeIterator()).count + 1) / 2) }
-
   /// The number of connections.
   public var count: Int { state.withLock { $0.links.count } }
 
@@ -194,7 +196,7 @@ public final class BlockLinks: Sendable {
   /// no connection or nothing has arrived.
   public func lastHeard(from member: MemberID) -> (at: NIODeadline, byteCount: UInt64)? {
     let connections = state.withLock { state in
-      Lane.all.compactMap { lane -> RPCConnection? in
+      lanes.compactMap { lane -> RPCConnection? in
         guard lane != .gossip,
           case .open(let connection) = state.links[Name(member: member, lane: lane)]?.state
         else { return nil }
@@ -209,7 +211,7 @@ public final class BlockLinks: Sendable {
   /// Calls a procedure on a member. Safe to call from any thread.
   /// - Parameters:
   ///   - address: where to connect if the member has no address set.
-  ///   - stripe: selects the connection of a FETCH or CANCEL, from 0.
+  ///   - stripe: selects the connection of a FETCH or CANCEL, modulo the number in use.
   ///   - completion: called once, now or later, on any thread.
   public func call(
     _ member: MemberID, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
@@ -292,10 +294,10 @@ public final class BlockLinks: Sendable {
 
   private func name(_ member: MemberID, _ procedure: BlockProtocol.Procedure, stripe: Int) -> Name {
     let first = Name(member: member, lane: Lane(procedure, stripe: 0))
-    guard stripe > 0, case .open(let connection) = state.withLock({ $0.links[first]?.state }),
-      connection.lastHeard?.byteCount ?? 0 >= Self.stripeAfterBytes
-    else { return first }
-    return Name(member: member, lane: Lane(procedure, stripe: stripe))
+    guard stripe > 0, stripeCount > 1 else { return first }
+    let now = NIODeadline.now()
+    let count = min(stripeCount, state.withLock { $0.links[first]?.stripes.value(at: now) } ?? 1)
+    return Name(member: member, lane: Lane(procedure, stripe: stripe % count))
   }
 
   private func callNull(_ name: Name) {
@@ -329,13 +331,15 @@ public final class BlockLinks: Sendable {
       }
       let generation = state.nextGeneration
       state.nextGeneration += 1
+      let loop = loop(for: name, among: state.links, now: now)
       state.links[name] = Link(
-        state: .connecting([waiting]), lastUse: now, generation: generation)
-      return .connect(generation)
+        state: .connecting([waiting]), lastUse: now, generation: generation, loop: loop)
+      return .connect(generation, loop: loop)
     }
     switch next {
-    case .send(let connection): send(waiting, on: connection)
-    case .connect(let generation): connect(name, generation, fallback: address)
+    case .send(let connection): send(waiting, to: name.member, on: connection)
+    case .connect(let generation, let loop):
+      connect(name, generation, on: loop.map { loops[$0] } ?? control.loop, fallback: address)
     case .wait: return
     case .refuse: waiting.fail(.tooManyCalls)
     }
@@ -354,7 +358,7 @@ public final class BlockLinks: Sendable {
   /// Closes the connections to a member that left or is no longer trusted.
   public func drop(_ member: MemberID) {
     let links = state.withLock { state in
-      Lane.all.compactMap { lane in
+      lanes.compactMap { lane in
         state.links.removeValue(forKey: Name(member: member, lane: lane))
       }
     }
@@ -385,7 +389,9 @@ public final class BlockLinks: Sendable {
 
   // MARK: Connecting
 
-  private func connect(_ name: Name, _ generation: UInt64, fallback: GossipEndpoint?) {
+  private func connect(
+    _ name: Name, _ generation: UInt64, on loop: any EventLoop, fallback: GossipEndpoint?
+  ) {
     // A peer that has not joined yet has no certificate, which is not a fault of the link.
     guard security.context(for: .callMember) != nil else { return failed(name, generation) }
     let known = addresses.withLock { $0[name.member] }
@@ -396,7 +402,7 @@ public final class BlockLinks: Sendable {
       do {
         let connection = try await RPCConnector.connect(
           to: name.member == Self.originLink ? .mds : .member(name.member), host: host, port: port,
-          security: security, group: loop(for: name),
+          security: security, group: loop,
           limits: RPCConnectionLimits(recordBytes: recordBytes, callsOutstanding: 16_384),
           timeout: Self.connectTimeout + TimeAmount(control.slack), logger: logger)
         opened(name, generation, connection)
@@ -412,11 +418,18 @@ public final class BlockLinks: Sendable {
     }
   }
 
-  /// Returns the loop for a connection. The stripes of a member run on different ones.
-  private func loop(for name: Name) -> any EventLoop {
-    guard case .blocks(let stripe) = name.lane else { return control.loop }
-    let loops = Array(group.makeIterator())
-    return loops[(Int(name.member.rawValue % UInt64(loops.count)) + stripe) % loops.count]
+  /// Chooses the loop for a new link that carries blocks: the one with the fewest links to the same
+  /// member, then with the fewest in use, then with the fewest in all.
+  private func loop(for name: Name, among links: [Name: Link], now: NIODeadline) -> Int? {
+    guard case .blocks = name.lane else { return nil }
+    var loads = loops.map { _ in (same: 0, busy: 0, all: 0) }
+    for (other, link) in links {
+      guard let loop = link.loop else { continue }
+      if other.member == name.member { loads[loop].same += 1 }
+      if now - link.lastUse < StripeCount.lifetime { loads[loop].busy += 1 }
+      loads[loop].all += 1
+    }
+    return loads.indices.min { loads[$0] < loads[$1] }
   }
 
   /// Counts and logs a failure, unless the member is known to be gone. The session with the
@@ -448,7 +461,7 @@ public final class BlockLinks: Sendable {
     }
     guard let queue else { return connection.close() }
     connection.channel.closeFuture.whenComplete { _ in self.failed(name, generation) }
-    for waiting in queue { send(waiting, on: connection) }
+    for waiting in queue { send(waiting, to: name.member, on: connection) }
   }
 
   /// Closes a stalled connection, so that the next call opens a new one.
@@ -471,9 +484,9 @@ public final class BlockLinks: Sendable {
     link.map(end)
   }
 
-  private func send(_ waiting: Waiting, on connection: RPCConnection) {
+  private func send(_ waiting: Waiting, to member: MemberID, on connection: RPCConnection) {
     guard connection.eventLoop.inEventLoop else {
-      return connection.eventLoop.execute { self.send(waiting, on: connection) }
+      return connection.eventLoop.execute { self.send(waiting, to: member, on: connection) }
     }
     let sent = NIODeadline.now()
     // Calls are often made in quick succession, so batch the writes.
@@ -495,6 +508,10 @@ public final class BlockLinks: Sendable {
           let heard = max(sent, connection.lastHeard?.at ?? sent)
           let limit = self.silenceLimit + TimeAmount(self.control.slack)
           if NIODeadline.now() - heard >= limit { self.giveUp(connection) }
+        }
+        if self.stripeCount > 1, waiting.procedure == .FETCH, case .success(let bytes) = result {
+          let first = Name(member: member, lane: .blocks(stripe: 0))
+          self.state.withLock { $0.links[first]?.stripes.received(bytes.readableBytes, at: .now()) }
         }
         waiting.completion(offset, result)
       }

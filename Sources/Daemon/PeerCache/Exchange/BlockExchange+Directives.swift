@@ -20,7 +20,7 @@ extension BlockExchange {
       case .fetch(let call, let source, let request): fetch(call, from: source, request)
       case .cancel(let file, let index, let source):
         let arguments = CANCEL1args(file: file.wire, index: index)
-        let stripe = state.withLock { requester.stripe(of: index, in: $0.exchange) }
+        let stripe = requester.stripe(of: index, in: file)
         links.call(source.link, .CANCEL, arguments, stripe: stripe, timeout: Self.locateTimeout) {
           _ in
         }
@@ -56,9 +56,8 @@ extension BlockExchange {
   }
 
   private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
-    let (verifier, stripe) = state.withLock {
-      ($0.verifier, requester.stripe(of: request.indices.lowerBound, in: $0.exchange))
-    }
+    let verifier = state.withLock { $0.verifier }
+    let stripe = requester.stripe(of: request.indices.lowerBound, in: request.file)
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }

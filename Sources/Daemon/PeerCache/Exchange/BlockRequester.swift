@@ -51,16 +51,11 @@ package final class BlockRequester: Sendable {
   private static let sampleInterval = 16
   /// Up to this size, data costs less than a round trip.
   private static let smallBytes = 1024
-  /// The download rate for which a source gets one more connection, in bytes per second. It is
-  /// about a quarter of what one thread can decrypt and verify.
-  private static let stripeRate = 100e6
 
   package let loans: BlockLoans
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
-  /// The maximum number of connections for the blocks from one source.
-  private let stripeLimit: Int
   /// For each file, the blocks that have arrived since the last one that was cached already.
   private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
   /// The same for all files of an export that are too small to reach `newBlockLimit` by themselves.
@@ -71,13 +66,11 @@ package final class BlockRequester: Sendable {
     self.store = store
     self.threads = threads
     loans = BlockLoans(links: links, store: store, threads: threads)
-    stripeLimit = links.stripeCount
   }
 
-  /// Returns the connection that carries a block's chunk at the current download rate.
-  func stripe(of index: UInt32, in exchange: Exchange) -> Int {
-    let count = min(Double(stripeLimit), 1 + exchange.receivedBytesPerSecond / Self.stripeRate)
-    return Int(index / Chunk.blockCount) % Int(count)
+  /// Selects the connection for a block's chunk. Files start on different ones.
+  func stripe(of index: UInt32, in file: ExchangedFile) -> Int {
+    Int(file.version.file.high >> 33) + Int(index / Chunk.blockCount)
   }
 
   /// Requests blocks from a member.

@@ -1,0 +1,33 @@
+import NIOCore
+
+/// Chooses the number of connections for one member's blocks from the rate at which they arrive.
+///
+/// Because each member's own rate counts, the further connections of a downloader or an uploader
+/// are bounded by its bandwidth, however many members there are.
+struct StripeCount: Sendable {
+  /// The rate for which a member gets one more connection, in bytes per second. It is about a
+  /// quarter of what one thread can decrypt and verify.
+  static let bytesPerSecond: Int64 = 100_000_000
+  /// The bytes over which a rate is measured. With fewer, brief transfers from many members would
+  /// multiply the handshakes.
+  static let sampleBytes: Int64 = 16 << 20
+  /// How long a rate counts. A shorter time makes a reader that pauses start slowly again.
+  static let lifetime = TimeAmount.seconds(3)
+
+  private var best = (count: 1, until: NIODeadline.distantPast)
+  private var sample = (bytes: Int64(0), start: NIODeadline.distantPast)
+
+  func value(at now: NIODeadline) -> Int { now < best.until ? best.count : 1 }
+
+  mutating func received(_ byteCount: Int, at now: NIODeadline) {
+    // Start again as soon as the sample is too slow to give a second connection.
+    let elapsed = max(1, (now - sample.start).nanoseconds)
+    let timeAtRate = Self.sampleBytes * 1_000_000_000 / Self.bytesPerSecond
+    guard elapsed <= timeAtRate else { return sample = (0, now) }
+    sample.bytes += Int64(byteCount)
+    guard sample.bytes >= Self.sampleBytes else { return }
+    let count = 1 + Int(timeAtRate / elapsed)
+    if count >= value(at: now) { best = (count, now + Self.lifetime) }
+    sample = (0, now)
+  }
+}
