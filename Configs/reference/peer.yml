@@ -22,9 +22,10 @@ listen: 0.0.0.0:2049
 
 # Where clients and other peers reach this peer: an ADDRESS or ADDRESS:PORT (of this machine; no
 # names), or a list of up to 8 of them. The metadata server probes each one and offers clients
-# those that reply. Other peers and gossip use the first of those. Needed behind address
-# translation, on machines with several networks, and where some clients mount by IPv4 and others by
-# IPv6: a client is sent only to a peer with an address of its IP version.
+# those that reply. Gossip uses the first of those. Each other peer uses the first that it can reach
+# itself, so list the fastest network first, even if the metadata server is not on it. Needed behind
+# address translation, on machines with several networks, and where some clients mount by IPv4 and
+# others by IPv6: a client is sent only to a peer with an address of its IP version.
 # Default: the address from which this peer reaches the metadata server, and the port of listen.
 # advertise: [10.1.7.21, "[fd00::7:21]:2049"]
 

@@ -28,7 +28,8 @@ public enum LinkError: Error, Hashable, Sendable {
 /// On a fast link, blocks are striped over further connections, because TLS uses only one thread
 /// for each.
 ///
-/// `keepOpen` opens connections in advance for a burst of reads.
+/// `keepOpen` opens connections in advance for a burst of reads. Of a member's addresses, they use
+/// the first at which it presents its certificate.
 public final class BlockLinks: Sendable {
   /// The maximum unsent bytes that the kernel may buffer per connection. The kernel asks for more
   /// data when one block is left, so a busy node has one block's transfer time before its link goes
@@ -57,6 +58,9 @@ public final class BlockLinks: Sendable {
   /// Maximum number of failing members that one call of `retryFailing` connects to.
   static let retryLimit = 8
   static let connectTimeout = TimeAmount.milliseconds(1500)
+  /// The same if the member has another address to try. It must end before a reader gives up on the
+  /// member and turns to the MDS.
+  static let alternativeTimeout = TimeAmount.milliseconds(300)
   /// How long a connection must receive nothing to be considered dead, because the member is
   /// unresponsive or this host's address changed.
   public static let silenceLimit = TimeAmount.seconds(3)
@@ -109,6 +113,8 @@ public final class BlockLinks: Sendable {
     var lastUse: NIODeadline
     /// Distinguishes a link from a later one to the same member.
     var generation: UInt64
+    /// Nil while it is connecting.
+    var address: HostPort?
     /// The index in `loops` of a link for blocks.
     var loop: Int?
     /// Used only in a member's first link for blocks.
@@ -147,7 +153,7 @@ public final class BlockLinks: Sendable {
   private let recordBytes: Int
   private let silenceLimit: TimeAmount
   private let logger: Logger
-  private let addresses = Mutex<[MemberID: (host: String, port: Int)]>([:])
+  private let routes = Mutex<[MemberID: MemberRoute]>([:])
   private let state = Mutex(State())
   private let currentVersion = Atomic(BlockProtocol.versions.lowerBound)
 
@@ -186,7 +192,15 @@ public final class BlockLinks: Sendable {
 
   /// Sets a member's address, or removes it if `address` is nil.
   public func setAddress(_ member: MemberID, _ address: (host: String, port: Int)?) {
-    addresses.withLock { $0[member] = address }
+    setAddresses(member, address.map { [HostPort(host: $0.host, port: $0.port)] } ?? [])
+  }
+
+  /// Sets a member's addresses in the order of preference, or removes them.
+  public func setAddresses(_ member: MemberID, _ addresses: [HostPort]) {
+    routes.withLock { routes in
+      guard routes[member]?.addresses != addresses else { return }
+      routes[member] = addresses.isEmpty ? nil : MemberRoute(addresses)
+    }
   }
 
   /// The number of connections.
@@ -281,7 +295,7 @@ public final class BlockLinks: Sendable {
   public func retryFailing() {
     let now = NIODeadline.now()
     let due = failures.failing(for: .zero, now: now).filter { member, entry in
-      now - entry.lastFailure >= .seconds(2) && addresses.withLock { $0[member] != nil }
+      now - entry.lastFailure >= .seconds(2) && routes.withLock { $0[member] != nil }
     }
     for (member, _) in due.prefix(Self.retryLimit) {
       // Test with a new connection, because a firewall may still pass established ones.
@@ -387,6 +401,87 @@ public final class BlockLinks: Sendable {
     }
   }
 
+  // MARK: Members with several addresses
+
+  /// A connected member whose first address does not work.
+  public struct Diversion: Sendable {
+    public let member: MemberID
+    public let preferred: HostPort
+    public let current: HostPort
+    /// The reason, for operators.
+    public let fault: String
+  }
+
+  /// Moves links back to better addresses that work again. Call it about once a second.
+  /// - Returns: the members for which that has failed.
+  public func reviewRoutes() -> [Diversion] {
+    var diversions: [MemberID: Diversion] = [:]
+    var probeCount = 0
+    for (name, link, route) in linksWithAlternatives().shuffled() {
+      let member = name.member
+      if link.address != route.current {
+        remove(name, link.generation).map(retire)
+      } else if let fault = route.fault {
+        diversions[member] = Diversion(
+          member: member, preferred: route.addresses[0], current: route.current, fault: fault)
+      }
+      guard probeCount < Self.retryLimit,
+        let better = routes.withLock({ $0[member]?.beginProbe(now: .now()) })
+      else { continue }
+      probeCount += 1
+      Task { await probe(better, of: member) }
+    }
+    return Array(diversions.values)
+  }
+
+  private func linksWithAlternatives() -> [(Name, Link, MemberRoute)] {
+    let links = state.withLock { $0.links }
+    return routes.withLock { routes in
+      links.compactMap { name, link in
+        guard link.isOpen, let route = routes[name.member], route.addresses.count > 1 else {
+          return nil
+        }
+        return (name, link, route)
+      }
+    }
+  }
+
+  private func probe(_ addresses: [HostPort], of member: MemberID) async {
+    var reached: HostPort?
+    var faults: [String] = []
+    for address in addresses where reached == nil && !state.withLock({ $0.isClosed }) {
+      switch await AddressProbe.identify(
+        host: address.host, port: address.port, security: security, group: control.loop,
+        logger: logger)
+      {
+      case .replied(let identity) where identity.member == member: reached = address
+      case .replied: faults.append(ConnectionFault.wrongMember.text)
+      case .failed(let reason): faults.append(reason)
+      case .inconclusive: break
+      }
+    }
+    routes.withLock { $0[member]?.endProbe(reached: reached, fault: faults.first, now: .now()) }
+  }
+
+  /// Stops using a member's address if it has another. The whole network may be down, so the idle
+  /// links to other members are tested before a reader has to wait for them.
+  private func leave(_ address: HostPort, of member: MemberID, for next: HostPort?) {
+    guard routes.withLock({ $0[member]?.leave(address, for: next) }) == true else { return }
+    let links = linksWithAlternatives()
+    guard links.contains(where: { $0.0.member == member && $0.1.address == address }) else {
+      return
+    }
+    for (name, link, route) in links {
+      if name.member == member {
+        if link.address == address { failed(name, link.generation) }
+      } else if route.isPreferred, Lane.kept.contains(name.lane),
+        .now() - link.lastUse > silenceLimit
+      {
+        callNull(name)
+      }
+    }
+  }
+
   // MARK: Connecting
 
   private func connect(
@@ -394,27 +489,35 @@ public final class BlockLinks: Sendable {
   ) {
     // A peer that has not joined yet has no certificate, which is not a fault of the link.
     guard security.context(for: .callMember) != nil else { return failed(name, generation) }
-    let known = addresses.withLock { $0[name.member] }
-    guard let (host, port) = known ?? fallback.map({ (host: $0.host, port: Int($0.port)) }) else {
-      return failed(name, generation)
-    }
+    let known = routes.withLock { $0[name.member]?.candidates }
+    guard let addresses = known ?? fallback.map({ [HostPort(host: $0.host, port: Int($0.port))] })
+    else { return failed(name, generation) }
+    // One lost SYN packet is no reason to leave a network on which data arrives.
+    let isWorking = lastHeard(from: name.member).map { .now() - $0.at < .seconds(1) } ?? false
     Task {
-      do {
-        let connection = try await RPCConnector.connect(
-          to: name.member == Self.originLink ? .mds : .member(name.member), host: host, port: port,
-          security: security, group: loop,
-          limits: RPCConnectionLimits(recordBytes: recordBytes, callsOutstanding: 16_384),
-          timeout: Self.connectTimeout + TimeAmount(control.slack), logger: logger)
-        opened(name, generation, connection)
-      } catch {
-        logger.debug(
-          "cannot connect to a member",
-          metadata: [
-            "member": "\(name.member.rawValue)", "address": "\(host):\(port)", "error": "\(error)",
-          ])
-        record(ConnectionFault(error), of: name.member)
-        failed(name, generation)
+      for address in addresses {
+        let isLast = address == addresses.last
+        let timeout = isLast || isWorking ? Self.connectTimeout : Self.alternativeTimeout
+        do {
+          let connection = try await RPCConnector.connect(
+            to: name.member == Self.originLink ? .mds : .member(name.member), host: address.host,
+            port: address.port, security: security, group: loop,
+            limits: RPCConnectionLimits(recordBytes: recordBytes, callsOutstanding: 16_384),
+            timeout: timeout + TimeAmount(control.slack), logger: logger)
+          leave(addresses[0], of: name.member, for: address)
+          return opened(name, generation, connection, at: address)
+        } catch {
+          logger.debug(
+            "cannot connect to a member",
+            metadata: [
+              "member": "\(name.member.rawValue)", "address": "\(address)", "error": "\(error)",
+            ])
+          if isLast { record(ConnectionFault(error), of: name.member, at: address) }
+        }
       }
+      // Give another address the full timeout next time.
+      _ = routes.withLock { $0[name.member]?.leave(addresses[0], for: nil) }
+      failed(name, generation)
     }
   }
 
@@ -434,11 +537,9 @@ public final class BlockLinks: Sendable {
 
   /// Counts and logs a failure, unless the member is known to be gone. The session with the
   /// metadata server reports failures of that server itself.
-  private func record(_ fault: ConnectionFault, of member: MemberID) {
-    guard member != Self.originLink, let (host, port) = addresses.withLock({ $0[member] }) else {
-      return
-    }
-    let address = HostPort(host: host, port: port).description
+  private func record(_ fault: ConnectionFault, of member: MemberID, at endpoint: HostPort) {
+    guard member != Self.originLink, routes.withLock({ $0[member] != nil }) else { return }
+    let address = endpoint.description
     let logs = state.withLock { state in
       !state.isClosed && state.failures.failed(member, at: address, fault, now: .now())
     }
@@ -450,12 +551,15 @@ public final class BlockLinks: Sendable {
       ])
   }
 
-  private func opened(_ name: Name, _ generation: UInt64, _ connection: RPCConnection) {
+  private func opened(
+    _ name: Name, _ generation: UInt64, _ connection: RPCConnection, at address: HostPort
+  ) {
     let queue = state.withLock { state -> [Waiting]? in
       guard state.links[name]?.generation == generation,
         case .connecting(let queue) = state.links[name]?.state
       else { return nil }
       state.links[name]?.state = .open(connection)
+      state.links[name]?.address = address
       state.failures.connected(name.member)
       return queue
     }
@@ -471,17 +575,21 @@ public final class BlockLinks: Sendable {
         if case .open(let other) = $0.value.state { other.id == connection.id } else { false }
       }
     }
-    guard let (name, link) = found else { return }
-    record(.stalled, of: name.member)
+    guard let (name, link) = found, let address = link.address else { return }
+    record(.stalled, of: name.member, at: address)
+    leave(address, of: name.member, for: nil)
     failed(name, link.generation)
   }
 
   private func failed(_ name: Name, _ generation: UInt64) {
-    let link = state.withLock { state -> Link? in
+    remove(name, generation).map(end)
+  }
+
+  private func remove(_ name: Name, _ generation: UInt64) -> Link? {
+    state.withLock { state in
       guard state.links[name]?.generation == generation else { return nil }
       return state.links.removeValue(forKey: name)
     }
-    link.map(end)
   }
 
   private func send(_ waiting: Waiting, to member: MemberID, on connection: RPCConnection) {
@@ -545,7 +653,7 @@ extension BlockLinks {
     [
       TableSize("member_links", count),
       TableSize("link_failures", failures.entries.count),
-      TableSize("member_addresses", addresses.withLock { $0.count }),
+      TableSize("member_addresses", routes.withLock { $0.count }),
     ]
   }
 }

@@ -5,7 +5,8 @@ extension MemberRecord {
   /// The minimum size of an encoded record.
   static let minimumBytes = 8 + 8 + 5 + 6 + 2 + 4 + 1
   /// The maximum size of an encoded record.
-  static let limitBytes = 8 + 8 + 5 + 2 * 18 + 4 * (1 + textLimitBytes) + 5
+  static let limitBytes =
+    8 + 8 + 5 + 2 * 18 + 4 * (1 + textLimitBytes) + 5 + 1 + advertisedLimit * 19
 
   /// The bits of the shape byte, which describes how the endpoints are encoded.
   private enum Shape {
@@ -13,7 +14,8 @@ extension MemberRecord {
     static let serviceIPv6: UInt8 = 2
     /// The service address equals the gossip address and is omitted.
     static let oneAddress: UInt8 = 4
-    static let all: UInt8 = 7
+    static let hasAdvertised: UInt8 = 8
+    static let all: UInt8 = 15
   }
 
   /// Writes the record:
@@ -22,6 +24,7 @@ extension MemberRecord {
   ///     gossip: address (4 or 16), port (2)     service: address (0, 4 or 16), port (2)
   ///     name, zone, rack, node: each a count (1) and UTF-8 bytes; empty is nil
   ///     cache size in MiB (a varint)
+  ///     advertised, if any: count (1); each has is IPv6 (1), address (4 or 16), port (2)
   func encode(into writer: inout ByteWriter) {
     let oneAddress = service.hasAddress(of: gossip)
     var shape: UInt8 = gossip.isIPv6 ? Shape.gossipIPv6 : 0
@@ -30,6 +33,7 @@ extension MemberRecord {
     } else if service.isIPv6 {
       shape |= Shape.serviceIPv6
     }
+    if !advertised.isEmpty { shape |= Shape.hasAdvertised }
     writer.uint64(id.rawValue)
     writer.uint64(boot)
     writer.uint8(role.rawValue)
@@ -46,6 +50,12 @@ extension MemberRecord {
     writer.text(rack ?? "")
     writer.text(node ?? "")
     writer.varint(UInt64(cacheMiB))
+    if !advertised.isEmpty { writer.uint8(UInt8(advertised.count)) }
+    for endpoint in advertised {
+      writer.uint8(endpoint.isIPv6 ? 1 : 0)
+      endpoint.encodeAddress(into: &writer)
+      writer.uint16(endpoint.port)
+    }
   }
 
   /// Decodes a record, which must consume all of the reader's bytes.
@@ -81,6 +91,16 @@ extension MemberRecord {
     node = try Self.optional(try reader.text(limit: Self.textLimitBytes))
     guard let cacheMiB = UInt32(exactly: try reader.varint()) else { throw .badValue }
     self.cacheMiB = cacheMiB
+    if shape & Shape.hasAdvertised != 0 {
+      let count = Int(try reader.uint8())
+      guard (1...Self.advertisedLimit).contains(count) else { throw .badValue }
+      for _ in 0..<count {
+        let family = try reader.uint8()
+        guard family <= 1 else { throw .unknownValue }
+        let address = try Self.address(&reader, isIPv6: family == 1)
+        advertised.append(try Self.endpoint(address, &reader))
+      }
+    }
     try reader.finish()
   }
 

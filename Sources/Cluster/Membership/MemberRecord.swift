@@ -50,6 +50,8 @@ public struct VersionRange: Hashable, Sendable {
 public struct MemberRecord: Hashable, Sendable {
   /// The maximum UTF-8 length of each of ``name``, ``zone``, ``rack`` and ``node``.
   public static let textLimitBytes = 128
+  /// The maximum number of ``advertised`` endpoints.
+  public static let advertisedLimit = 8
 
   /// The member's ID, which is stable across restarts.
   public var id: MemberID
@@ -60,6 +62,9 @@ public struct MemberRecord: Hashable, Sendable {
   public var gossip: GossipEndpoint
   /// The endpoint for TCP connections, both NFS and the block program.
   public var service: GossipEndpoint
+  /// All TCP endpoints of a member that has several, in its order of preference. The MDS may not
+  /// have verified them, so they are only for callers that check the member's certificate.
+  public var advertised: [GossipEndpoint] = []
   /// The member's location labels; nil if not configured. They have the same limits as the name,
   /// and an empty label is decoded as nil.
   public var zone: String?
@@ -94,7 +99,7 @@ public struct MemberRecord: Hashable, Sendable {
   /// Whether other members will accept the record: its strings are within their limits and its
   /// gossip endpoint is unicast. ``Swim`` requires an acceptable record.
   public var isAcceptable: Bool {
-    gossip.isUnicast && flags.subtracting(.all).isEmpty
+    gossip.isUnicast && flags.subtracting(.all).isEmpty && advertised.count <= Self.advertisedLimit
       && [name, zone ?? "", rack ?? "", node ?? ""].allSatisfy(Self.isAcceptable)
   }
 

@@ -33,7 +33,7 @@ struct ClusterRegistration: Sendable {
     struct Values: Equatable {
       /// Nil before the first registration.
       var locality: Locality?
-      /// The address that this peer announces to the other members.
+      /// The address for gossip, which the MDS has to reach too.
       var addressIndex = 0
     }
 
@@ -145,6 +145,11 @@ struct ClusterRegistration: Sendable {
       zone: locality.zone, rack: locality.rack, node: locality.node,
       flags: settings.serve ? .serving : [], boot: boot)
     record.cacheMiB = settings.cacheMiB
+    if addresses.count > 1 {
+      record.advertised = addresses.prefix(MemberRecord.advertisedLimit).compactMap {
+        Uaddr($0.addr).flatMap { GossipEndpoint(address: $0.host, port: $0.port) }
+      }
+    }
     return record
   }
 

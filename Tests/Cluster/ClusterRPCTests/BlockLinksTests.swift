@@ -257,6 +257,27 @@ final class ScriptedCallee: RPCService {
     try await expectNoCall(to: BlockLinks.originLink, TestPKI.shared.credentials(id: 3))
   }
 
+  @Test("an address at which another member listens is skipped for the next one")
+  func nextAddress() async throws {
+    let right = ScriptedCallee(Self.right)
+    let wrong = ScriptedCallee { _, _ in Issue.record("the wrong member got a call") }
+    var listeners: [RPCListener] = []
+    for (callee, id) in [(wrong, MemberID(3)), (right, MemberID(2))] {
+      listeners.append(
+        try await RPCListener.bind(
+          host: "127.0.0.1", port: 0, group: MultiThreadedEventLoopGroup.singleton, service: callee,
+          limits: RPCConnectionLimits(), connectionLimit: 100,
+          security: TestPKI.shared.credentials(id: id), logger: quiet))
+    }
+    try await withCallee { links, _ in
+      links.setAddresses(
+        2, listeners.map { HostPort(host: "127.0.0.1", port: $0.localAddress?.port ?? 0) })
+      #expect(await failure(ask(links)) == nil)
+      #expect(right.opened.load(ordering: .relaxed) == 1)
+    }
+    for listener in listeners { await listener.close() }
+  }
+
   @Test("calls beyond the limit fail immediately while a connection is being opened")
   func waitingLimit() async throws {
     let silent = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)

@@ -101,7 +101,7 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
     #expect(change(16, 3) == .unknownValue)
     #expect(change(17, 8) == .unknownValue)  // flags
     #expect(change(18, 3) == .badValue)  // versions the wrong way round
-    #expect(change(20, 8) == .unknownValue)  // shape
+    #expect(change(20, 16) == .unknownValue)  // shape
     #expect(change(20, 6) == .badValue)
     #expect(change(21, 0) == .badValue)  // 0.0.2.1
     #expect(change(21, 224) == .badValue)  // multicast
@@ -306,6 +306,7 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
       service: try #require(GossipEndpoint(address: six.reversed(), port: 1)), zone: text,
       rack: text, node: text, boot: .max)
     record.cacheMiB = .max
+    record.advertised = Array(repeating: record.service, count: MemberRecord.advertisedLimit)
     #expect(encoded(record).count == MemberRecord.limitBytes)
     #expect(try decodeRecord(encoded(record)) == record)
     let alive = EncodedRumor.alive(record, incarnation: Rumor.incarnationLimit)

@@ -278,11 +278,8 @@ public final class ClusterGossip: Sendable {
   }
 
   private func memberUpdated(_ record: MemberRecord) {
-    let address = try? SocketAddress(
-      packedIPAddress: ByteBuffer(bytes: record.service.address), port: Int(record.service.port))
-    if let host = address?.ipAddress {
-      links.setAddress(record.id, (host, Int(record.service.port)))
-    }
+    let endpoints = record.advertised.isEmpty ? [record.service] : record.advertised
+    links.setAddresses(record.id, endpoints.map { HostPort(host: $0.host, port: Int($0.port)) })
     let locality = Locality(zone: record.zone, rack: record.rack, node: record.node)
     if record.role == .mds {
       view.setOrigin(record.id, locality: locality)
@@ -324,11 +321,17 @@ public final class ClusterGossip: Sendable {
         withoutTCP.append((member.record, entry.fault))
       }
     }
+    // A node with one address is not expected to be on the other members' first network.
+    let diverted = links.reviewRoutes().compactMap { diversion in
+      local.advertised.isEmpty ? nil : node.member(diversion.member).map { ($0.record, diversion) }
+    }
     guard let tracker else { return }
     let withoutUDP = node.membersWithoutUDP.filter { node.member($0.id) != nil }
     // Only this repeated task uses the value, so it need not be locked while the tracker logs.
     var updated = problems.withLock { $0 }
-    updated.update(local: local, withoutUDP: withoutUDP, withoutTCP: withoutTCP, tracker: tracker)
+    updated.update(
+      local: local, withoutUDP: withoutUDP, withoutTCP: withoutTCP, diverted: diverted,
+      tracker: tracker)
     problems.withLock { $0 = updated }
   }
 

@@ -13,6 +13,11 @@ extension Problem.Kind {
     "port_taken", summary: "another program has a configured port, so this daemon uses a free one",
     remedy: "find the program with 'ss -tulpn', stop it, and restart the daemon")
 
+  static let networkDegraded = Problem.Kind(
+    "network_degraded",
+    summary: "a peer is unreachable at its first address, so blocks take another network",
+    remedy: "check that network's links, routes, MTU and firewalls, or reorder 'advertise'")
+
   static let peerConnectionsFail = Problem.Kind(
     .addressUnreachable,
     summary: "TCP connections to a live peer fail, so blocks come from the metadata server")
@@ -38,9 +43,11 @@ struct NetworkProblems: Sendable {
   /// - Parameters:
   ///   - withoutUDP: live members that reply over TCP only.
   ///   - withoutTCP: live peers to which connections keep failing.
+  ///   - diverted: peers that are reached only at a later address.
   mutating func update(
     local: MemberRecord, withoutUDP: [MemberRecord],
-    withoutTCP: [(member: MemberRecord, fault: ConnectionFault)], tracker: ProblemTracker
+    withoutTCP: [(member: MemberRecord, fault: ConnectionFault)],
+    diverted: [(MemberRecord, BlockLinks.Diversion)], tracker: ProblemTracker
   ) {
     var current: Set<Listed> = []
     func list(_ kind: Problem.Kind, _ entries: [(subject: String, detail: String)], all: String) {
@@ -63,6 +70,10 @@ struct NetworkProblems: Sendable {
     list(
       .peerConnectionsFail,
       withoutTCP.map { ("TCP \($0.member.service)", "\($0.member.name), \($0.fault.text)") },
+      all: "TCP from \(local.service.host)")
+    list(
+      .networkDegraded,
+      diverted.map { ("TCP \($1.preferred)", "\($0.name), \($1.fault); using \($1.current)") },
       all: "TCP from \(local.service.host)")
     for gone in listed.subtracting(current) { tracker.resolve(gone.kind, subject: gone.subject) }
     listed = current
