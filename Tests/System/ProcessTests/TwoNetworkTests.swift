@@ -63,6 +63,7 @@ extension ServiceTests {
       try await waitForPeers(degraded: false)
       #expect(try await share(3) == 1)
       #expect(!mds.log.contains("member failed"))
+      #expect(try await mds.problems("address_unreachable").isEmpty)
     }
   }
 }

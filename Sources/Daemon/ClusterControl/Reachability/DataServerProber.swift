@@ -35,6 +35,10 @@ package final class DataServerProber: Sendable {
   /// usually needs only one report to learn that it is in use.
   static let registrationDelayLimit = TimeAmount.seconds(1)
 
+  /// The further pause between probes of an address on a network of the peers alone. Each can take
+  /// until its timeout, and thousands would delay the other probes.
+  static let separateNetworkPause = Duration.seconds(300)
+
   private struct Waiter: Sendable {
     let resume: @Sendable () -> Void
   }
@@ -124,7 +128,11 @@ package final class DataServerProber: Sendable {
         let outcome = await probe(target)
         let isSettled = outcome != nil && outcome != .suspect
         let now = operations.currentTime
-        state.withLock { $0.schedule.finished(target, isSettled: isSettled, now: now) }
+        state.withLock { state in
+          let isSeparate = outcome?.isUsable == false && state.reported[target] == nil
+          state.schedule.finished(
+            target, isSettled: isSettled, now: isSeparate ? now + Self.separateNetworkPause : now)
+        }
         releaseIfDecided(target.server)
         startProbes()
       }
@@ -157,7 +165,13 @@ package final class DataServerProber: Sendable {
       let new = operations.selector.recordProbe(
         result, of: server.id, addressIndex: target.addressIndex)
     else { return nil }
-    if case .unreachable(let reason) = new {
+    if case .noReply = result, isOnSeparateNetwork(target, of: server) {
+      if server.addressStates[target.addressIndex] == .unprobed {
+        logger.info(
+          "cannot reach an address of a peer on another network, so only other peers will use it",
+          metadata: ["peer": "\(server.name)", "address": "\(endpoint)"])
+      }
+    } else if case .unreachable(let reason) = new {
       state.withLock { $0.reported[target] = "\(endpoint)" }
       problems.report(
         Problem(.peerUnreachable, subject: "\(endpoint)", detail: "peer \(server.name): \(reason)"))
@@ -165,6 +179,24 @@ package final class DataServerProber: Sendable {
       problems.resolve(.peerUnreachable, subject: subject)
     }
     return new
+  }
+
+  /// Whether the MDS is not expected to reach an address: it never has, it has no interface on that
+  /// network, and the peer also advertises the address from which it connects.
+  private func isOnSeparateNetwork(_ target: ProbeSchedule.Target, of server: RegisteredDataServer)
+    -> Bool
+  {
+    let host = server.hosts[target.addressIndex]
+    guard let origin = server.origin, host != origin, host.hasSameVersion(as: origin),
+      server.hosts.contains(origin), !server.addressStates[target.addressIndex].isUsable,
+      state.withLock({ $0.reported[target] == nil }), let devices = try? System.enumerateDevices()
+    else { return false }
+    return !devices.contains { device in
+      guard let local = device.address?.hostAddress, local.hasSameVersion(as: host),
+        let mask = device.netmask?.hostAddress
+      else { return false }
+      return zip(zip(local, host), mask).allSatisfy { ($0.0 ^ $0.1) & $1 == 0 }
+    }
   }
 
   private func result(
