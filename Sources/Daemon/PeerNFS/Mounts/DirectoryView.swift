@@ -66,16 +66,25 @@ struct DirectoryView: Sendable {
     return head
   }
 
+  /// Returns the first entry that `select` finds in the parts that may list a name.
+  private mutating func find(
+    _ fingerprint: @autoclosure () -> UInt32, in head: Directory, _ context: Call.Context,
+    select: (Directory) -> ListedFile?
+  ) throws(Detour) -> ListedFile? {
+    guard !head.pages.isEmpty else { return select(head) }
+    let fingerprint = fingerprint()
+    let shard = DirectoryObject.shard(of: fingerprint, pageCount: head.pages.count)
+    let index = try directory(head.handle, part: shard, context).index
+    for page in DirectoryObject.pages(of: fingerprint, in: index) {
+      if let found = select(try directory(head.handle, part: page, context)) { return found }
+    }
+    return nil
+  }
+
   mutating func lookup(_ name: Component4, _ context: Call.Context) throws(Detour) -> ListedFile {
     let head = try head(allowing: .LOOKUP, context)
-    var found = head.byName[name]
-    if !head.pages.isEmpty {
-      let fingerprint = DirectoryObject.fingerprint(of: name)
-      let shard = DirectoryObject.shard(of: fingerprint, pageCount: head.pages.count)
-      let index = try directory(head.handle, part: shard, context).index
-      for page in DirectoryObject.pages(of: fingerprint, in: index) where found == nil {
-        found = try directory(head.handle, part: page, context).byName[name]
-      }
+    let found = try find(DirectoryObject.fingerprint(of: name), in: head, context) {
+      $0.byName[name]
     }
     guard let found else {
       guard head.isComplete else { throw .relay(.changed) }
@@ -86,15 +95,17 @@ struct DirectoryView: Sendable {
     return try usable(found, now: context.now)
   }
 
-  /// Returns the entry for the current filehandle, from the object that last listed it.
+  /// Returns the entry for the current filehandle, from the directory that last listed it.
   mutating func file(_ context: Call.Context) throws(Detour) -> ListedFile {
     let handle = try context.currentHandle()
-    guard let (parent, part) = cache.parent(of: handle) else { throw .relay(.noDirectory) }
-    // The head says whether the page still exists, and it is in the same region.
-    var object = try directory(parent, context)
-    if part != 0, part <= object.pages.count { object = try directory(parent, part: part, context) }
-    guard let file = parent == handle ? object.file : object.byHandle[handle] else {
-      cache.setParent(of: handle, to: nil)
+    guard let (parent, fingerprint) = cache.parent(of: handle) else { throw .relay(.noDirectory) }
+    let head = try directory(parent, context)
+    let file =
+      parent == handle
+      ? head.file : try find(fingerprint, in: head, context) { $0.byHandle[handle] }
+    guard let file else {
+      // The successor of an incomplete object may list it.
+      if head.isComplete { cache.forgetParent(of: handle) }
       throw .relay(.changed)
     }
     return try usable(file, now: context.now)

@@ -24,8 +24,8 @@ struct ReplyRecorder {
   private var session: MountSession?
   /// The current filehandle; nil after a LOOKUP or an OPEN by name, until GETFH reveals it.
   private var handle: NfsFh4?
-  /// The directory in which the current file was looked up.
-  private var parent: NfsFh4?
+  /// The directory in which the current file was looked up, and its name there.
+  private var parent: (directory: NfsFh4, name: Component4)?
   /// An OPEN whose file is not known yet, and the position of its results in the reply.
   private var unnamedOpen: (arguments: OPEN4args, results: XDRDecoder)?
   /// Whether the previous operation has created the current object.
@@ -90,7 +90,7 @@ struct ReplyRecorder {
         sentAt: sentAt, lease: mounts.lease.leaseTime, flags: flags,
         isAdmitted: statement.admitted != 0)
     case .OP_PUTFH: move(to: operation.arguments(PUTFH.self)?.object)
-    case .OP_LOOKUP: move(to: nil, in: handle)
+    case .OP_LOOKUP: move(toEntry: operation.arguments(LOOKUP.self)?.objname)
     case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_LOOKUPP, .OP_RESTOREFH: move(to: nil)
     case .OP_GETFH: named(try GETFH4resok(from: &decoder).object.detached())
     case .OP_GETATTR:
@@ -98,20 +98,15 @@ struct ReplyRecorder {
       let attributes = try GETATTR4resok(from: &decoder).objAttributes
       guard let handle else { return }
       record([(handle, try FileAttributes(decoding: attributes))])
-    case .OP_READDIR:
-      let files = try READDIR4resok(from: &decoder).entries.compactMap { entry in
-        (try? FileAttributes(decoding: entry.attrs)).flatMap { all in
-          all.filehandle.map { ($0, all) }
-        }
-      }
-      record(files)
+    case .OP_READDIR: listed(try READDIR4resok(from: &decoder))
     case .OP_OPEN:
       let start = decoder
       let results = try OPEN4resok(from: &decoder)
       guard let arguments = operation.arguments(OPEN.self) else { return }
       let file = handle
       switch arguments.claim {
-      case .null, .delegateCur, .delegatePrev: move(to: nil, in: handle)
+      case .null(let name): move(toEntry: name)
+      case .delegateCur, .delegatePrev: move(to: nil)
       case .fh, .previous, .delegCurFh, .delegPrevFh: move(to: handle)
       }
       guard results.rflags & OPEN4.RESULT_NO_OPEN_STATEID == 0 else { return }
@@ -156,11 +151,33 @@ struct ReplyRecorder {
 
   // MARK: Files
 
-  private mutating func move(to file: NfsFh4?, in directory: NfsFh4? = nil) {
+  private mutating func move(to file: NfsFh4?) {
     handle = file
-    parent = directory
+    parent = nil
     unnamedOpen = nil
     stateid = nil
+  }
+
+  private mutating func move(toEntry name: Component4?) {
+    let directory = handle
+    move(to: nil)
+    if let directory, let name { parent = (directory, name) }
+  }
+
+  /// Records the entries of the current directory. The client can now open them by their
+  /// filehandles, without a lookup that would tell the peer where they are.
+  private func listed(_ results: READDIR4resok) {
+    let files = results.entries.compactMap { entry in
+      (try? FileAttributes(decoding: entry.attrs)).flatMap { all in
+        all.filehandle.map { (name: entry.name, handle: $0, attributes: all) }
+      }
+    }
+    if let handle {
+      mounts.lease.withCache { cache in
+        for file in files { cache.setParent(of: file.handle, to: handle, name: file.name) }
+      }
+    }
+    record(files.map { ($0.handle, $0.attributes) })
   }
 
   private func record(_ files: [(NfsFh4, FileAttributes)]) {
@@ -197,10 +214,8 @@ struct ReplyRecorder {
   private mutating func named(_ file: NfsFh4) {
     handle = file
     if isCreated { postpone(file) }
-    if let parent, parent.exportID == file.exportID {
-      mounts.lease.withCache { cache in
-        if cache.parent(of: file) == nil { cache.setParent(of: file, to: parent) }
-      }
+    if let (directory, name) = parent {
+      mounts.lease.withCache { $0.setParent(of: file, to: directory, name: name) }
     }
     guard var open = unnamedOpen.take(), let clientid = session?.clientid else { return }
     let key = MountOpen.Key(clientid: clientid, owner: open.arguments.owner.owner, handle: file)

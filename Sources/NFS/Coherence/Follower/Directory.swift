@@ -100,6 +100,7 @@ package final class ListedFile: Sendable {
   /// The directory object that lists the file.
   package let source: ObjectName
   package let name: [UInt8]
+  let fingerprint: UInt32
   package let cookie: UInt64
   package let handle: NfsFh4
   package let id: FileID
@@ -121,6 +122,7 @@ package final class ListedFile: Sendable {
     self.permissions = permissions
     member = entry.member
     name = entry.name
+    fingerprint = DirectoryObject.fingerprint(of: entry.name)
     cookie = entry.cookie
     target = entry.target
     flags = entry.flags

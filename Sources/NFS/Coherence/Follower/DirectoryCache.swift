@@ -245,31 +245,39 @@ package struct DirectoryCache: Sendable {
 
   // MARK: Hints
 
-  /// Returns the directory object that probably contains the attributes of `handle`. If `handle` is
-  /// a directory, that may be its own head.
-  package mutating func parent(of handle: NfsFh4) -> (directory: NfsFh4, part: UInt32)? {
+  /// Returns the directory whose objects probably contain the attributes of `handle`, and the
+  /// fingerprint of its name there. If `handle` is a directory, that may be itself.
+  package mutating func parent(of handle: NfsFh4) -> (directory: NfsFh4, fingerprint: UInt32)? {
     parents.parent(of: FileID(hashing: handle.bytes))
   }
 
-  package mutating func setParent(of handle: NfsFh4, to directory: NfsFh4?) {
-    parents.set(directory.map { ($0, 0) }, of: FileID(hashing: handle.bytes))
+  /// Records where the MDS has found a file for a client.
+  package mutating func setParent(of handle: NfsFh4, to directory: NfsFh4, name: [UInt8]) {
+    guard handle.exportID == directory.exportID else { return }
+    parents.set(
+      (directory, DirectoryObject.fingerprint(of: name)), of: FileID(hashing: handle.bytes))
+  }
+
+  package mutating func forgetParent(of handle: NfsFh4) {
+    parents.set(nil, of: FileID(hashing: handle.bytes))
   }
 
   /// Records where a client has found a file.
   package mutating func setParent(of file: ListedFile) {
-    parents.set((file.source.directory, file.source.part), of: file.id)
+    parents.set((file.source.directory, file.fingerprint), of: file.id)
     recordClass(of: file)
   }
 
-  /// Records that the MDS has reported the attributes of a directory. If no object of its parent
-  /// is cached, as for an export's root, the directory's own object provides them from now on.
+  /// Records that the MDS has reported the attributes of a directory. If no cached object is sure
+  /// to list it, as for an export's root, the directory's own object provides them from now on.
   package mutating func recordDirectory(_ handle: NfsFh4, now: Instant) {
-    if let (parent, part) = parent(of: handle),
-      case .found = directory(parent, part: part, now: now)
+    if let parent = parent(of: handle)?.directory,
+      case .found(let head) = directory(parent, now: now),
+      head.isComplete || head.byHandle[handle] != nil
     {
       return
     }
-    setParent(of: handle, to: handle)
+    parents.set((handle, 0), of: FileID(hashing: handle.bytes))
   }
 
   private mutating func recordClass(of file: ListedFile) {
