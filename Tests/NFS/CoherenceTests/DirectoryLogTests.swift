@@ -241,6 +241,21 @@ extension DirectoryLog {
     #expect(count == builds)
   }
 
+  @Test("a directory keeps its object while 30 jobs each append to a log there twice a minute")
+  func manyLogs() {
+    var log = DirectoryLog(epoch: 7, leaseSeconds: 90)
+    let files = Set<UInt64>(10...11).union(100..<130)
+    _ = log.change(11)
+    for second in 0..<500 {
+      let now = Instant.seconds(second)
+      let stable = files.filter { !log.isBusy($0, in: 10, now: now) }
+      _ = log.distribute(1, stable, version: log.position, now: now)
+      _ = log.change(100 + UInt64(second % 30), now: now)
+      if second > 90 { #expect(log.keys(describing: 11) == [1]) }
+    }
+    #expect(!files.contains { log.isBusy($0, in: 10, now: .seconds(560)) })
+  }
+
   @Test("a directory is hot for ten minutes after a client has changed one of its files")
   mutating func hot() {
     _ = log.change(11)

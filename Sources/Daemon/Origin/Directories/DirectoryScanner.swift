@@ -396,7 +396,7 @@ package struct DirectoryScanner {
     guard seen.isSettled else { return result }
     let now = operations.currentTime
     let (isBusy, isDescribed, horizon) = operations.directories.withLog { [id = seen.fileid] in
-      ($0.isBusy(id, now: now), $0.isDescribed(id), $0.horizon)
+      ($0.isBusy(id, in: inspector.fileid, now: now), $0.isDescribed(id), $0.horizon)
     }
     let handles = object.type == .NF4REG ? [object.handle] + tree.otherHandles(of: object) : []
     // Observe the file again last. That reveals a writer that has come after the other checks.

@@ -9,6 +9,10 @@ struct ChangeActivity: Sendable {
     var busyUntil = Instant.zero
     /// How long it stays busy after a change. It doubles with each invalidation.
     var wait = Duration.zero
+    /// The latest time between two changes that was longer than the shortest wait.
+    var pause = Duration.zero
+    /// See `markCrowded`.
+    var crowdedUntil = Instant.zero
   }
 
   /// The shortest and the longest time for which peers relay calls after a change.
@@ -30,7 +34,25 @@ struct ChangeActivity: Sendable {
     if hasInvalidated {
       record.wait = min(max(record.wait * 2, Self.waits.lowerBound), Self.waits.upperBound)
     }
-    records[id] = Record(changedAt: now, busyUntil: now + record.wait, wait: record.wait)
+    if isRecent(id, now: now), !hasJustChanged(id, now: now) {
+      record.pause = now - record.changedAt
+    }
+    record.changedAt = now
+    record.busyUntil = now + record.wait
+    records[id] = record
+  }
+
+  /// Records that the entries of a directory together change too often for it to keep an object,
+  /// although each of them may change rarely.
+  mutating func markCrowded(_ directory: UInt64, now: Instant) {
+    records[directory]?.crowdedUntil = now + Self.memory
+  }
+
+  /// Whether an entry of a crowded directory is likely to change again, as a job's log does.
+  func isRecurring(_ id: UInt64, in directory: UInt64, now: Instant) -> Bool {
+    guard id != directory, let record = records[id] else { return false }
+    return now < record.changedAt + record.pause * 2
+      && now < records[directory]?.crowdedUntil ?? .zero
   }
 
   /// Records a change that makes something recent, but not busy.

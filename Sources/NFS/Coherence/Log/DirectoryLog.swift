@@ -407,13 +407,14 @@ public struct DirectoryLog: Sendable {
       activity.files.record(fileid, hasInvalidated: !described.isEmpty, now: now)
       for key in described {
         guard let object = distributed[key].flatMap({ objects[$0] }) else { continue }
+        activity.files.touch(object.directory, now: now)
         // The object's successor leaves out what is changing, so it is worth building at once.
         if !activity.objects.hasJustChanged(key, now: now) {
           activity.objects.touch(key, now: now)
         } else {
           activity.objects.record(key, hasInvalidated: true, now: now)
+          activity.files.markCrowded(object.directory, now: now)
         }
-        activity.files.touch(object.directory, now: now)
         log(key, now: now)
       }
     }
@@ -439,6 +440,11 @@ public struct DirectoryLog: Sendable {
   /// Whether a file keeps changing, so that no directory object should describe it yet.
   public func isBusy(_ fileid: UInt64, now: Instant) -> Bool {
     activity.files.isBusy(fileid, now: now)
+  }
+
+  /// Whether the objects of a directory should leave out one of its entries for now.
+  public func isBusy(_ fileid: UInt64, in directory: UInt64, now: Instant) -> Bool {
+    isBusy(fileid, now: now) || activity.files.isRecurring(fileid, in: directory, now: now)
   }
 
   /// Whether clients have recently changed a directory or one of its entries.

@@ -67,6 +67,9 @@ public struct DirectoryInspector {
   /// Whether clients may write to the directory's export.
   public var isWritable: Bool { file.export.isWritable }
 
+  /// The file ID of the directory.
+  public var fileid: UInt64 { file.mount.fileid(status) }
+
   /// The file ID of the parent directory; nil for an export's root.
   public var parentFileid: UInt64? {
     path.isEmpty ? nil : (try? status(of: Array("..".utf8))).map(file.mount.fileid)
