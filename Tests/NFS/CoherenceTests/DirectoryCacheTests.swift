@@ -114,6 +114,19 @@ import XDR
     for size in cache.tableSizes { #expect(size.entries <= bounds[size.name] ?? 0) }
   }
 
+  @Test("a node that keeps changing a directory requests its object only if it also reads there")
+  mutating func postponed() {
+    let directory = Self.handle(1)
+    cache.setParent(of: Self.handle(2), to: directory, name: [1])
+    let first = (1...200).first { second in
+      cache.postpone(directory, now: .seconds(second))
+      if second > 100 { cache.recordRelayedOpen(of: Self.handle(2)) }
+      guard case .missing = cache.directory(directory, now: .seconds(second)) else { return false }
+      return true
+    }
+    #expect(first == 108)
+  }
+
   @Test("an object that is not available is requested less and less often")
   mutating func retries() {
     let requested = (0..<50).filter { second in

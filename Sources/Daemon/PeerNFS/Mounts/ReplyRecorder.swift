@@ -220,6 +220,7 @@ struct ReplyRecorder {
     guard var open = unnamedOpen.take(), let clientid = session?.clientid else { return }
     let key = MountOpen.Key(clientid: clientid, owner: open.arguments.owner.owner, handle: file)
     let reads = open.arguments.shareAccess & OPEN4.SHARE_ACCESS_BOTH == OPEN4.SHARE_ACCESS_READ
+    if reads { mounts.lease.withCache { $0.recordRelayedOpen(of: file) } }
     stateid = reply.edit(Stateid4.self, at: &open.results) { [mounts, caller] issued in
       issued = mounts.store.withTable { $0.opened(key, as: issued, reads: reads, by: caller) }
     }

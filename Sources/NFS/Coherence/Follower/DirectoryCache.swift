@@ -35,6 +35,22 @@ package struct DirectoryCache: Sendable {
     let permissionClass: UInt64
   }
 
+  /// Why an object is not requested yet.
+  private struct Retry {
+    /// The end and the length of the wait after the last failure.
+    var at = Instant.zero
+    var wait = Duration.zero
+    /// See `postpone` and `recordRelayedOpen`.
+    var postponedUntil = Instant.zero
+    var openCount = 0
+
+    func isWaiting(at now: Instant) -> Bool {
+      now < at || now < postponedUntil && openCount < DirectoryCache.opensPerObject
+    }
+  }
+
+  /// The number of relayed opens that cost the MDS about as much as a directory object.
+  private static let opensPerObject = 8
   /// How long the peer relays calls on a directory before it asks for its object again. The time
   /// doubles with each failure, up to eight times as long.
   package static let retryInterval = Duration.seconds(2)
@@ -56,7 +72,7 @@ package struct DirectoryCache: Sendable {
   private var classes = BoundedCache<FileID, (id: UInt64, isPublic: Bool)>(capacity: 65_536)
   package var seen: SeenVersions
   /// When objects that were not available may be requested again.
-  private var retries = BoundedCache<ObjectName, (at: Instant, wait: Duration)>(capacity: 4096)
+  private var retries = BoundedCache<ObjectName, Retry>(capacity: 4096)
   private var verdicts: BoundedCache<Question, (ADMIT1res, until: Instant)>
   /// The keys of the objects whose use is to be reported, and of all that have been used since a
   /// time. The log's size bounds both.
@@ -133,7 +149,9 @@ package struct DirectoryCache: Sendable {
         (ADMIT1res(.undecided), now + Self.retryInterval)
     }
     guard id != 0 else {
-      return expected == 0 ? postpone(question.directory, now: now) : ()
+      guard expected == 0 else { return }
+      let head = name(of: question.directory, part: 0)
+      return retries[head, default: Retry()].at = now + Self.retryInterval
     }
     verdicts[Question(caller: caller, permissionClass: id)] =
       (verdict, sentAt + ADMIT1args.lifetime)
@@ -172,7 +190,7 @@ package struct DirectoryCache: Sendable {
       return .unavailable
     }
     let name = name(of: handle, part: part)
-    return now < retries[name]?.at ?? .zero ? .unavailable : .missing(name)
+    return retries[name]?.isWaiting(at: now) == true ? .unavailable : .missing(name)
   }
 
   /// The checks of a cached object; nil unless its directory is remote.
@@ -196,8 +214,9 @@ package struct DirectoryCache: Sendable {
   package mutating func insert(_ directory: Directory?, named name: ObjectName, now: Instant) {
     guard name.high == epoch else { return }
     guard let directory else {
-      let wait = retries[name].map { min($0.wait * 2, Self.retryInterval * 8) }
-      retries[name] = (now + (wait ?? Self.retryInterval), wait ?? Self.retryInterval)
+      let doubled = (retries[name]?.wait ?? .zero) * 2
+      let wait = min(max(doubled, Self.retryInterval), Self.retryInterval * 8)
+      retries[name] = Retry(at: now + wait, wait: wait)
       return classes[FileID(hashing: name.directory.bytes)] = nil
     }
     guard isCurrent(name) else { return }
@@ -219,9 +238,15 @@ package struct DirectoryCache: Sendable {
   /// - Parameter onlyFurther: whether to do nothing unless its calls are relayed already.
   package mutating func postpone(_ directory: NfsFh4, onlyFurther: Bool = false, now: Instant) {
     let name = name(of: directory, part: 0)
-    let known = retries[name] ?? (now, Self.retryInterval)
-    guard !onlyFurther || now < known.at else { return }
-    retries[name] = (max(known.at, now + Self.retryInterval), known.wait)
+    guard !onlyFurther || retries[name]?.isWaiting(at: now) == true else { return }
+    retries[name, default: Retry()].postponedUntil = now + Self.retryInterval
+  }
+
+  /// Records that the MDS has opened a file for reading. A few such opens override `postpone`, or a
+  /// job that keeps writing results beside its input would never get the directory's object.
+  package mutating func recordRelayedOpen(of file: NfsFh4) {
+    guard let directory = parent(of: file)?.directory else { return }
+    retries[name(of: directory, part: 0)]?.openCount += 1
   }
 
   /// Whether an entry is not being changed, and clients have not seen another version of it.
