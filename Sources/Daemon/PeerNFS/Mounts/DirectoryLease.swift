@@ -134,6 +134,8 @@ package final class DirectoryLease: Sendable {
   /// Records the result of loading a directory object; nil if it was not available.
   func insert(_ directory: Directory?, named name: ObjectName) {
     withCache { $0.insert(directory, named: name, now: MonotonicClock.now()) }
+    // Without a lease on its region, the peer is not told that the object has a successor.
+    if directory == nil { requestSync() }
   }
 
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
