@@ -115,3 +115,16 @@ workload_bytecode() {
   find . -name __pycache__ -prune -exec rm -r {} +
   give_to_user
 }
+
+# uv compiles no bytecode either. It links the environment's files to those in its cache.
+workload_uv() {
+  need_packages python3 python3-pip
+  /usr/bin/python3 -m pip install --quiet --root-user-action ignore --only-binary :all: \
+    --target ../tools uv==0.14.0 >&2
+  local uv=(../tools/bin/uv --quiet --no-config --cache-dir cache)
+  "${uv[@]}" venv --python /usr/bin/python3 >&2
+  "${uv[@]}" pip install --python .venv --link-mode hardlink --only-binary :all: numpy==2.2.6 \
+    pandas==2.2.3 python-dateutil==2.9.0.post0 pytz==2025.2 tzdata==2025.2 six==1.17.0 >&2
+  give_to_user crowd
+  echo ".venv/bin/python -c 'import numpy, pandas; print(pandas.Series(numpy.arange(9)).sum())'"
+}

@@ -12,9 +12,9 @@ site_workloads=(python python-group python-acl python-writable ls directory dire
   cxx r node python+writes python-group+writes hdf5-repeat hdf5-many build)
 # The workloads that `--workloads jobs` stands for.
 job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap notebook log-beside log-below log-local
-  ccache touched mount-only)
+  script-beside script-below script-append ccache touched mount-only)
 # The workloads that `--workloads programs` stands for. They are built in programs.sh.
-program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode)
+program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode uv)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 
@@ -347,6 +347,34 @@ workload_log_beside() { logging_job .; }
 workload_log_below() { logging_job logs; }
 
 workload_log_local() { logging_job /tmp; }
+
+# python_job REDIRECTION: prints a command in which Python imports 40 modules from its working
+# directory, reads 300 files there, and prints a flushed line for each. Python lists the directory.
+python_job() {
+  need_packages python3
+  mkdir logs ../local
+  date >old.out
+  head -c $((300 * 32))K /dev/urandom | split -b 32K -d -a 3 - input
+  local number
+  for number in $(seq 0 39); do echo "value = $number" >"module$number.py"; done
+  cat >../local/job.py <<'END'
+import os, zlib
+total = sum(__import__(f"module{n}").value for n in range(40))
+for n in range(300):
+    total = zlib.crc32(open(f"input{n:03}", "rb").read(), total)
+    print(n, total, flush=True)
+os.write(3, b"%d\n" % total)
+END
+  /usr/bin/python3 -m compileall -q module*.py
+  give_to_user
+  echo "/usr/bin/python3 - <\$LOCAL/job.py 3>&1 $1"
+}
+
+workload_script_beside() { python_job '>slurm-$(date +%s%N).out'; }
+
+workload_script_below() { python_job '>logs/slurm-$(date +%s%N).out'; }
+
+workload_script_append() { python_job '>>old.out'; }
 
 # Only the cache is on the export.
 workload_ccache() {

@@ -73,12 +73,13 @@ public struct ImportCluster: Sendable {
     client: @escaping @Sendable (Int) async throws -> Duration,
     report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
+    let firstCount = options.contains(.crowd) ? nodes.count - 1 : 1
     func measureStages(at mds: Daemon?, peers: [Daemon]) async throws {
       for stage in stages {
         originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
         defer { originLink?.setRoundTrip(.zero) }
         var run = ImportRun(workload: workload, mode: mode, stage: stage)
-        let calls = try await measure(&run, at: mds, peers: peers, client)
+        let calls = try await measure(&run, at: mds, peers: peers, firstCount: firstCount, client)
         try await report(run, calls)
       }
     }
@@ -126,13 +127,13 @@ public struct ImportCluster: Sendable {
   }
 
   private func measure(
-    _ run: inout ImportRun, at mds: Daemon?, peers: [Daemon],
+    _ run: inout ImportRun, at mds: Daemon?, peers: [Daemon], firstCount: Int,
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
     let indices =
       switch run.stage {
-      case .first, .again: 0..<1
-      case .cold, .warm, .distant: 1..<nodes.count
+      case .first, .again: 0..<firstCount
+      case .cold, .warm, .distant: firstCount..<nodes.count
       case .together: nodes.indices
       }
     let memberCalls = try await Self.memberCalls(of: mds)

@@ -136,6 +136,7 @@ public struct ImportPlan: Sendable {
       try await kernel?.guest.check("find \(KernelServer.directory) -exec touch -ah {} +")
       try await Task.sleep(for: Cluster.settlingTime * 2)
     }
+    if workload.options.contains(.crowd) { try await Task.sleep(for: Cluster.settlingTime * 3) }
     guard let command = workload.companion else { return }
     var companion = workload
     companion.command = command

@@ -21,6 +21,9 @@ public struct ImportWorkload: Sendable {
     /// After the stage `first`, the server gives all files and directories a new atime and ctime.
     /// A new mtime would also make Python read sources that no node has needed before.
     case touched
+    /// All nodes but the last run the stage `first` at once. The last is the additional node, and
+    /// starts when their files have settled.
+    case crowd
   }
 
   /// What a job writes beside its program: a log while that runs, and results at the end. The
