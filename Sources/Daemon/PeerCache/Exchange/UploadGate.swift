@@ -110,8 +110,10 @@ package final class UploadGate: Sendable {
     decide(
       byClass, for: procedure, under: rules.rules,
       Waiter { [self] reply in
-        // A member can also have a right to one file, by a grant or a `warm` job.
-        guard reply.result == .PERMIT1_REFUSED, permissionClass != 0 else {
+        // The requester or this peer can lack the class and still have a right to one file, by a
+        // grant or a `warm` job. An MDS that has not replied is not asked again.
+        let hasReplied = reply.result == .PERMIT1_REFUSED || reply.permissionClass != 0
+        guard permissionClass != 0, hasReplied, !reply.allows(procedure) else {
           return finish.resume(reply)
         }
         decide(byFile, for: procedure, under: rules.rules, finish)
