@@ -25,7 +25,7 @@ import Telemetry
 /// clients which peers to read from.
 public struct MetadataRole: Service {
   /// The memory for the blocks that are prepared for peers or being sent, in bytes.
-  public static let blockMemoryBytes = PreparedBlocks.memoryBytes
+  public static let blockMemoryBytes = OriginBudget.machine.memoryBytes
 
   private let settings: MetadataServerSettings
   private let live: LiveSettings

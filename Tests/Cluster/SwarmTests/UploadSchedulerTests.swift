@@ -160,6 +160,22 @@ import Testing
     }
   }
 
+  @Test(
+    "the extra slots are limited in bytes and in number",
+    arguments: [(1 << 20, 32), (512 << 10, 64), (100, 128)])
+  func extraBytes(bytes: Int, extra: Int) {
+    scheduler.settings.extraSlots = 128
+    scheduler.settings.extraBytes = 32 << 20
+    add(1...1)
+    for _ in 0..<64 {
+      now += .milliseconds(1)
+      scheduler.speeds.outgoing.count(1 << 20, now: now)
+    }
+    finish(1)
+    add(2...200, bytes: bytes)
+    #expect(active.count == scheduler.settings.slotsPerMember + extra)
+  }
+
   @Test("only back-to-back uploads within the rack are timed, excluding the wait for the first")
   func steady() {
     for token: UInt64 in 1...4 { add(token...token, to: token, isFar: token == 4) }

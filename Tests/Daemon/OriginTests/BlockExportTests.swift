@@ -116,6 +116,15 @@ import VFS
     #expect(ahead.manifest.digests.count == Manifest1.blockLimit)
   }
 
+  @Test(
+    "the budget grows with the processors, up to an eighth of the memory",
+    arguments: [(2, 4, [192, 16, 2]), (256, 512, [1024, 128, 8]), (64, 1, [128, 128, 2])])
+  func budget(processors: Int, gibibytes: Int, expected: [Int]) {
+    let budget = OriginBudget(processors: processors, machineBytes: gibibytes << 30)
+    let found: [Int] = [budget.memoryBytes >> 20, budget.extraSlots, budget.batchBytes >> 20]
+    #expect(found == expected)
+  }
+
   @Test("concurrent requests prepare each block once")
   func preparedOnce() {
     let prepared = PreparedBlocks()

@@ -20,6 +20,11 @@ public struct UploadScheduler: Sendable {
     public var slotsPerMember = Policy.fields.uploadSlotsPerMember.default
     /// The maximum number of blocks being sent to other racks.
     public var slotsFar = Policy.fields.uploadSlotsFar.default
+    /// The maximum number of extra slots for blocks that are still being read. More keep more
+    /// processors busy; fewer reduce the latency of demand reads.
+    public var extraSlots = 16
+    /// The maximum size of the blocks in the extra slots. Stalled uploads can hold as much again.
+    public var extraBytes = 16 << 20
     /// The maximum number of queued uploads. Further requests are refused as busy.
     public var limit = 16_384
     /// The upload rate limit; nil for none.
@@ -97,9 +102,6 @@ public struct UploadScheduler: Sendable {
 
   /// The limit on all uploads, including stalled ones, as a multiple of the number of slots.
   private static let stalledFactor = 4
-  /// The maximum number of extra upload slots for blocks that are still being read. It limits the
-  /// memory that those blocks use.
-  private static let extraLimit = 16.0
   /// Runs end early when this many blocks are being uploaded, which limits their memory.
   private static let runningLimit = 64
   /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
@@ -309,6 +311,11 @@ public struct UploadScheduler: Sendable {
     return run
   }
 
+  /// The number of extra slots that the settings allow for blocks of the requested size.
+  private var extraLimit: Int {
+    min(settings.extraSlots, settings.extraBytes / max(1, bytes / max(1, count)))
+  }
+
   private func nextFlow(_ now: Instant) -> Flow? {
     guard !queues.isEmpty else { return nil }
     return countsByExport.keys.compactMap { nextFlow(of: $0, now) }.min { $0.order < $1.order }?
@@ -319,7 +326,7 @@ public struct UploadScheduler: Sendable {
     -> (flow: Flow, order: (Int, ExchangeToken))?
   {
     let extra = Int(
-      min(Self.extraLimit, speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
+      min(Double(extraLimit), speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
     let competing = active.values.filter { $0.competes(with: export) }
     let started = competing.lazy.map { $0.upload }
     let moving = competing.filter { isProgressing($0, now) }.lazy.map { $0.upload }

@@ -213,7 +213,8 @@ package final class BlockExport: Sendable {
     {
       return known
     }
-    let rest = (key.index | UInt32(Manifest1.blockLimit - 1)) - key.index
+    let batch = min(Manifest1.blockLimit, max(1, OriginBudget.machine.batchBytes / blockBytes))
+    let rest = (key.index | UInt32(batch - 1)) - key.index
     let last = key.index + min(UInt32(clamping: following), rest)
     return try prepared.block(key, through: last) { keys throws(Failure) in
       let file = try open(object)

@@ -75,6 +75,8 @@ package final class BlockOrigin: MemberCallHandler {
     clock: @escaping @Sendable () -> Instant
   ) {
     var settings = OriginExchange.Settings()
+    settings.uploads.extraSlots = OriginBudget.machine.extraSlots
+    settings.uploads.extraBytes = OriginBudget.machine.extraBytes
     policy.apply(to: &settings)
     state = Mutex(
       State(

@@ -1,18 +1,14 @@
 import BlockCache
 import Dispatch
-import RPC
 import Support
 import Synchronization
 
 /// The blocks that the MDS has recently read, compressed and signed, and those that a thread is
 /// preparing now. Concurrent requests for a block share one preparation.
-package final class PreparedBlocks: Sendable {
-  /// The memory for the blocks that are cached here or being sent, in bytes.
-  package static let memoryBytes = min(192 << 20, MachineMemory.bytes.map { $0 / 8 } ?? .max)
-
+final class PreparedBlocks: Sendable {
   private struct State {
     var ready = RecentBlocks(
-      limitBytes: PreparedBlocks.memoryBytes / 3 * 2, limitCount: RecentBlocks.daemonLimitCount)
+      limitBytes: OriginBudget.machine.cacheBytes, limitCount: RecentBlocks.daemonLimitCount)
     var pending: [BlockKey: DispatchGroup] = [:]
   }
 
