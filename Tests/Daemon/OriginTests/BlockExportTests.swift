@@ -143,6 +143,27 @@ import VFS
     #expect(indices == Array(0..<256))
   }
 
+  @Test("a deferred upload resumes once, however the preparation ends", arguments: [false, true])
+  func deferredUpload(fails: Bool) {
+    let prepared = PreparedBlocks()
+    let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
+    let resumed = TableLock<[UInt32]>([])
+    func defers(_ index: UInt32) -> Bool {
+      prepared.defers(BlockKey(version: version, index: index)) {
+        resumed.withLock { $0.append(index) }
+      }
+    }
+    func prepare(_ keys: [BlockKey]) throws(OriginFailure) -> [StoredBlock] {
+      #expect([0, 7, 8].map(defers) == [true, true, false])
+      #expect(resumed.withLock { $0 } == [])
+      if fails { throw .busy }
+      return [StoredBlock.compressing(ByteBuffer(string: "first"))]
+    }
+    _ = try? prepared.block(BlockKey(version: version, index: 0), through: 7, prepare: prepare)
+    #expect(!defers(7))
+    #expect(resumed.withLock { $0 } == [0, 7])
+  }
+
   @Test("a failed prefetch does not hold up the blocks that it would have prepared")
   func failedPreparation() throws {
     let prepared = PreparedBlocks()

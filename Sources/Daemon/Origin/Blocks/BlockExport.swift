@@ -45,7 +45,7 @@ package final class BlockExport: Sendable {
   package let serveRules: ServeRules
   private let tree: PosixTree
   private let signer: BlockSigner
-  private let prepared = PreparedBlocks()
+  let prepared = PreparedBlocks()
   /// The value of `blocks` when it was last seen to change, and the time of that.
   private let lastActivity = Mutex((blocks: 0, at: Instant.zero))
   private let lateDirectories = Mutex<DirectoryExport?>(nil)

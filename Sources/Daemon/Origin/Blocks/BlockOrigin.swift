@@ -308,20 +308,28 @@ package final class BlockOrigin: MemberCallHandler {
   package func apply(_ directives: [UploadDirective]) {
     for directive in directives {
       switch directive {
-      case .send(let token, let key):
-        let member = state.withLock { $0.calls[token]?.call.member }
-        threads.submit(UInt64(key.version.file.export), for: member?.rawValue) { turn in
-          switch turn {
-          case .now: self.send(token, key.index)
-          case .silent:
-            self.refuse(token, .stalled)
-            self.sent(token, bytes: 0)
-          case .never: return
-          }
-        }
+      case .send(let token, let key): submit(token, key)
       case .refuse(let token, let refusal):
         if case .elsewhere = refusal { redirects.add(1) }
         refuse(token, refusal)
+      }
+    }
+  }
+
+  /// Sends a block on a thread of its export. If uploads waited there for a block that is being
+  /// prepared, one batch would occupy eight threads.
+  private func submit(_ token: ExchangeToken, _ key: BlockKey) {
+    let resume: @Sendable () -> Void = { self.submit(token, key) }
+    guard !export.prepared.defers(key, resume: resume) else { return }
+    let member = state.withLock { $0.calls[token]?.call.member }
+    threads.submit(UInt64(key.version.file.export), for: member?.rawValue) { turn in
+      switch turn {
+      case .now:
+        if !self.export.prepared.defers(key, resume: resume) { self.send(token, key.index) }
+      case .silent:
+        self.refuse(token, .stalled)
+        self.sent(token, bytes: 0)
+      case .never: return
       }
     }
   }

@@ -10,6 +10,8 @@ final class PreparedBlocks: Sendable {
     var ready = RecentBlocks(
       limitBytes: OriginBudget.machine.cacheBytes, limitCount: RecentBlocks.daemonLimitCount)
     var pending: [BlockKey: DispatchGroup] = [:]
+    /// The uploads that wait for a pending block without a thread. Each has an upload slot.
+    var deferred: [BlockKey: [@Sendable () -> Void]] = [:]
   }
 
   private enum Step {
@@ -35,8 +37,12 @@ final class PreparedBlocks: Sendable {
       case .wait(let group): group.wait()
       case .prepare(let keys, let group):
         defer {
-          state.withLock { state in for key in keys { state.pending[key] = nil } }
+          let deferred = state.withLock { state in
+            for key in keys { state.pending[key] = nil }
+            return keys.flatMap { state.deferred.removeValue(forKey: $0) ?? [] }
+          }
           group.leave()
+          for resume in deferred { resume() }
         }
         let blocks = try prepare(keys)
         state.withLock { state in
@@ -44,6 +50,16 @@ final class PreparedBlocks: Sendable {
         }
         return blocks[0]
       }
+    }
+  }
+
+  /// Returns whether a block is being prepared. If so, `resume` is called when that has succeeded
+  /// or failed, and must not block.
+  func defers(_ key: BlockKey, resume: @escaping @Sendable () -> Void) -> Bool {
+    state.withLock { state in
+      guard state.pending[key] != nil else { return false }
+      state.deferred[key, default: []].append(resume)
+      return true
     }
   }
 
