@@ -2,7 +2,6 @@ import DequeModule
 import Dispatch
 import NIOPosix
 import Support
-import Synchronization
 
 /// Worker threads for blocking I/O, with a separate pool for each busy export. A
 /// slow or hung file system therefore does not delay the others.
@@ -199,7 +198,7 @@ package final class ExportThreads: Sendable {
     }
   }
 
-  private let table = Mutex(Table())
+  private let table = TableLock(Table())
   private let threadCount: Int
   private let budget: Int
   private let now: @Sendable () -> Instant

@@ -45,7 +45,7 @@ package final class BlockOrigin: MemberCallHandler {
     var onUnchanged: (@Sendable (MemberID) -> Bool)?
   }
 
-  private let state: Mutex<State>
+  private let state: TableLock<State>
   private let export: BlockExport
   /// Returns the exports whose files the peer at an address may cache.
   private let exports: @Sendable (_ address: HostAddress) -> [UInt32]
@@ -78,7 +78,7 @@ package final class BlockOrigin: MemberCallHandler {
     settings.uploads.extraSlots = OriginBudget.machine.extraSlots
     settings.uploads.extraBytes = OriginBudget.machine.extraBytes
     policy.apply(to: &settings)
-    state = Mutex(
+    state = TableLock(
       State(
         exchange: OriginExchange(
           local: Neighbor(id: local, locality: locality, isServing: false),

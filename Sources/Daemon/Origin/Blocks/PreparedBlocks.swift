@@ -1,7 +1,6 @@
 import BlockCache
 import Dispatch
 import Support
-import Synchronization
 
 /// The blocks that the MDS has recently read, compressed and signed, and those that a thread is
 /// preparing now. Concurrent requests for a block share one preparation.
@@ -20,7 +19,7 @@ final class PreparedBlocks: Sendable {
     case prepare([BlockKey], DispatchGroup)
   }
 
-  private let state = Mutex(State())
+  private let state = TableLock(State())
 
   /// Returns a block. Waits while another thread prepares it.
   /// - Parameters:
