@@ -15,6 +15,23 @@ import Testing
     #expect(schedule.start().count == 1)
   }
 
+  @Test(
+    "idle data servers and those of a large cluster take turns with handshakes",
+    arguments: [(16, false, 16), (16, true, 2), (128, false, 16), (1024, false, 128)])
+  func handshakes(count: Int, isIdle: Bool, expected: Int) {
+    var schedule = ProbeSchedule()
+    let servers = 1...UInt64(count)
+    for server in servers { schedule.add(server: server, addressCount: 1) }
+    var checked = Set<UInt64>()
+    for round in 0..<8 {
+      let now = Instant.seconds(1) + ProbeSchedule.idleInterval * round
+      let due = servers.filter { schedule.needsHandshake(server: $0, isIdle: isIdle, now: now) }
+      #expect(due.count == expected)
+      checked.formUnion(due)
+    }
+    #expect(checked.count == count)
+  }
+
   @Test("a new data server is probed before the periodic probes that are queued")
   func newFirst() {
     var schedule = ProbeSchedule(concurrency: 1)

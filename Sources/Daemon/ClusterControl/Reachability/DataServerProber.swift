@@ -146,11 +146,13 @@ package final class DataServerProber: Sendable {
       let endpoint = Endpoint(server.addresses[target.addressIndex])
     else { return nil }
     let now = operations.currentTime
-    let round = UInt64(now.sinceOrigin / ProbeSchedule.idleInterval) &+ server.id
+    let isIdle = server.isIdle(since: now - ProbeSchedule.idleAfter)
+    let hasFault = server.lastFault.map { now - $0 < ProbeSchedule.idleAfter } == true
+    let needsHandshake = state.withLock {
+      $0.schedule.needsHandshake(server: server.id, isIdle: isIdle, now: now)
+    }
     let outcome: AddressProbe.Outcome
-    if server.isIdle(since: now - ProbeSchedule.idleAfter), !round.isMultiple(of: 8),
-      server.addressStates[target.addressIndex] == .verified
-    {
+    if !needsHandshake, !hasFault, server.addressStates[target.addressIndex] == .verified {
       guard
         let failure = await AddressProbe.connect(
           host: endpoint.host, port: endpoint.port, group: loop)

@@ -16,6 +16,12 @@ struct ProbeSchedule: Sendable {
   /// How long after its registration, last fault or last new layout a data server becomes idle.
   static let idleAfter = Duration.seconds(15)
 
+  /// The number of addresses up to which every probe of a busy data server has a handshake.
+  private static let handshakesPerRound = 16
+  /// Every address gets a handshake at least once in this many idle intervals. More would leave it
+  /// unnoticed for longer that another program accepts the connections there.
+  private static let handshakeRounds = 8
+
   /// One advertised address.
   struct Target: Hashable, Sendable {
     let server: UInt64
@@ -63,6 +69,15 @@ struct ProbeSchedule: Sendable {
       phases[target] = .queued
       queue.append(target)
     }
+  }
+
+  /// Returns whether the probe of a verified address checks who listens there, instead of only
+  /// opening a TCP connection. That costs the MDS 5 KB and a TLS handshake, and in a storm all data
+  /// servers are busy, so those of a large cluster take turns.
+  func needsHandshake(server: UInt64, isIdle: Bool, now: Instant) -> Bool {
+    let rounds = min(
+      Self.handshakeRounds, isIdle ? .max : 1 + (count - 1) / Self.handshakesPerRound)
+    return (UInt64(now.sinceOrigin / Self.idleInterval) &+ server).isMultiple(of: UInt64(rounds))
   }
 
   /// Takes the probes that may start now. Each must be ended with `finished`.

@@ -32,7 +32,7 @@ public struct RegisteredDataServer: Sendable {
   public let registered: Instant
   /// When the data server last had a fault of its own: a missed probe, a lost connection or
   /// draining.
-  var lastFault: Instant?
+  public internal(set) var lastFault: Instant?
   /// When a client last received a layout that refers to this data server.
   var lastLayout: Instant?
   /// The queueing delay of a new READ in seconds, as reported by gossip.
