@@ -1,6 +1,7 @@
 import Benchmarks
 import Foundation
 import Lab
+import Support
 import Terminal
 
 /// The network of a storm: one switch per rack, nodes attached to their rack's switch, and an
@@ -147,7 +148,7 @@ final class StormNetwork: Sendable {
       tables.append(
         try await rack.inside {
           InterfaceTable(
-            try String(contentsOfFile: "/proc/thread-self/net/dev", encoding: .utf8))
+            String(decoding: try WholeFile.read("/proc/thread-self/net/dev") ?? [], as: UTF8.self))
         })
     }
     return Counters(tables: tables)
