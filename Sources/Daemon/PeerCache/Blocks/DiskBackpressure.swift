@@ -82,6 +82,9 @@ final class DiskBackpressure: Sendable {
       fetches[index].deadline = now + waitLimit
     }
     var backlogBytes = exchange.store.backlogBytes
+    if isBehind(backlogBytes), fetches.contains(where: { $0.deadline != nil }) {
+      exchange.counters.waits.recordDelay(now: now)
+    }
     var kept: [Fetch] = []
     for var fetch in fetches.sorted(by: { $0.rank < $1.rank }) {
       if !fetch.isCounted, isBehind(backlogBytes) {

@@ -242,7 +242,6 @@ package final class ObjectReader: Sendable {
     let first = read.part(at: 0).index
     let pending = TableLock<ObjectRead?>(read)
     let start = MonotonicClock.now()
-    let delayed = counters.delayedBlocks.load(ordering: .relaxed)
     blocks.load(
       missing.map { first + UInt32($0) }, of: read.file
     ) { [counters] index, result in
@@ -254,8 +253,7 @@ package final class ObjectReader: Sendable {
         return pending.take().map { read in result.map { _ in read } }
       }
       if case .success(let read)? = outcome {
-        let wasDelayed = counters.delayedBlocks.load(ordering: .relaxed) != delayed
-        counters.waits.record(since: start, for: read.awaited, wasDelayed: wasDelayed)
+        counters.waits.record(since: start, for: read.awaited)
       }
       if let outcome { completion(outcome) }
     }

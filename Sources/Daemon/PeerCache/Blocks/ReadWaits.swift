@@ -26,20 +26,24 @@ package final class ReadWaits: Sendable {
     /// The time that threads have spent loading from the disk cache, and the CPU time in it.
     package var loading = Duration.zero
     package var loadingCPU = Duration.zero
+    fileprivate var delayedAt = Instant.zero
   }
 
   private let state = TableLock(Totals())
 
   package var totals: Totals { state.withLock { $0 } }
 
+  /// Records that a reader's fetch is waiting for the disk to catch up.
+  func recordDelay(now: Instant) { state.withLock { $0.delayedAt = now } }
+
   /// Records a wait that has just ended.
-  func record(since start: Instant, for source: BlockSource, wasDelayed: Bool) {
+  func record(since start: Instant, for source: BlockSource) {
     let now = MonotonicClock.now()
     state.withLock { totals in
       switch source {
       case .memory: break
       case .disk: totals.diskReads.add(from: start, to: now)
-      case _ where wasDelayed: totals.diskWrites.add(from: start, to: now)
+      case _ where totals.delayedAt > start: totals.diskWrites.add(from: start, to: now)
       case .peer, .mds: totals.network.add(from: start, to: now)
       }
     }

@@ -86,7 +86,7 @@ struct ReadSample: Sendable {
   private var waitVerdict: (limit: ReadLimit, detail: String)? {
     let disk = diskWriteWait + (isDiskBlocking ? diskReadWait : 0)
     guard disk + networkWait >= 0.5 else { return nil }
-    // A READ that joins a delayed fetch counts as waiting for the network, so both can be high.
+    // The network is faster than a disk that keeps delaying fetches, even if READs wait for both.
     if diskWriteWait >= 0.5 || disk > networkWait {
       let work = diskWriteWait > disk / 2 ? "write" : "read"
       return (.cacheDisk, "READs waited \(percent(disk)) of the time for the disk to \(work)")
