@@ -75,7 +75,10 @@ package final class MetadataCluster: ClusterSource {
       PeerReport.FileUse(
         handle: Data(file.bytes.readableBytesView).base64EncodedString(), bytes: byteCount)
     }
+    var load = state.withLock { $0.load }
+    load.tick(sentBytes: blockBytes, now: now)
     state.withLock { state in
+      state.load = load
       state.reports.servedDirectly(files, now: now)
       state.reports.tick(
         readBytes: readBytes, blockBytes: blockBytes,

@@ -104,6 +104,7 @@ struct PeerReporter: Sendable {
       if let update = reply.policy, update.policy != status.exchange.policy { run(update.policy) }
       list(probeFailures: reply.probeFailures)
       status.kerberos.keys.isRequired = reply.usesKerberos == true
+      status.monitor.isMDSShortOfCPU.store(reply.isShortOfCpu == true, ordering: .relaxed)
       mdsCheck.setAnnounced(reply.mdsAddress)
       if let assignment = reply.assignment,
         let connection = status.client.session.connection

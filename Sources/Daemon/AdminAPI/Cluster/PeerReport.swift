@@ -209,6 +209,8 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var isProbing: Bool?
   /// True if an export lists a Kerberos flavor, and otherwise nil.
   public var usesKerberos: Bool?
+  /// True while CPU time limits the blocks that the MDS sends, and otherwise nil.
+  public var isShortOfCpu: Bool?
   /// The version of the protocol that all members speak.
   public var protocolVersion: UInt32?
 

@@ -39,8 +39,7 @@ final class BottleneckMonitor: Sendable {
       for (id, times) in threads ?? [:] {
         guard let before = last.threads?[id] else { continue }
         var thread = ReadSample.Thread(servesClients: loops.contains(id))
-        thread.running = max(0, times.runningSeconds - before.runningSeconds) / sample.seconds
-        thread.queued = max(0, times.queuedSeconds - before.queuedSeconds) / sample.seconds
+        (thread.running, thread.queued) = times.shares(since: before, seconds: sample.seconds)
         sample.threads.append(thread)
       }
       return sample
@@ -54,6 +53,8 @@ final class BottleneckMonitor: Sendable {
     var history = BottleneckHistory()
   }
 
+  /// What the MDS has last said about itself.
+  let isMDSShortOfCPU = Atomic(false)
   private let counters: PeerCounters
   private let state: Mutex<State>
 
@@ -80,7 +81,8 @@ final class BottleneckMonitor: Sendable {
     let least = Duration.seconds(next.readBytes == last.readBytes && last.threads != nil ? 8 : 0.5)
     guard next.time - last.time >= least else { return }
     if next.sample(since: last, loops: loops).isReading { next.threads = ThreadTimes.all() }
-    let sample = last.threads == nil ? nil : next.sample(since: last, loops: loops)
+    var sample = last.threads == nil ? nil : next.sample(since: last, loops: loops)
+    sample?.isMDSShortOfCPU = isMDSShortOfCPU.load(ordering: .relaxed)
     state.withLock { state in
       state.last = next
       if let sample, sample.isReading { state.history.add(sample, now: next.time) }

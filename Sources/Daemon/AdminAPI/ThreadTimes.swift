@@ -1,15 +1,25 @@
 import Glibc
 
 /// The scheduler's account of a thread since its start (sched-stats.rst in Linux).
-struct ThreadTimes: Sendable {
+package struct ThreadTimes: Sendable {
   var runningSeconds: Double
   var queuedSeconds: Double
 
+  /// Returns the shares of an interval for which the thread ran, and waited for a processor.
+  package func shares(since start: ThreadTimes, seconds: Double) -> (
+    running: Double, queued: Double
+  ) {
+    (
+      max(0, runningSeconds - start.runningSeconds) / seconds,
+      max(0, queuedSeconds - start.queuedSeconds) / seconds
+    )
+  }
+
   /// The ID of the calling thread.
-  static var currentID: Int? { numbers(in: "/proc/thread-self/stat")?.0 }
+  package static var currentID: Int? { numbers(in: "/proc/thread-self/stat")?.0 }
 
   /// Returns the times of this process's threads by ID; none if the kernel does not keep them.
-  static func all() -> [Int: ThreadTimes] {
+  package static func all() -> [Int: ThreadTimes] {
     guard let directory = opendir("/proc/self/task") else { return [:] }
     defer { closedir(directory) }
     var all: [Int: ThreadTimes] = [:]
