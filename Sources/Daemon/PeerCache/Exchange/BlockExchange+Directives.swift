@@ -34,8 +34,6 @@ extension BlockExchange {
       }
     }
     Run.all(in: sends).forEach(send)
-    // Tick even without directives, because a request or reply may have been deferred.
-    keepTicking()
   }
 
   // MARK: Outgoing requests
@@ -51,7 +49,7 @@ extension BlockExchange {
         case .nobody: .nobody
         case nil: nil
         }
-      self.apply(self.change { $0.located(call, reply, now: $1) })
+      self.step { $0.exchange.located(call, reply, now: $1) }
     }
   }
 
@@ -61,14 +59,14 @@ extension BlockExchange {
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
-      self.apply(self.change { $0.fetched(call, index, from: source, outcome, now: $1) })
+      self.step { $0.exchange.fetched(call, index, from: source, outcome, now: $1) }
     }
   }
 
   private func askStatus(of member: MemberID) {
     links.call(member, .STATUS, Void4(), timeout: Self.locateTimeout) { result in
       let isQueued = Self.opened(result, STATUS1res.self)?.isQueued
-      self.apply(self.change { $0.statusReplied(by: member, isQueued: isQueued, now: $1) })
+      self.step { $0.exchange.statusReplied(by: member, isQueued: isQueued, now: $1) }
     }
   }
 

@@ -54,11 +54,10 @@ extension BlockExchange {
     let blocks = file.blocks(arguments.indices)
     guard adopt(blocks) else { return call.reply(HANDOFF1res.HANDOFF1_FULL) }
     call.reply(HANDOFF1res.HANDOFF1_ADOPTED)
-    let directives = state.withLock { state in
+    step { state, now in
       let missing = blocks.map(\.key).filter { !state.holdings.contains($0) }.map(\.index)
-      return state.exchange.take(missing, of: file, from: call.member, now: MonotonicClock.now())
+      return state.exchange.take(missing, of: file, from: call.member, now: now)
     }
-    apply(directives)
   }
 
   /// Returns whether this peer is one of the first `copies` homes of a block.

@@ -51,12 +51,11 @@ extension BlockExchange: MemberCallHandler {
     gate.check(call, for: file) { [self] isAllowed in
       // A tracker may fetch and cache blocks for other peers, so it must be allowed to cache them.
       guard isAllowed, mayKeep(file.version.file) else { return call.reply(LOCATE1res.nobody) }
-      let directives = state.withLock { state in
+      step { state, now in
         state.exchange.locateRequested(
           state.tokens(for: [call]), by: call.member, request,
-          isHeld: state.holdings.contains(request.key), now: MonotonicClock.now())
+          isHeld: state.holdings.contains(request.key), now: now)
       }
-      apply(directives)
     }
   }
 
@@ -89,13 +88,12 @@ extension BlockExchange: MemberCallHandler {
         for call in calls { call.reply(isAllowed ? FETCH1res.missing : .refused) }
         return
       }
-      let directives = state.withLock { state in
+      step { state, now in
         let held = request.keys.filter { state.holdings.contains($0) }
         return state.exchange.fetchRequested(
-          state.tokens(for: calls), by: call.member, request, now: MonotonicClock.now(),
+          state.tokens(for: calls), by: call.member, request, now: now,
           isHeld: held.contains)
       }
-      apply(directives)
     }
   }
 
@@ -104,7 +102,7 @@ extension BlockExchange: MemberCallHandler {
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
-    apply(state.withLock { $0.exchange.cancelRequested(by: call.member, key) })
+    step { state, _ in state.exchange.cancelRequested(by: call.member, key) }
     call.reply([])
   }
 
@@ -214,7 +212,7 @@ extension BlockExchange: MemberCallHandler {
   }
 
   private func sent(_ token: ExchangeToken, bytes: Int) {
-    apply(change { $0.sent(token, bytes: bytes, now: $1) })
+    step { $0.exchange.sent(token, bytes: bytes, now: $1) }
   }
 
   /// Removes and returns a call that awaits its reply, unless its connection has closed.

@@ -16,7 +16,7 @@ extension BlockExchange: ClusterView {
   }
 
   package func remove(_ id: MemberID) {
-    apply(change { $0.remove(id, now: $1) })
+    step { $0.exchange.remove(id, now: $1) }
   }
 
   package func setOrigin(_ id: MemberID, locality: Locality) {

@@ -133,8 +133,7 @@ package final class BlockExchange: Sendable {
     guard !keys.isEmpty else { return }
     let wanted = ExchangedFile(file)
     var held: [BlockKey] = []
-    let directives = state.withLock { state -> [ExchangeDirective] in
-      let now = MonotonicClock.now()
+    step { state, now in
       var demanded: [UInt32] = []
       var others: [UInt32] = []
       for key in keys {
@@ -153,7 +152,6 @@ package final class BlockExchange: Sendable {
       }
       return want(demanded, isDemand: true) + want(others, isDemand: false)
     }
-    apply(directives)
     for key in held {
       threads.submit { _ in
         if let plain = self.decompressedHeld(key) {
@@ -169,34 +167,35 @@ package final class BlockExchange: Sendable {
   /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
   func promote(_ key: BlockKey, of file: BlockFile) {
     let wanted = ExchangedFile(file)
-    let directives = state.withLock { state -> [ExchangeDirective] in
+    step { state, now in
       // The block may have just arrived.
       guard loads.isFetching(key) else { return [] }
-      return state.exchange.want([key.index], of: wanted, isDemand: true, now: MonotonicClock.now())
+      return state.exchange.want([key.index], of: wanted, isDemand: true, now: now)
     }
-    apply(directives)
   }
 
   // MARK: Time
 
-  /// Schedules the next tick. Ticks continue for as long as the exchange has pending work.
-  func keepTicking() {
+  /// Calls `body` with the lock held and executes its directives. Ticks continue for as long as the
+  /// exchange has pending work, which includes deferred requests and replies.
+  func step(_ body: (inout State, _ now: Instant) -> [ExchangeDirective]) {
     let now = MonotonicClock.now()
-    let due = state.withLock { state -> Instant? in
+    let (directives, due) = state.withLock { state -> ([ExchangeDirective], Instant?) in
+      let directives = body(&state, now)
       guard let due = state.exchange.nextDeadline(now: now),
         state.tickAt.map({ due < $0 }) ?? true
-      else { return nil }
+      else { return (directives, nil) }
       state.tickAt = due
-      return due
+      return (directives, due)
     }
+    apply(directives)
     guard let due else { return }
     control.recordActivity()
     control.loop.scheduleTask(in: TimeAmount((due - now) * control.stretch)) { self.tick(due) }
   }
 
   private func tick(_ due: Instant) {
-    let now = MonotonicClock.now()
-    let directives = state.withLock { state -> [ExchangeDirective] in
+    step { state, now in
       // An earlier tick may have replaced this one.
       guard state.tickAt == due else { return [] }
       state.tickAt = nil
@@ -210,7 +209,6 @@ package final class BlockExchange: Sendable {
       windowBytes.store(window, ordering: .relaxed)
       return state.exchange.tick(now: now)
     }
-    apply(directives)
   }
 
   /// Keeps connections to likely parents open, ready for a burst of reads. Call it periodically.
@@ -242,14 +240,6 @@ package final class BlockExchange: Sendable {
     guard memory.fit(spareBytes: spareBytes) else { return }
     forget(recent.withLock { $0.setLimit(bytes: memory.budget.recentBytes) })
     memory.shed()
-  }
-
-  /// Calls `body` on the exchange with the lock held and returns its directives.
-  func change(
-    _ body: (inout Exchange, Instant) -> [ExchangeDirective]
-  ) -> [ExchangeDirective] {
-    let now = MonotonicClock.now()
-    return state.withLock { state in body(&state.exchange, now) }
   }
 
   /// Sets whether the peer is draining. A draining peer is not assigned as a source.
