@@ -28,7 +28,7 @@ extension BlockExchange {
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
       case .upload(.send(let token, let key)): sends.append(.send(token, key))
       case .upload(.refuse(let token, let refusal)):
-        takeCall(token)?.reply(refusal.wire)
+        pending.take(token)?.reply(refusal.wire)
       case .fail(let key, let failure): fail(key, failure)
       case .reportCorrupt(let member): reportCorrupt(member)
       }
@@ -54,7 +54,6 @@ extension BlockExchange {
   }
 
   private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
-    let verifier = state.withLock { $0.verifier }
     let stripe = requester.stripe(of: request.indices.lowerBound, in: request.file)
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
@@ -101,7 +100,7 @@ extension BlockExchange {
     switch fetched.reply {
     case .block(let wire):
       let key = BlockKey(version: file.version, index: index)
-      guard let verifier = state.withLock({ $0.verifier }) else { return .failed }
+      guard let verifier else { return .failed }
       // Do not check the length against the file size. The digest covers the length, whereas the
       // size may come from another member and must not get an honest sender reported as corrupt.
       let isHashed = source == .origin && !fetched.isAssembled

@@ -14,14 +14,14 @@ extension BlockExchange {
     if otherHome(of: Chunk(of: key)) == nil {
       adopt(file.blocks([key.index]))
     } else {
-      state.withLock { $0.handoffs.add(key.index, of: file) }
+      handoffs.withLock { $0.add(key.index, of: file) }
     }
   }
 
   /// Hands off the chunks that are due, now that another block has been stored.
   func handOff(afterStoring byteCount: Int) {
     let space = store.space
-    for handoff in state.withLock({ $0.handoffs.stored(bytes: byteCount, in: space) }) {
+    for handoff in handoffs.withLock({ $0.stored(bytes: byteCount, in: space) }) {
       let indices = state.withLock { state in
         handoff.blocks.map(\.key).filter { state.holdings.contains($0) }.map(\.index)
       }
@@ -47,7 +47,7 @@ extension BlockExchange {
       let file = ExchangedFile(arguments.file),
       arguments.indices.allSatisfy({ $0 < file.blockCount })
     else { return call.refuse() }
-    let isServing = state.withLock { !$0.exchange.isDraining && $0.verifier != nil }
+    let isServing = state.withLock { !$0.exchange.isDraining } && verifier != nil
     guard isServing, mayKeep(file.version.file), !store.statistics.passThrough else {
       return call.reply(HANDOFF1res.HANDOFF1_REFUSED)
     }

@@ -34,11 +34,8 @@ extension BlockExchange: MemberCallHandler {
   /// Abandons the pending requests of a member's connection that has closed.
   package func closed(_ connection: RPCConnection) {
     guard let member = connection.identity.member?.id else { return }
-    state.withLock { state in
-      let tokens = state.calls.filter { $0.value.connection.id == connection.id }.map(\.key)
-      for token in tokens { state.calls[token] = nil }
-      state.exchange.drop(Set(tokens), of: member)
-    }
+    let tokens = pending.removeAll(on: connection)
+    state.withLock { $0.exchange.drop(tokens, of: member) }
   }
 
   private func locateRequested(_ call: MemberCall) {
@@ -51,10 +48,10 @@ extension BlockExchange: MemberCallHandler {
     gate.check(call, for: file) { [self] isAllowed in
       // A tracker may fetch and cache blocks for other peers, so it must be allowed to cache them.
       guard isAllowed, mayKeep(file.version.file) else { return call.reply(LOCATE1res.nobody) }
+      let token = pending.add([call])
       step { state, now in
         state.exchange.locateRequested(
-          state.tokens(for: [call]), by: call.member, request,
-          isHeld: state.holdings.contains(request.key), now: now)
+          token, by: call.member, request, isHeld: state.holdings.contains(request.key), now: now)
       }
     }
   }
@@ -65,7 +62,7 @@ extension BlockExchange: MemberCallHandler {
       case .parent(let member, let rank): .parent(member: member, rank: rank.rawValue)
       case .nobody: .nobody
       }
-    takeCall(token)?.reply(result)
+    pending.take(token)?.reply(result)
   }
 
   /// Whether the MDS allows this peer to cache files from the export that contains `file`.
@@ -88,11 +85,11 @@ extension BlockExchange: MemberCallHandler {
         for call in calls { call.reply(isAllowed ? FETCH1res.missing : .refused) }
         return
       }
+      let token = pending.add(calls)
       step { state, now in
-        let held = request.keys.filter { state.holdings.contains($0) }
-        return state.exchange.fetchRequested(
-          state.tokens(for: calls), by: call.member, request, now: now,
-          isHeld: held.contains)
+        state.exchange.fetchRequested(token, by: call.member, request, now: now) {
+          [holdings = state.holdings] in holdings.contains($0)
+        }
       }
     }
   }
@@ -131,7 +128,7 @@ extension BlockExchange: MemberCallHandler {
   func send(_ run: [(token: ExchangeToken, key: BlockKey)]) {
     var stored: [(call: MemberCall, token: ExchangeToken, key: BlockKey)] = []
     for (token, key) in run {
-      guard let call = takeCall(token) else {
+      guard let call = pending.take(token) else {
         threads.submit { _ in self.sent(token, bytes: 0) }
         continue
       }
@@ -213,19 +210,5 @@ extension BlockExchange: MemberCallHandler {
 
   private func sent(_ token: ExchangeToken, bytes: Int) {
     step { $0.exchange.sent(token, bytes: bytes, now: $1) }
-  }
-
-  /// Removes and returns a call that awaits its reply, unless its connection has closed.
-  func takeCall(_ token: ExchangeToken) -> MemberCall? {
-    state.withLock { $0.calls.removeValue(forKey: token) }
-  }
-}
-
-extension BlockExchange.State {
-  /// Records calls under consecutive tokens, and returns the first.
-  mutating func tokens(for new: [MemberCall]) -> ExchangeToken {
-    for (token, call) in zip(nextToken..., new) { calls[token] = call }
-    defer { nextToken += UInt64(new.count) }
-    return nextToken
   }
 }

@@ -156,19 +156,17 @@ extension BlockExchange {
 
 extension BlockExchange {
   package var tableSizes: [TableSize] {
-    let local: [TableSize] = state.withLock { state -> [TableSize] in
-      [
-        TableSize("member_calls", state.calls.count),
-        TableSize("handoffs", state.handoffs.count),
-      ]
-    }
+    let local = [
+      TableSize("member_calls", pending.count),
+      TableSize("handoffs", handoffs.withLock { $0.count }),
+    ]
     let parts: [[TableSize]] = [
       state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
       gate.tableSizes, requester.tableSizes,
       [
         TableSize("recent_blocks", recent.withLock { $0.count }),
         TableSize("spare_buffers", BufferPool.spareCount),
-        TableSize("manifests", state.withLock { $0.verifier }?.manifestCount ?? 0),
+        TableSize("manifests", verifier?.manifestCount ?? 0),
       ],
     ]
     return local + parts.joined()

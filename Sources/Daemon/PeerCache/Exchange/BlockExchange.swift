@@ -29,13 +29,7 @@ package final class BlockExchange: Sendable {
     var policy: Policy?
     /// When the next tick is due, if one is scheduled.
     var tickAt: Instant?
-    /// The calls from members that are awaiting a reply.
-    var calls: [ExchangeToken: MemberCall] = [:]
-    var nextToken: ExchangeToken = 1
-    /// Verifies block signatures. It is nil before the first registration.
-    var verifier: BlockVerifier?
     var holdings: Holdings
-    var handoffs = Handoffs()
   }
 
   static let locateTimeout = TimeAmount.seconds(4)
@@ -46,6 +40,11 @@ package final class BlockExchange: Sendable {
 
   let state: TableLock<State>
   let loads = BlockLoads()
+  let pending = PendingCalls()
+  let handoffs = TableLock(Handoffs())
+  private let currentVerifier = TableLock<BlockVerifier?>(nil)
+  /// Verifies block signatures. It is nil before the first registration.
+  var verifier: BlockVerifier? { currentVerifier.withLock { $0 } }
   package let links: BlockLinks
   package let gate: UploadGate
   package let store: BlockStore
@@ -123,7 +122,7 @@ package final class BlockExchange: Sendable {
 
   /// Sets the MDS's public key for block signatures, which arrives with the registration.
   package func setSigningKey(_ publicKey: [UInt8]) {
-    state.withLock { $0.verifier = BlockVerifier(publicKey: publicKey) }
+    currentVerifier.withLock { $0 = BlockVerifier(publicKey: publicKey) }
   }
 
   // MARK: Fetching
@@ -215,7 +214,7 @@ package final class BlockExchange: Sendable {
   package func maintainLinks() {
     let likely = state.withLock { state -> [MemberID] in
       // Blocks cannot be verified before the first registration, so no links are needed yet.
-      guard state.verifier != nil else { return [] }
+      guard verifier != nil else { return [] }
       return [Self.originLink] + state.exchange.neighborhood.likelyParents()
     }
     links.keepOpen(to: likely)
@@ -228,10 +227,7 @@ package final class BlockExchange: Sendable {
     undelivered.withLock { $0.expire(now: now) }
     memory.shed()
     BufferPool.releaseIfIdle()
-    let verifier = state.withLock { state in
-      state.exchange.expire(now: now)
-      return state.verifier
-    }
+    state.withLock { $0.exchange.expire(now: now) }
     verifier?.expire(now: now)
   }
 

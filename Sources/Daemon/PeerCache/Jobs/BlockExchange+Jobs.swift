@@ -20,7 +20,7 @@ extension BlockExchange {
   /// I/O.
   func verify(_ key: BlockKey) -> Finding {
     guard store.contains(key) else { return .absent }
-    guard let verifier = state.withLock({ $0.verifier }) else { return .unverifiable }
+    guard let verifier else { return .unverifiable }
     let corruptCount = store.corruptCount
     guard let block = store.read(key) else {
       // The block may also have been evicted just now.

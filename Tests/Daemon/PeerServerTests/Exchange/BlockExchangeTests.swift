@@ -176,7 +176,7 @@ import Testing
         running.server.script.withLock { $0.takeAnswer = .block(answer) }
         _ = try await running.fetch(UInt32(index))
       }
-      #expect(running.exchange.state.withLock { $0.verifier?.signatureCount } == 1)
+      #expect(running.exchange.verifier?.signatureCount == 1)
       let member = try await TestMember(port: running.port)
       let take = FETCH1args(file: named(running.file), index: 1, isDemand: false)
       #expect(try await FETCH1res(xdr: member.call(.FETCH, take.xdr)) == .block(blocks[1]))
@@ -343,7 +343,7 @@ import Testing
       links.call(1, .FETCH, arguments, replyCount: 4, timeout: .seconds(30)) { offset, result in
         _ = sink.yield((offset, try? result.get()))
       }
-      let verifier = try #require(running.exchange.state.withLock { $0.verifier })
+      let verifier = try #require(running.exchange.verifier)
       var parts = [[UInt8]](repeating: [], count: 4)
       for await (offset, body) in replies.prefix(4) {
         guard case .block(let block) = try FETCH1res(xdr: body ?? ByteBuffer()),
