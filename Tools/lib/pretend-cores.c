@@ -8,6 +8,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -24,7 +25,7 @@
 
 long sysconf(int name) {
   NEXT(sysconf);
-  if (name == _SC_NPROCESSORS_ONLN) return CORES;
+  if (name == _SC_NPROCESSORS_ONLN || name == _SC_NPROCESSORS_CONF) return CORES;
   if (name == _SC_PHYS_PAGES) return CORES * (4L << 30) / next(_SC_PAGESIZE);
   return next(name);
 }
@@ -36,6 +37,9 @@ int statfs(const char *path, struct statfs *result) {
   errno = ENOENT;
   return -1;
 }
+
+// Dispatch calls sysconf only if this fails.
+int pthread_getaffinity_np(pthread_t thread, size_t bytes, cpu_set_t *set) { return ENOSYS; }
 
 // The daemon uses SwiftNIO's count if it cannot read its CPU mask.
 long syscall(long number, ...) {
