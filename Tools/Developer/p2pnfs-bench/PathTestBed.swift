@@ -31,7 +31,8 @@ struct PathTestBed {
       Export(path: paths.root, servesMetadata: paths.options.mount),
       Export(path: cluster.exportPath, pseudo: "/scratch", isWritable: true, servesMetadata: true),
     ]
-    try await cluster.mds.start()
+    // Otherwise a peer's mount would relay the first reader's READs without filling its cache.
+    try await cluster.mds.start { $0.merge("placement.direct_load: 0") }
     for peer in cluster.peers {
       peer.program = cluster.mds.program
       peer.prefix = cluster.mds.prefix
