@@ -36,7 +36,7 @@ package final class BlockReader: Sendable {
   ///   - diskWait: how long a reader's fetch may wait for the write queue. A longer time gets more
   ///     blocks onto a slow disk, and so to other peers; a shorter one lets readers outrun it.
   package init(
-    exchange: BlockExchange, predecompressBytes: Int = 64 << 20, diskWait: Duration = .seconds(3)
+    exchange: BlockExchange, predecompressBytes: Int = 64 << 20, diskWait: Duration = .seconds(9)
   ) {
     backpressure = DiskBackpressure(exchange: exchange, waitLimit: diskWait)
     self.exchange = exchange

@@ -13,13 +13,13 @@ final class DiskBackpressure: Sendable {
   private struct Fetch: Sendable {
     let keys: [BlockKey]
     let file: BlockFile
-    /// When the fetch starts even without room; nil while no reader waits for it.
-    var deadline: Instant?
+    /// Since when a reader has waited for it.
+    var demandedAt: Instant?
     var isCounted = false
 
     /// Readers go first, and among them those of smaller files, so that a program can start while
     /// a model is loading.
-    var rank: (Int, UInt64) { (deadline == nil ? 1 : 0, min(file.size, 64 << 20)) }
+    var rank: (Int, UInt64) { (demandedAt == nil ? 1 : 0, min(file.size, 64 << 20)) }
   }
 
   private static let interval = TimeAmount.milliseconds(10)
@@ -67,6 +67,14 @@ final class DiskBackpressure: Sendable {
       <= exchange.memory.budget.writeQueueBytes / 8 * (isDemand ? 7 : 5)
   }
 
+  /// Whether a fetch starts even without room. A READ times out if its export makes no progress,
+  /// so the fetch then waits only a third as long.
+  private func isDue(_ fetch: Fetch, now: Instant) -> Bool {
+    guard let since = fetch.demandedAt, now - since >= waitLimit / 3 else { return false }
+    let movedAt = exchange.loads.lastProgress(of: fetch.keys[0]) ?? since
+    return now - since >= waitLimit || now - movedAt >= waitLimit / 3
+  }
+
   private func scheduleRelease() {
     exchange.control.loop.scheduleTask(in: Self.interval) { self.release() }
   }
@@ -77,12 +85,12 @@ final class DiskBackpressure: Sendable {
       defer { waiting = [] }
       return waiting ?? []
     }
-    for index in fetches.indices where fetches[index].deadline == nil {
+    for index in fetches.indices where fetches[index].demandedAt == nil {
       guard fetches[index].keys.contains(where: exchange.loads.isDemand) else { continue }
-      fetches[index].deadline = now + waitLimit
+      fetches[index].demandedAt = now
     }
     var backlogBytes = exchange.store.backlogBytes
-    if isBehind(backlogBytes), fetches.contains(where: { $0.deadline != nil }) {
+    if isBehind(backlogBytes), fetches.contains(where: { $0.demandedAt != nil }) {
       exchange.counters.waits.recordDelay(now: now)
     }
     var kept: [Fetch] = []
@@ -91,8 +99,8 @@ final class DiskBackpressure: Sendable {
         fetch.isCounted = true
         exchange.counters.delayedBlocks.wrappingAdd(fetch.keys.count, ordering: .relaxed)
       }
-      let isDue = fetch.deadline.map { $0 <= now } ?? false
-      if isDue || fits(fetch.keys, of: fetch.file, fetch.deadline != nil, after: backlogBytes) {
+      let isDemand = fetch.demandedAt != nil
+      if isDue(fetch, now: now) || fits(fetch.keys, of: fetch.file, isDemand, after: backlogBytes) {
         exchange.fetch(fetch.keys, of: fetch.file)
         backlogBytes = exchange.store.backlogBytes
       } else {
