@@ -38,7 +38,7 @@ extension Cluster {
 extension Node {
   /// Runs `p2pnfs doctor`.
   /// - Returns: the findings at level `bad`, one per line, without those about the host's kernel.
-  fileprivate func faults(_ options: String...) async throws -> String {
+  func faults(_ options: String...) async throws -> String {
     struct Finding: Decodable {
       var level: String
       var text: String

@@ -56,6 +56,8 @@ extension ServiceTests {
 
       try await waitForPeers(degraded: false)
       #expect(try await share(1) == 1)
+      let faults = try await nodes[0].faults("--admin 127.0.0.1:9702")
+      #expect(!faults.contains("192.0.2."), "\(faults)")
       try await nodes[0].setFirewall(input: ["iifname ib0 drop"])
       try await waitForPeers(degraded: true)
       #expect(try await share(2) == 0)

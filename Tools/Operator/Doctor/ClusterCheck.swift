@@ -136,7 +136,8 @@ public struct ClusterCheck: Sendable {
     let addresses =
       advertised.isEmpty
       ? [daemon?.local?.service ?? HostPort(host: localHost, port: listen.port)] : advertised
-    let gossipHost = gossipListen.isEverywhere ? addresses[0].host : gossipListen.host
+    let nearServer = addresses.first { $0.host == localHost } ?? addresses[0]
+    let gossipHost = gossipListen.isEverywhere ? nearServer.host : gossipListen.host
     let gossip = daemon?.local?.gossip ?? HostPort(host: gossipHost, port: gossipListen.port)
     let others = server.reply.members.filter {
       $0.id != daemon?.id && !addresses.contains($0.service)
@@ -269,10 +270,12 @@ public struct ClusterCheck: Sendable {
           findings.append(Finding(.good, "\(name) reaches this node at TCP \(address)"))
           continue
         }
-        // Members prefer the first address. The others may be on networks that only clients have.
+        // A member needs only one address. The others may be on networks that it does not have.
+        let hasOther = reply.tcp.contains { Self.failure($0, expecting: id) == nil }
+        let isFault = index == 0 && !(hasOther && Sockets.isLocal(address.host))
         findings.append(
           Finding(
-            index == 0 ? .bad : .advice,
+            isFault ? .bad : .advice,
             "\(name) cannot reach this node at its advertised address \(address): \(reason)",
             remedy: outcome.remedy ?? Self.foreignAddressRemedy(address.host)
               ?? "allow incoming TCP to port \(address.port) in this node's firewall and on the "
