@@ -5,7 +5,7 @@ import Testing
 extension ServiceTests {
   @Suite("Peers on two networks", .timeLimit(.minutes(4)))
   struct TwoNetworkTests {
-    @Test("blocks take a network that the MDS is not on, except while it drops packets")
+    @Test("blocks take a network that the MDS is not on, except while it fails")
     func lossAndReturn() async throws {
       let cluster = try await Cluster.create(peerCount: 2)
       let nodes = Array(cluster.nodes.prefix(2))
@@ -58,10 +58,15 @@ extension ServiceTests {
       #expect(try await share(1) == 1)
       let faults = try await nodes[0].faults("--admin 127.0.0.1:9702")
       #expect(!faults.contains("192.0.2."), "\(faults)")
-      try await nodes[0].setFirewall(input: ["iifname ib0 drop"])
+      // Silent loss takes several timeouts to notice.
+      let isLong = ProcessInfo.processInfo.environment["P2PNFS_TEST_LONG"] != nil
+      let fault = isLong ? "drop" : "reject with tcp reset"
+      for node in nodes {
+        try await node.setFirewall(input: ["iifname ib0 tcp dport 2049 \(fault)"])
+      }
       try await waitForPeers(degraded: true)
       #expect(try await share(2) == 0)
-      try await nodes[0].setFirewall()
+      for node in nodes { try await node.setFirewall() }
       try await waitForPeers(degraded: false)
       #expect(try await share(3) == 1)
       #expect(!mds.log.contains("member failed"))
