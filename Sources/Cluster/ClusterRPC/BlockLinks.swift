@@ -154,7 +154,7 @@ public final class BlockLinks: Sendable {
   private let silenceLimit: TimeAmount
   private let logger: Logger
   private let routes = Mutex<[MemberID: MemberRoute]>([:])
-  private let state = Mutex(State())
+  private let state = TableLock(State())
   private let currentVersion = Atomic(BlockProtocol.versions.lowerBound)
 
   /// - Parameters:
