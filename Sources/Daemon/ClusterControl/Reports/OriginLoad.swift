@@ -14,7 +14,7 @@ struct OriginLoad: Sendable {
   ) {
     let seconds = (now - last.time).inSeconds
     guard seconds >= 0.5 else { return }
-    let current = Double(sentBytes - last.sentBytes) / seconds >= 2e6 ? threads() : [:]
+    let current = Double(sentBytes - last.sentBytes) / seconds >= 2e5 ? threads() : [:]
     let shares = current.compactMap { id, times in
       last.threads[id].map { times.shares(since: $0, seconds: seconds) }
     }
