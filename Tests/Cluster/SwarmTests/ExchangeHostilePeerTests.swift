@@ -59,6 +59,19 @@ import Testing
     }
   }
 
+  @Test("a report that a holder is slow moves a fetch only once that fetch is slow")
+  func reportedHolder() throws {
+    try peer.exchange.availability.learn(member(3), holds: [file.key(0)])
+    peer.exchange.neighborhood.setLoad(mds, capacity: 0, queueSeconds: 0, slowDownloader: member(3))
+    _ = try peer.fetch([0], of: file, from: 3)
+    _ = peer.wait(Timing.tick)
+    #expect(peer.exchange.awaitedMembers == [member(3)])
+    peer.now += peer.exchange.settings.hedgeAfter
+    _ = peer.wait(Timing.tick)
+    #expect(peer.exchange.awaitedMembers == [member(4)])
+    #expect(peer.exchange.counts.abandonedSources == 0)
+  }
+
   @Test("a flood of calls stays within the limits, and every excess call gets a reply")
   func flood() {
     var refused = 0

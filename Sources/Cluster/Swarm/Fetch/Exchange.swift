@@ -416,7 +416,8 @@ public struct Exchange: Sendable {
       neighborhood.members[$0].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
     }
     for member in slow.sorted() {
-      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable }) {
+      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable })
+      where !isOnTrial(member, for: chunk, now: now) {
         retry(chunk, excluding: member, now: now)
       }
     }
@@ -431,6 +432,16 @@ public struct Exchange: Sendable {
       fetches[chunk]?.seederWithin = nil
       retry(chunk, excluding: neighborhood.local, now: now)
     }
+  }
+
+  /// Whether a member that counts as slow still has time to deliver a chunk from its cache. One
+  /// pause can cause that reputation, and the only other source may be the MDS.
+  private func isOnTrial(_ member: MemberID, for chunk: Chunk, now: Instant) -> Bool {
+    guard let fetch = fetches[chunk], now - fetch.since < settings.hedgeAfter + slack else {
+      return false
+    }
+    let index = chunk.firstIndex + UInt32(fetch.wanted.trailingZeroBitCount)
+    return availability.holders(of: BlockKey(version: chunk.version, index: index)).contains(member)
   }
 
   /// Skips a member for a while, and repeats the requests to it elsewhere.
