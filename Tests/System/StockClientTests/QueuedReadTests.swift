@@ -18,22 +18,22 @@ extension StockClients {
       """
 
     @Test(
-      "READs that queue behind a slow link wait for their blocks instead of going to the MDS",
+      "three nodes whose READs queue behind slow links cost the MDS about one copy",
       SharedCluster(
         fileCount: 10, byteCount: 1000, files: [MadeFile(path: "model", byteCount: modelBytes)],
-        nodeCount: 3, mountsPeers: true,
-        // The MDS would serve the first reader itself, which costs up to one more copy.
-        prepare: { $0.mds.configuration.merge("placement: {direct_load: 0}") }))
+        nodeCount: 3, mountsPeers: true))
     func slowLink() async throws {
       let cluster = try SharedCluster.get()
       for index in cluster.nodes.indices { try await cluster.client(index) }
       for node in cluster.nodes + [cluster.mds.node] {
         try await node.limit(megabitsPerSecond: 100)
       }
+      let before = try await cluster.mds.node.counters()
       for job in try cluster.guests.map({ try $0.start(Self.streamer) }) {
         #expect(try await job.check(within: .seconds(150)) == "\(modelBytes)\n")
       }
-      #expect(try await cluster.mds.status().readBytes == 0)
+      let sent = try await (cluster.mds.node.counters() - before).sentBytes
+      #expect(Double(sent) / Double(modelBytes) <= 1.15)
     }
   }
 }

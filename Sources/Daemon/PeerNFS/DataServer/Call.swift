@@ -28,6 +28,8 @@ enum Awaited: Sendable {
   case data(ObjectRead)
   case directory(ObjectName)
   case lease
+  /// The MDS has to reply to an earlier READ of this file. See `DirectWindows`.
+  case window(NfsFh4)
   /// The MDS has to decide the caller's rights to a permission class.
   case verdict(ADMIT1args)
   /// The MDS has to check a remote directory, unless it has done so since this time.

@@ -469,6 +469,7 @@ package final class DataServer: RPCService {
         resume($0 ? .success(nil) : .failure(.relay(.changed)))
       }
     case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
+    case .window(let handle): mounts.operations.awaitWindow(of: handle) { resume(.success(nil)) }
     case .reopening(let key):
       // Like a relayed call, it waits for as long as the MDS is away.
       mayTimeOut = false

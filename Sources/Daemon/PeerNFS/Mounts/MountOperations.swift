@@ -30,8 +30,7 @@ final class MountOperations: Sendable {
   private let now: @Sendable () -> Instant
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
-  /// The files whose READs the MDS wants to serve itself, according to its last statement on them.
-  private let direct = TableLock(BoundedCache<NfsFh4, Bool>(capacity: 256))
+  private let direct = TableLock(DirectWindows())
   private let policy = TableLock(OpenPolicy())
 
   init(lease: DirectoryLease, reader: ObjectReader, now: @escaping @Sendable () -> Instant) {
@@ -419,8 +418,16 @@ final class MountOperations: Sendable {
   }
 
   /// Records `RelayStatement1.isDirect`.
-  func setDirect(_ isDirect: Bool, for handle: NfsFh4) {
-    direct.withLock { $0[isDirect ? handle.detached() : handle] = isDirect ? true : nil }
+  func setDirect(_ isDirect: Bool, isRead: Bool, for handle: NfsFh4) {
+    let waiters = direct.withLock { $0.record(isDirect: isDirect, isRead: isRead, for: handle) }
+    for waiter in waiters { waiter.resume() }
+  }
+
+  /// Calls `resume`, on any thread, when a READ of a file that is read directly may continue.
+  func awaitWindow(of handle: NfsFh4, _ resume: @escaping @Sendable () -> Void) {
+    for waiter in direct.withLock({ $0.add(.init(resume: resume), for: handle) }) {
+      waiter.resume()
+    }
   }
 
   /// Returns the pinned contents of the current file, if the caller must read that version and
@@ -444,7 +451,11 @@ final class MountOperations: Sendable {
     guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
       throw .relay(.blockUnavailable)
     }
-    guard direct.withLock({ $0[handle] == nil }) else { throw .relay(.loneReader) }
+    switch direct.withLock({ $0.route(handle) }) {
+    case .relay: throw .relay(.loneReader)
+    case .wait: throw .park(.window(handle))
+    case .cache: break
+    }
     // A lock or a delegation is valid while the MDS has no status flags for the client.
     guard open != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
     else { throw .relay(.operation) }

@@ -68,7 +68,8 @@ struct ReplyRecorder {
       // The client finds the same fault.
     }
     if let handle, compound.operations.contains(where: \.opensOrReads) {
-      mounts.operations.setDirect(statement.isDirect, for: handle)
+      let isRead = !compound.operations.contains { $0.opnum == .OP_OPEN }
+      mounts.operations.setDirect(statement.isDirect, isRead: isRead, for: handle)
     }
     return reply.pieces
   }
