@@ -22,6 +22,9 @@ public struct LoneReaders: Sendable {
     case busy
     /// The client's peer is fetching another large file, so this one is likely to be shared too.
     case fetching
+    /// A client with layouts bypasses its page cache. Each refused layout would send a whole
+    /// read(2) of any size to the MDS, and each process would read the file again.
+    case unbuffered
   }
 
   /// A version of a file, with its size in bytes.
@@ -136,6 +139,12 @@ public struct LoneReaders: Sendable {
     guard file.size >= Self.fileBytes else { return }
     lastFetches[host] = now
     if streams[file]?.verdict ?? .direct == .direct { streams[file] = Stream(verdict: .shared) }
+  }
+
+  /// Records that a client with layouts has opened a file with O_DIRECT.
+  public mutating func recordUnbufferedOpen(of file: File) {
+    guard file.size >= Self.fileBytes, streams[file]?.verdict ?? .direct == .direct else { return }
+    streams[file] = Stream(verdict: .unbuffered)
   }
 
   /// Returns the recent rate of file data to all other hosts, in MB/s.

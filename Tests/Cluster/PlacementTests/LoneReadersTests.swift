@@ -64,6 +64,13 @@ private struct Origin {
     #expect(origin.ask() == .slow)
   }
 
+  @Test("an open with O_DIRECT leaves a file to the peers, also after its header was read")
+  mutating func unbuffered() {
+    origin.read(1)
+    for number: UInt64 in 0...1 { origin.readers.recordUnbufferedOpen(of: origin.file(number)) }
+    #expect([origin.ask(), origin.ask(1)] == [.unbuffered, .unbuffered])
+  }
+
   @Test("a file that peers hold or have fetched is left to them")
   mutating func cached() {
     origin.readers.recordFetch(1, of: origin.file(1), host: [10, 0, 0, 2], now: .zero)

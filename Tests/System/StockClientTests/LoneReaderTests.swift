@@ -36,6 +36,18 @@ extension WorkingClients {
     func layouts() async throws { try await expectPeersFromTheSecondReaderOn() }
 
     @Test(
+      "the first reader of a large file gets a layout if it uses O_DIRECT",
+      SharedCluster(fileCount: 20, byteCount: 100_000, files: files, sharesAddresses: true))
+    func unbuffered() async throws {
+      let cluster = try SharedCluster.get()
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
+      _ = try await guest.start("dd if=large of=/dev/null iflag=direct bs=8M count=1", in: "lone")
+        .check()
+      #expect(try await peer.readBytes() == 8 << 20)
+    }
+
+    @Test(
       "a peer relays a large file's READs until a second client opens it",
       SharedCluster(fileCount: 20, byteCount: 100_000, files: files, mountsPeers: true))
     func mounts() async throws { try await expectPeersFromTheSecondReaderOn() }

@@ -40,6 +40,7 @@ struct LoneReaderExplainer {
     case .shared: cause = "another client or a peer has asked for it"
     case .repeated: cause = "it has been read once already"
     case .slow: cause = "its first reader read slowly or in small pieces"
+    case .unbuffered: cause = "a client has opened it with O_DIRECT"
     case .busy: cause = "the MDS was busy (\(load))"
     case .fetching: cause = "its first reader's peer was fetching other large files"
     }

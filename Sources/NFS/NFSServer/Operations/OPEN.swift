@@ -1,6 +1,8 @@
 import NFSSessions
 import NFSState
 import NFSv4
+import Placement
+import Support
 import Synchronization
 import VFS
 
@@ -95,6 +97,11 @@ extension MetadataOperations {
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
     if context.isRelayed, request.access & OPEN4.SHARE_ACCESS_READ != 0 {
       context.isDirect = readsDirectly(file, version, context)
+    } else if arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
+      == OPEN4.SHARE_ACCESS_WANT_NO_DELEG
+    {
+      // Linux declines a delegation only for O_DIRECT.
+      loneReaders.withLock { $0.recordUnbufferedOpen(of: .init(file, version)) }
     }
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
