@@ -11,9 +11,9 @@ import Testing
     let call = ExchangeCall(chunk: fetch.chunk, number: 1)
     fetch.enter(.fetching(parent: member(2), Rank(1)), as: call, now: .zero)
     fetch.demand(1, now: .zero)
-    #expect(fetch.isDue(.seconds(15), slack: .zero, bytesPerSecond: 1e7))
-    #expect(!fetch.isDue(.seconds(59), slack: .zero, bytesPerSecond: 1e5))
-    #expect(fetch.isDue(.seconds(60), slack: .zero, bytesPerSecond: 1e5))
+    #expect(fetch.isDue(.seconds(15), slack: .zero, bytesPerSecond: 1e7) { _ in nil })
+    #expect(!fetch.isDue(.seconds(59), slack: .zero, bytesPerSecond: 1e5) { _ in nil })
+    #expect(fetch.isDue(.seconds(60), slack: .zero, bytesPerSecond: 1e5) { _ in nil })
   }
 
   @Test("a chunk of any size has one mask bit per block", arguments: [1, 4, 32] as [UInt32])

@@ -181,6 +181,20 @@ import Testing
     #expect(peer.now == Instant.seconds(45))
   }
 
+  @Test(
+    "a reader waits longer, but not for ever, for a parent that delivers other chunks",
+    arguments: [(1, 25), (3, 35)])
+  func movingQueue(blockCount: Int, seconds: Int) throws {
+    let ahead = try peer.fetch([0, 1, 2], of: file, from: 3, isDemand: false)
+    _ = try peer.fetch([4], of: file, from: 3)
+    for index in 0..<UInt32(blockCount) {
+      #expect(peer.wait(.seconds(10), isQueued: true).cancels.isEmpty)
+      _ = peer.fetched(ahead, only: index)
+    }
+    #expect(peer.wait(.seconds(20), isQueued: true).cancels.contains(member(3)))
+    #expect(peer.now == Instant.milliseconds(seconds * 1000))
+  }
+
   @Test("a source whose STATUS call fails is abandoned immediately")
   func failedStatus() throws {
     _ = try peer.fetch([0], of: file, from: 3)

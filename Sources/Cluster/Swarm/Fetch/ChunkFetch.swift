@@ -93,14 +93,19 @@ struct ChunkFetch: Sendable {
   var isMovable: Bool { attempts < Self.peerAttempts / 2 }
 
   /// Returns whether the back-off has ended, or a reader has waited too long for the parent.
-  /// - Parameter bytesPerSecond: the download rate; 0 if it is unknown.
-  func isDue(_ now: Instant, slack: Duration, bytesPerSecond: Double) -> Bool {
-    switch state {
-    case .backingOff(let until): now >= until
-    case .fetching, .locating:
-      demanded != 0 && now - max(since, demandedAt) >= waitLimit(at: bytesPerSecond) + slack
-    case .fetchingFromOrigin: false
-    }
+  /// - Parameters:
+  ///   - bytesPerSecond: the download rate; 0 if it is unknown.
+  ///   - deliveredAt: returns when a member last sent a block that was wanted.
+  func isDue(
+    _ now: Instant, slack: Duration, bytesPerSecond: Double, deliveredAt: (MemberID) -> Instant?
+  ) -> Bool {
+    if case .backingOff(let until) = state { return now >= until }
+    guard awaited != nil, demanded != 0 else { return false }
+    let limit = waitLimit(at: bytesPerSecond) + slack
+    let waited = now - max(since, demandedAt)
+    guard waited >= limit else { return false }
+    guard case .fetching(let parent, _) = state, let last = deliveredAt(parent) else { return true }
+    return now - last >= limit || waited >= Timing.queueLimit + slack
   }
 
   /// Large blocks on a slow link need longer than `Timing.waitLimit` to pass through a chain.

@@ -289,6 +289,7 @@ public struct Exchange: Sendable {
     let bit = chunk.bit(of: key.index)
     guard let fetch = fetches[chunk], fetch.wanted & bit != 0 else { return }
     window.record(blockBytes: fetch.file.blockBytes, now: now)
+    if case .peer(let member) = source { health.update(member) { $0.deliveredAt = now } }
     if fetch.call == call {
       window.record(latency: now - fetch.since, now: now)
     } else if fetch.wanted == bit {
@@ -371,8 +372,8 @@ public struct Exchange: Sendable {
     checkSources(now: now)
     bypassSlowMembers(now: now)
     let rate = uploads.speeds.incoming.bytesPerSecond
-    let isDue = { [slack] (fetch: ChunkFetch) in
-      fetch.isDue(now, slack: slack, bytesPerSecond: rate)
+    func isDue(_ fetch: ChunkFetch) -> Bool {
+      fetch.isDue(now, slack: slack, bytesPerSecond: rate) { health[$0]?.deliveredAt }
     }
     for chunk in chunks(where: isDue) where fetches[chunk].map(isDue) == true {
       if let member = fetches[chunk]?.awaited {

@@ -43,6 +43,8 @@ struct SourceHealth: Sendable {
   private var byteCount: UInt64 = 0
   /// When the source last delivered something, or confirmed that requests are in its queues.
   private var progressAt = Instant.zero
+  /// When the source last sent a block that was wanted.
+  var deliveredAt: Instant?
   /// When the outstanding STATUS was sent.
   private var probedAt: Instant?
   /// Whether the last reply to STATUS, with no progress since, was negative.
