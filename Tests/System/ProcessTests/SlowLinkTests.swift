@@ -73,6 +73,27 @@ extension ProcessTests {
       try await reading
     }
 
+    @Test("32 clients that start on one cold peer are all served by it")
+    func crowd() async throws {
+      let cluster = try await Cluster.create()
+      for number in 0..<32 {
+        try Noise.write(1 << 20, seed: UInt64(number), to: cluster.exportPath + "/part\(number)")
+      }
+      _ = try await (cluster.mds.start(), cluster.peer.start())
+      // The last READ waits for longer than one without progress may.
+      try await cluster.mdsNode.limit(megabitsPerSecond: 34)
+      try await withThrowingTaskGroup(of: Int.self) { group in
+        for number in 0..<32 {
+          group.addTask {
+            try await cluster.stranger.inside {
+              try PeerReader(cluster, file: "part\(number)").read(count: 1 << 20).count
+            }
+          }
+        }
+        for try await byteCount in group { #expect(byteCount == 1 << 20) }
+      }
+    }
+
     /// Reads all of `large`, then its prefix until that changes, then all of it again.
     /// - Throws: if a READ fails, returns wrong data, or returns old data although it was sent
     ///   after the write.
