@@ -1,34 +1,42 @@
-"""Loads a safetensors file for `Tools/bench model`, and prints a checksum and the time in seconds.
+"""Loads a safetensors file in several processes at once, for `Tools/bench model`.
 
-Usage: load-model.py mapped|direct|rank FILE
+It prints "ready" after its imports, which take longer than a load. For each input line of the form
+LOADER RANKS FILE, it prints the slowest rank's time in seconds and a checksum for each rank.
 """
 
 import ctypes
-import mmap
-import os
+import functools
+import multiprocessing
 import sys
 import time
 import zlib
+from concurrent.futures import ProcessPoolExecutor
 
-import ml_dtypes  # Importing it adds bfloat16 to numpy.
+import torch
+from fastsafetensors import fastsafe_open
+from runai_model_streamer import SafetensorsStreamer
 from safetensors import safe_open
 
-RANK, RANK_COUNT = 3, 8
+SHARD_COUNT = 8
 
 
-def mapped(path):
+def safetensors(path, _rank):
     """Copies every tensor out of a mapping."""
-    with safe_open(path, "numpy") as model:
+    with safe_open(path, "pt") as model:
         for name in model.keys():
-            yield model.get_tensor(name).view("uint8")
+            yield name, model.get_tensor(name).clone()
 
 
-def direct(path):
-    """Reads the file into an aligned buffer with O_DIRECT, which safetensors does not offer."""
-    buffer = mmap.mmap(-1, 16 << 20)
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECT)
-    while count := os.readv(descriptor, [buffer]):
-        yield memoryview(buffer)[:count]
+def streamer(path, _rank):
+    with SafetensorsStreamer() as model:
+        model.stream_file(path)
+        yield from model.get_tensors()
+
+
+def fastsafetensors(path, _rank):
+    with fastsafe_open(path, nogds=True) as model:
+        for name in model.keys():
+            yield name, model.get_tensor(name)
 
 
 def split_axis(name):
@@ -37,18 +45,24 @@ def split_axis(name):
     return int(name.split(".")[-2] in ("o_proj", "down_proj", "c_attn", "c_fc"))
 
 
-def rank(path):
+def sliced(path, rank):
     """Copies one tensor-parallel rank's share of each matrix, and all other tensors."""
-    with safe_open(path, "numpy") as model:
+    with safe_open(path, "pt") as model:
         for name in model.keys():
-            tensor = model.get_slice(name)
-            shape = tensor.get_shape()
-            if len(shape) != 2:
-                yield model.get_tensor(name).view("uint8")
-                continue
-            axis = split_axis(name)
-            share = slice(shape[axis] * RANK // RANK_COUNT, shape[axis] * (RANK + 1) // RANK_COUNT)
-            yield (tensor[:, share] if axis else tensor[share]).view("uint8")
+            tensor = model.get_tensor(name)
+            if tensor.dim() == 2:
+                tensor = tensor.tensor_split(SHARD_COUNT, split_axis(name))[rank]
+            yield name, tensor.clone()
+
+
+def load(loader, path, rank):
+    """Returns the time and a checksum that does not depend on the order of the tensors."""
+    loaders = {each.__name__: each for each in (safetensors, streamer, fastsafetensors, sliced)}
+    start, checksum = time.monotonic(), 0
+    for name, tensor in loaders[loader](path, rank):
+        label = zlib.crc32(f"{name} {tensor.dtype} {tensor.shape}".encode())
+        checksum += zlib.crc32(tensor.reshape(-1).view(torch.uint8).numpy(), label)
+    return time.monotonic() - start, checksum
 
 
 # Page faults are very slow in User-Mode Linux, so let each tensor reuse the previous ones' memory.
@@ -56,8 +70,9 @@ M_TRIM_THRESHOLD, M_MMAP_MAX = -1, -4
 ctypes.CDLL(None).mallopt(M_TRIM_THRESHOLD, -1)
 ctypes.CDLL(None).mallopt(M_MMAP_MAX, 0)
 
-load = {"mapped": mapped, "direct": direct, "rank": rank}[sys.argv[1]]
-start, checksum = time.monotonic(), 0
-for data in load(sys.argv[2]):
-    checksum = zlib.crc32(data, checksum)
-print(checksum, time.monotonic() - start)
+print("ready", flush=True)
+for line in sys.stdin:
+    loader, ranks, path = line.rstrip("\n").split(" ", 2)
+    with ProcessPoolExecutor(int(ranks), multiprocessing.get_context("fork")) as pool:
+        times, checksums = zip(*pool.map(functools.partial(load, loader, path), range(int(ranks))))
+    print(max(times), *checksums, flush=True)

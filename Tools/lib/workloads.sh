@@ -428,13 +428,13 @@ need_jobs() {
 need_models() {
   local folder=$P2PNFS_WORKLOADS/models name
   need_packages python3 python3-venv
-  if [ ! -e "$folder/loader/load-model.py" ]; then
-    say "Installing safetensors"
+  if [ ! -e "$folder/loader/runai_model_streamer" ]; then
+    say "Installing PyTorch and the model loaders"
     local install=("$folder/tools/bin/pip" install --quiet --only-binary :all:)
     /usr/bin/python3 -m venv "$folder/tools"
     "${install[@]}" huggingface_hub==2.8.0 >&2
-    "${install[@]}" --upgrade --target "$folder/loader" safetensors==0.8.0 numpy==2.2.6 \
-      ml_dtypes==0.7.0 >&2
+    "${install[@]}" --upgrade --target "$folder/loader" torch==2.13.0 numpy==2.2.6 \
+      safetensors==0.8.0 fastsafetensors==0.5.0 runai-model-streamer==0.18.0 >&2
   fi
   cp "$repository/Tools/lib/load-model.py" "$folder/loader/"
   for name in "$@"; do

@@ -130,12 +130,7 @@ public struct ImportCluster: Sendable {
     _ run: inout ImportRun, at mds: Daemon?, peers: [Daemon], firstCount: Int,
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
-    let indices =
-      switch run.stage {
-      case .first, .again: 0..<firstCount
-      case .cold, .warm, .distant: firstCount..<nodes.count
-      case .together: nodes.indices
-      }
+    let indices = run.stage.nodes(of: nodes.count, firstCount: firstCount)
     let memberCalls = try await Self.memberCalls(of: mds)
     let peer = indices.lowerBound == 0 ? peers.first : peers.last
     let peerRequests = try await Self.requestCount(of: peer)

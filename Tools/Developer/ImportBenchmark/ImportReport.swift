@@ -18,6 +18,15 @@ public struct ImportRun: Codable, Sendable {
     /// All nodes run at once while all caches are empty. It needs a cluster of its own.
     case together
 
+    /// Returns the indices of the nodes that run this stage.
+    public func nodes(of count: Int, firstCount: Int = 1) -> Range<Int> {
+      switch self {
+      case .first, .again: 0..<firstCount
+      case .cold, .warm, .distant: firstCount..<count
+      case .together: 0..<count
+      }
+    }
+
     /// Whether this stage is worth running in `mode`, because it measures something new there.
     public func applies(to mode: ImportMode) -> Bool {
       switch self {

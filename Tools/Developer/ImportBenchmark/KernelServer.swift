@@ -9,9 +9,10 @@ public struct KernelServer: Sendable {
   /// Where the guest has the copy. Clients mount it as ``ImportCluster/exportPath``.
   static let directory = "/mnt" + ImportCluster.exportPath
 
-  let guest: Guest
+  /// The guest that runs the server.
+  public let guest: Guest
   /// The operating system and its release.
-  let release: String
+  public let release: String
   private let folder: String
 
   /// Returns what a report says about a server with this operating system and release.
@@ -21,7 +22,8 @@ public struct KernelServer: Sendable {
   }
 
   /// Boots the server behind a node's link.
-  init(on node: Node, exporting root: String, isWritable: Bool) async throws {
+  /// - Throws: `LabError` if the copy or the guest cannot be made.
+  public init(on node: Node, exporting root: String, isWritable: Bool) async throws {
     let name = "nfsd" + UUID().uuidString.prefix(8)
     folder = node.network.directory + "/" + name
     // A guest would copy slowly, and without ACLs.
@@ -48,7 +50,7 @@ public struct KernelServer: Sendable {
   }
 
   /// Halts the server and deletes the copy.
-  func stop() async {
+  public func stop() async {
     await guest.powerOff()
     try? FileManager.default.removeItem(atPath: folder)
   }
