@@ -80,13 +80,17 @@ extension ProcessTests {
         try Noise.write(1 << 20, seed: UInt64(number), to: cluster.exportPath + "/part\(number)")
       }
       _ = try await (cluster.mds.start(), cluster.peer.start())
-      // The last READ waits for longer than one without progress may.
-      try await cluster.mdsNode.limit(megabitsPerSecond: 34)
+      // The last READ waits for longer than one without progress may, and in the long form for
+      // longer than a mount's call may.
+      let isLong = ProcessInfo.processInfo.environment["P2PNFS_TEST_LONG"]?.isEmpty == false
+      try await cluster.mdsNode.limit(megabitsPerSecond: isLong ? 6 : 34)
       try await withThrowingTaskGroup(of: Int.self) { group in
         for number in 0..<32 {
           group.addTask {
             try await cluster.stranger.inside {
-              try PeerReader(cluster, file: "part\(number)").read(count: 1 << 20).count
+              let reader = try PeerReader(cluster, file: "part\(number)")
+              reader.atPeer.connection.setTimeout(.seconds(90))
+              return try reader.read(count: 1 << 20).count
             }
           }
         }

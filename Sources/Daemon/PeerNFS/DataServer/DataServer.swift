@@ -38,6 +38,9 @@ package final class DataServer: RPCService {
     /// How long a call may wait in all. It leaves time to relay a mount's call within Linux's
     /// default `timeo` of 60 seconds.
     var longestWait = Duration.seconds(40)
+    /// The same for a READ with a layout, which is not relayed afterwards. A longer time lets more
+    /// clients queue behind a slow link, and lets their READs delay a layout's recall for longer.
+    var longestLayoutWait = Duration.seconds(120)
     /// The further time for blocks that responsive peers are passing along. If the end of a long
     /// chain fell back instead, the MDS would send a copy to each of those readers.
     var chainWait = Duration.seconds(10)
@@ -493,7 +496,7 @@ package final class DataServer: RPCService {
   /// still arrive, the MDS would send its data twice over a link that is already the limit.
   private func limitWait(of waiting: WaitingCall, for awaited: Awaited, _ context: Call.Context) {
     let earliest = (context.loadedAt ?? context.began) + limits.preparation
-    let latest = context.began + limits.longestWait
+    let latest = context.began + (context.hasLayout ? limits.longestLayoutWait : limits.longestWait)
     let deadline: @Sendable () -> Instant = { [self] in
       var deadline = earliest
       if case .data(let read) = awaited {
