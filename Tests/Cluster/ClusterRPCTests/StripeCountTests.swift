@@ -5,8 +5,8 @@ import Testing
 
 @Suite struct StripeCountTests {
   @Test(
-    "a member has more connections only while it sends much data quickly",
-    arguments: [(50, 200, 1), (450, 200, 5), (3050, 20, 31), (3050, 15, 1)])
+    "a member has more connections only while it sends data quickly",
+    arguments: [(50, 200, 1), (450, 200, 5), (3050, 3, 31), (3050, 2, 1)])
   func count(megabytesPerSecond: Int, mebibytes: Int, expected: Int) {
     var stripes = StripeCount()
     var now = NIODeadline.uptimeNanoseconds(1 << 40)
