@@ -83,18 +83,55 @@ static struct entry *find(const void *key) {
   abort();
 }
 
-// A serial queue moves between threads, so no thread's CPU time shows its load. It is charged with
-// what its current thread has used since the last call. Only TableLock's trylock calls this,
-// because other locks are also taken while a thread exits, when Dispatch must not be called.
-static void charge_queue(void) {
+static struct moment current_moment(void) {
+  int64_t wall = now(CLOCK_MONOTONIC_RAW);
+  if (wall - checkpoint.wall > brief_nanoseconds) {
+    checkpoint.cpu = now(CLOCK_THREAD_CPUTIME_ID);
+    wall = checkpoint.wall = now(CLOCK_MONOTONIC_RAW);
+  }
+  return (struct moment){wall, checkpoint.cpu + wall - checkpoint.wall};
+}
+
+// Dispatch must not be called once a thread's function has returned.
+static __thread int is_running;
+
+struct call {
+  void *(*function)(void *), *argument;
+};
+
+static void *run(void *allocated) {
+  struct call call = *(struct call *)allocated;
+  free(allocated);
+  is_running = 1;
+  void *result = call.function(call.argument);
+  is_running = 0;
+  return result;
+}
+
+int pthread_create(pthread_t *id, const pthread_attr_t *options, void *(*function)(void *),
+                   void *argument) {
+  NEXT(pthread_create);
+  struct call *call = malloc(sizeof *call);
+  *call = (struct call){function, argument};
+  return next(id, options, run, call);
+}
+
+// A serial queue moves between threads, so no thread's CPU time shows its load. Each work item
+// frees at least its closure, and the queue is then charged with the thread's time since the last
+// charge.
+void free(void *pointer) {
   static __thread int64_t charged;
-  const char *label = queue_label ? queue_label(NULL) : "";
+  const char *label = is_running && entries && queue_label ? queue_label(NULL) : "";
   if (strncmp(label, "p2pnfs.", 7) == 0) {
     struct entry *queue = find(label);
     strncpy(queue->label, label, sizeof queue->label - 1);
-    queue->nanoseconds += checkpoint.cpu - charged;
+    int64_t cpu = current_moment().cpu;
+    // A thread that borrows a queue with `sync` brings time along, so the total is an upper bound.
+    queue->nanoseconds += cpu - charged;
+    charged = cpu;
   }
-  charged = checkpoint.cpu;
+  extern void __libc_free(void *);
+  __libc_free(pointer);
 }
 
 static int note_acquisition(pthread_mutex_t *mutex, int error) {
@@ -109,13 +146,8 @@ static int note_acquisition(pthread_mutex_t *mutex, int error) {
       entry->callers[index] = (uintptr_t)frames[index] - executable;
     }
   }
-  int64_t wall = now(CLOCK_MONOTONIC_RAW);
-  if (wall - checkpoint.wall > brief_nanoseconds) {
-    checkpoint.cpu = now(CLOCK_THREAD_CPUTIME_ID);
-    wall = checkpoint.wall = now(CLOCK_MONOTONIC_RAW);
-  }
   entry->holder = &checkpoint;
-  entry->acquired = (struct moment){wall, checkpoint.cpu + wall - checkpoint.wall};
+  entry->acquired = current_moment();
   return 0;
 }
 
@@ -126,9 +158,7 @@ int pthread_mutex_lock(pthread_mutex_t *mutex) {
 
 int pthread_mutex_trylock(pthread_mutex_t *mutex) {
   NEXT(pthread_mutex_trylock);
-  int error = note_acquisition(mutex, next(mutex));
-  if (entries) charge_queue();
-  return error;
+  return note_acquisition(mutex, next(mutex));
 }
 
 int pthread_mutex_unlock(pthread_mutex_t *mutex) {
