@@ -230,8 +230,10 @@ def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, pr
     site.mds["exports"][0]["serve"] = {"metadata": True}
     site.inventory["p2pnfs_peers"]["vars"]["p2pnfs_mounts"] = site.mounts
     mds.write("/srv/images/a", "contents")
-    site.mounts.append({**site.mounts[0], "path": "/mnt/old images"})
+    site.mounts.append({**site.mounts[0], "path": "/mnt/old images", "opts": "nconnect=2"})
+    node.run("echo 0-63 >/run/cpus; mount --bind /run/cpus /sys/devices/system/cpu/online")
     site.play()
+    assert node.output("grep -o 'nconnect=.' /etc/fstab").split() == ["nconnect=8", "nconnect=2"]
     assert node.output("cat '/mnt/old images/a'") == "contents"
     assert node.read_ahead("/mnt/images") == 512
 

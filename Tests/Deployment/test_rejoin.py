@@ -83,6 +83,20 @@ def test_a_node_does_not_leave_under_a_virtual_machine(network, server, node):
     client.crash()
 
 
+def test_a_large_node_gets_several_connections_unless_told_otherwise(node):
+    def connections():
+        return int(node.output("ss -Htn state established dst 127.80.0.0/16:2049 | wc -l"))
+
+    own = "--export /srv/a --mount /added"
+    node.run("echo 0-63 >/run/cpus; mount --bind /run/cpus /sys/devices/system/cpu/online")
+    assert "nconnect" not in join(node, own)
+    node.run("umount /sys/devices/system/cpu/online; cat /added/file")
+    wait_until(lambda: node.succeeds("stat -f /added") and connections() == 8, "8 connections")
+    assert "nconnect" not in join(node, own + " --nconnect 2")
+    node.run("grep /added.*nconnect=2 /proc/mounts; mount /site")
+    assert "nconnect=4 is not in effect" in join(node, own + " --nconnect 4")
+
+
 def test_joining_again_applies_the_new_arguments(node):
     join(node, "--export /srv/b --mount /added")
     assert "busy" in node.run(f"cd /added; {node.join} --mount /added", check=False).stderr
