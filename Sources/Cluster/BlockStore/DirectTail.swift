@@ -18,6 +18,12 @@ final class DirectTail: Sendable {
   /// The maximum length of one write, which is that of a huge page.
   static let stripeBytes = 2 << 20
 
+  /// Returns the number of equal stripes for an append. Below half of the maximum length, waking
+  /// threads would cost more than it saves.
+  static func stripeCount(for byteCount: Int) -> Int {
+    byteCount <= stripeBytes / 2 ? 1 : max(2, (byteCount + stripeBytes - 1) / stripeBytes)
+  }
+
   private struct State {
     var isPossible = true
     /// The end of the last record. `bytes` holds the contents of its page up to that point.

@@ -276,7 +276,7 @@ final class SegmentWriter: Sendable {
   }
 
   private func checksummed(_ run: [Placed]) -> [Record] {
-    let stripeCount = max(1, run.reduce(0) { $0 + $1.block.recordBytes } / DirectTail.stripeBytes)
+    let stripeCount = DirectTail.stripeCount(for: run.reduce(0) { $0 + $1.block.recordBytes })
     return threads.map(run.indices, by: (run.count + stripeCount - 1) / stripeCount) { indices in
       run[indices].map { Record($0.block, for: $0.key, at: $0.location) }
     }.flatMap { $0 }

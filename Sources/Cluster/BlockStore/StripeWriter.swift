@@ -47,11 +47,13 @@ final class StripeWriter: Sendable {
   func write(_ content: AppendedBytes, to descriptor: CInt) throws(BlockFileError) {
     let page = DirectTail.pageBytes
     var pages = content.range.lowerBound..<(content.range.upperBound + page - 1) / page * page
-    if pages.count > DirectTail.stripeBytes {
+    let count = DirectTail.stripeCount(for: pages.count)
+    if count > 1 {
+      let length = (pages.count / page + count - 1) / count * page
       // ext4 and XFS perform the writes that extend a file one at a time. If there is no space,
       // the writes report that.
       _ = clinux_fallocate(descriptor, 0, Int64(pages.lowerBound), Int64(pages.count))
-      let results = threads.map(pages.dropFirst(page), by: DirectTail.stripeBytes) { stripe in
+      let results = threads.map(pages.dropFirst(page), by: length) { stripe in
         Result { () throws(BlockFileError) in try self.write(stripe, of: content, to: descriptor) }
       }
       for result in results { try result.get() }

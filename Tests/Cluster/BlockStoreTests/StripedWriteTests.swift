@@ -53,7 +53,7 @@ struct StripedWriteTests {
   func together() throws {
     let second = DispatchSemaphore(value: 0)
     let store = try open { offset in
-      if offset > DirectTail.stripeBytes { second.signal() }
+      if offset > DirectTail.pageBytes { second.signal() }
       let isFirst = offset == DirectTail.pageBytes
       return isFirst && second.wait(timeout: .now() + 60) == .timedOut ? EIO : 0
     }
