@@ -15,7 +15,7 @@ from guests import Guest
 from support import REPOSITORY, Container, run, wait_until
 
 # The protocol version of the previous package, and the highest one of the newer package.
-OLD, NEW = 8, 9
+OLD, NEW = 9, 10
 # Reads, creates, renames and removes files, and records the longest time that a round has taken.
 JOB = """
 set -e

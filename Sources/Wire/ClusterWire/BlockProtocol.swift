@@ -36,19 +36,19 @@ import XDR
 ///             BORROW1res    BORROW(BORROW1args) = 27;
 ///             REVALIDATE1res REVALIDATE(REVALIDATE1args) = 28; /* MDS */
 ///             REPORT1res    EXPLAIN(REPORT1args) = 29;       /* MDS; unauthenticated, AUTH_SYS */
-///         } = 8;
+///         } = 9;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".
 public enum BlockProtocol {
   public static let program: UInt32 = 0x2050_3250
   /// The versions that this build speaks. They stand for all messages between members, including
-  /// gossip. The variable P2PNFS_PROTOCOL_VERSIONS, such as `8-9`, makes a process claim others,
+  /// gossip. The variable P2PNFS_PROTOCOL_VERSIONS, such as `9-10`, makes a process claim others,
   /// in order to rehearse an upgrade.
   public static let versions: ClosedRange<UInt32> = {
     let text = getenv("P2PNFS_PROTOCOL_VERSIONS").map { String(cString: $0) } ?? ""
     let bounds = text.split(separator: "-").compactMap { UInt32($0) }
-    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 8...8
+    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 9...9
   }()
   /// The version with which the base procedures are called.
   public static let baseVersion: UInt32 = 4

@@ -140,7 +140,7 @@ extension ServiceTests {
 
     private static func versions() async throws {
       let cluster = try await Cluster.create()
-      cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=8-9"]
+      cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=9-10"]
       let mds = try await cluster.mds.start()
       func start(_ peer: Cluster.Server<PeerConfiguration>, speaking range: String?) async throws {
         peer.prefix = range.map { ["env", "P2PNFS_PROTOCOL_VERSIONS=" + $0] } ?? []
@@ -151,20 +151,22 @@ extension ServiceTests {
           try await cluster.peer.status().protocolVersion == version
         }
       }
-      try await start(cluster.peer, speaking: "8-9")
-      try await waitForVersion(9)
+      try await start(cluster.peer, speaking: "9-10")
+      try await waitForVersion(10)
       try await start(cluster.strangerPeer, speaking: nil)
-      try await waitForVersion(8)
+      try await waitForVersion(9)
       try await eventually("status lists the versions") {
-        try await cluster.mds.command("status").contains("protocol 8 is in use; peers: 1 of")
+        try await cluster.mds.command("status").contains("protocol 9 is in use; peers: 1 of")
       }
       try await cluster.stranger.inside { try PeerReader(cluster).readWhole() }
-      try await start(cluster.strangerPeer, speaking: "8-9")
+      try await start(cluster.strangerPeer, speaking: "9-10")
       // While the old peer stops, a late report from it can lower the version once more.
-      try await eventually("the MDS uses version 9") { try await mds.status().protocolVersion == 9 }
-      try await waitForVersion(9)
+      try await eventually("the MDS uses version 10") {
+        try await mds.status().protocolVersion == 10
+      }
+      try await waitForVersion(10)
 
-      cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=10-10"]
+      cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=11-11"]
       try await cluster.mds.start().waitFor("version_incompatible")
       #expect(try await cluster.mds.status().registeredAddresses.isEmpty)
       cluster.mds.prefix = []

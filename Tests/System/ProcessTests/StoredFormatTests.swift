@@ -101,10 +101,10 @@ extension ServiceTests {
       #expect(try String(contentsOfFile: path, encoding: .utf8) == files["identity"])
     }
 
-    @Test("a report and its reply need no keys beyond those of protocol 8")
+    @Test("a report and its reply need no keys beyond those of protocol 9")
     func report() throws {
       let report = """
-        {"name": "a", "version": "0.1.0", "protocol_version": 8, "address": "192.0.2.1:2049",
+        {"name": "a", "version": "0.1.0", "protocol_version": 9, "address": "192.0.2.1:2049",
          "admin": "", "boot": 1, "uptime_seconds": 2, "state": "serving", "clients": 3,
          "problems": [{"kind": "k", "summary": "s", "remedy": "r", "subject": "a", "detail": ""}],
          "counts": {"reads": 4, "bytes_by_source": {"ram": 5}, "refused": 0, "sent_bytes": 6,
@@ -112,9 +112,9 @@ extension ServiceTests {
          "cache": {"blocks": 1, "bytes": 2, "quota_bytes": 3, "pinned_bytes": 0},
          "latencies": {}, "files": [{"handle": "02", "bytes": 5}], "events": [], "jobs": []}
         """
-      let reply = #"{"interval_seconds": 2, "jobs": [], "protocol_version": 8}"#
-      #expect(try PeerReport(json: Array(report.utf8)).protocolVersion == 8)
-      #expect(try ReportReply(json: Array(reply.utf8)).protocolVersion == 8)
+      let reply = #"{"interval_seconds": 2, "jobs": [], "protocol_version": 9}"#
+      #expect(try PeerReport(json: Array(report.utf8)).protocolVersion == 9)
+      #expect(try ReportReply(json: Array(reply.utf8)).protocolVersion == 9)
     }
 
     @Test(

@@ -75,7 +75,7 @@ extension WaitingClients {
         try await cluster.peers[0].stop()
         try await cluster.peer(0)
       }
-      for prefix in [["env", "P2PNFS_PROTOCOL_VERSIONS=9-9"], []] {
+      for prefix in [["env", "P2PNFS_PROTOCOL_VERSIONS=10-10"], []] {
         try await survive(prefix.isEmpty ? "a rollback" : "an incompatible MDS") {
           cluster.mds.prefix = prefix
           try await cluster.mds.start()
