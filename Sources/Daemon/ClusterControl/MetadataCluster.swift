@@ -66,10 +66,8 @@ package final class MetadataCluster: ClusterSource {
 
   /// Updates statistics, jobs and policies. Call it about once a second.
   package func tick() {
-    let (readBytes, blockBytes) = (
-      Int(clamping: service.operations.counters.readByteCount),
-      Int(clamping: service.blocks.storedBytes.value)
-    )
+    let readBytes = Int(clamping: service.operations.counters.readByteCount)
+    let blockBytes = Int(clamping: service.blocks.storedBytes.value)
     let now = now
     let files = service.operations.counters.takeFileSamples().map { file, byteCount in
       PeerReport.FileUse(
