@@ -38,7 +38,7 @@ import Testing
   func unknown() async throws {
     try await withCallee { port in
       let connection = try await TestMember.connect(port)
-      await expect(.progMismatch(low: 8, high: 8)) {
+      await expect(.progMismatch(low: 9, high: 9)) {
         try await connection.callBlocks(0, version: 2)
       }
       await expect(.procUnavail) { try await connection.callBlocks(99) }

@@ -327,7 +327,7 @@ extension ProcessTests {
         try expect(.progMismatch(low: 4, high: 4)) { $0.vers = .max }
         try expect(.procUnavail) { $0.proc = 2 }
         if target == .mds {
-          try expect(.progMismatch(low: 8, high: 8)) {
+          try expect(.progMismatch(low: 9, high: 9)) {
             $0.prog = BlockProtocol.program
             $0.vers = 1
           }
