@@ -18,7 +18,8 @@ import Testing
   func nearby() {
     var window = FetchWindow()
     window.record(latency: .microseconds(300), now: .zero)
-    #expect(window.bytes(at: 5e9) >> 20 == 190)
+    #expect(window.bytes(at: 2.5e9) >> 20 == 95)
+    #expect(window.bytes(at: 5e9) >> 20 == 128)
   }
 
   @Test("the window holds 64 large blocks while they are being fetched")

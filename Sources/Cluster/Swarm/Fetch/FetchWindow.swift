@@ -5,6 +5,8 @@ struct FetchWindow: Sendable {
   /// The window that keeps a chain busy while its members take turns feeding other racks. It does
   /// not depend on the link speed, because those delays are multiples of a block's transfer time.
   private static let chainBytes = Double(16 << 20)
+  /// A large chunk for each of 32 connections. A longer lead only takes more memory.
+  private static let leadLimitBytes = Double(128 << 20)
   private static let limits = Double(4 << 20)...Double(256 << 20)
 
   /// The shortest time from a request to its first block, in this period and in the last one.
@@ -36,8 +38,9 @@ struct FetchWindow: Sendable {
     guard let latency else { return Int(Self.limits.lowerBound) }
     // A chunk takes two round trips, LOCATE and FETCH. The bandwidth-delay product is then doubled
     // so that the rate can grow.
-    let delay = max(min(latency.current, latency.last) * 4, ReadAhead.leadTime)
-    let product = bytesPerSecond * delay.inSeconds
+    let delay = min(latency.current, latency.last) * 4
+    let lead = min(bytesPerSecond * ReadAhead.leadTime.inSeconds, Self.leadLimitBytes)
+    let product = max(bytesPerSecond * delay.inSeconds, lead)
     // On a slow link, a longer window would commit other members to this one for too long.
     let bytes = min(
       max(Self.chainBytes * Double(blockScale), product),
