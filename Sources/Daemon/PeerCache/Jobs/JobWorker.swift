@@ -77,7 +77,9 @@ package struct JobWorker: Sendable {
       return await check(keys, done: done)
     case .evict:
       let held = heldBytes(file)
-      for size in [file.blockBytes] + ReadAhead.pageSizes {
+      // An earlier version may have had the other block size.
+      for size in [exchange.geometry.baseBytes, exchange.geometry.largeBytes] + ReadAhead.pageSizes
+      {
         exchange.forget(file.divided(into: size).version)
       }
       done(held)

@@ -111,6 +111,24 @@ import Testing
     }
   }
 
+  @Test("evict removes the blocks of earlier versions that had another block size")
+  func evictAcrossSizes() async throws {
+    try await RunningExchange.with(Self.script()) { running in
+      let store = running.exchange.store
+      let grown = BlockFile(
+        handle: ScriptedServer.handle, change: 9, size: 128 << 20,
+        geometry: running.exchange.geometry)
+      let pace = JobThrottle(bytesPerSecond: nil)
+      for (earlier, current) in [(running.file, grown), (grown, running.file)] {
+        store.put(BlockKey(version: earlier.version, index: 0))
+        store.flush()
+        #expect(store.heldKeys().count == 1)
+        _ = await worker(running).perform(.evict, current, pace: pace) { _ in }
+        #expect(store.heldKeys().isEmpty)
+      }
+    }
+  }
+
   @Test("a disk smaller than the quota is reported as full, not as failing")
   func smallDisk() async throws {
     let scratch = TemporaryDirectory()
