@@ -22,8 +22,8 @@ public struct LoneReaders: Sendable {
     case busy
     /// The client's peer is fetching another large file, so this one is likely to be shared too.
     case fetching
-    /// A client with layouts bypasses its page cache. Each refused layout would send a whole
-    /// read(2) of any size to the MDS, and each process would read the file again.
+    /// A client bypasses its page cache. Each of its processes would read the file again, and each
+    /// refused layout would send a whole read(2) of any size to the MDS.
     case unbuffered
   }
 
@@ -141,7 +141,7 @@ public struct LoneReaders: Sendable {
     if streams[file]?.verdict ?? .direct == .direct { streams[file] = Stream(verdict: .shared) }
   }
 
-  /// Records that a client with layouts has opened a file with O_DIRECT.
+  /// Records that a client has opened a file with O_DIRECT.
   public mutating func recordUnbufferedOpen(of file: File) {
     guard file.size >= Self.fileBytes, streams[file]?.verdict ?? .direct == .direct else { return }
     streams[file] = Stream(verdict: .unbuffered)

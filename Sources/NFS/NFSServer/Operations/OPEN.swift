@@ -95,13 +95,12 @@ extension MetadataOperations {
     context.currentStateid = grant.stateid
     if request.access & OPEN4.SHARE_ACCESS_READ != 0 { kerberosReaders.record(context, now: now()) }
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
-    if context.isRelayed, request.access & OPEN4.SHARE_ACCESS_READ != 0 {
-      context.isDirect = readsDirectly(file, version, context)
-    } else if arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
-      == OPEN4.SHARE_ACCESS_WANT_NO_DELEG
-    {
-      // Linux declines a delegation only for O_DIRECT.
+    // Linux declines a delegation only for O_DIRECT.
+    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
+    if want == OPEN4.SHARE_ACCESS_WANT_NO_DELEG {
       loneReaders.withLock { $0.recordUnbufferedOpen(of: .init(file, version)) }
+    } else if context.isRelayed, request.access & OPEN4.SHARE_ACCESS_READ != 0 {
+      context.isDirect = readsDirectly(file, version, context)
     }
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
