@@ -164,8 +164,11 @@ final class Relay: @unchecked Sendable {
     fail(.closed)
   }
 
+  /// Fails all calls, except those whose reply can still arrive on the trunk.
   private func fail(_ error: RPCCallError) {
-    for message in exchange(&messages, with: [:]).values { message.completion(.failure(error)) }
+    for (number, message) in messages where isClosed || !message.isInFlight {
+      messages.removeValue(forKey: number)?.completion(.failure(error))
+    }
   }
 
   /// Closes the client's connection while it only waits for an unreachable MDS. Linux ends the
