@@ -571,6 +571,11 @@ package final class DataServer: RPCService {
     guard let relay = call.relay, var compound = RelayedCompound(call.request.arguments) else {
       return divert(&call, .fail(.NFS4ERR_NOTSUPP))
     }
+    // A READ that the MDS does not serve would keep its place in `DirectWindows`.
+    let closeWindow: @Sendable () -> Void = { [mounts, handle = call.context.handle] in
+      guard reason == .loneReader, let handle else { return }
+      mounts.operations.setDirect(false, isRead: true, for: handle)
+    }
     do throws(Detour) {
       // The MDS may no longer have a file that is open here.
       if let (open, pin) = pinnedOpen(call.context.handle, call), !open.awaitsReclaim,
@@ -585,6 +590,7 @@ package final class DataServer: RPCService {
         }
       }
     } catch {
+      closeWindow()
       return divert(&call, error)
     }
     if !IOFlusher.isEnabled, compound.operations.contains(where: { $0.opnum == .OP_WRITE }),
@@ -601,6 +607,8 @@ package final class DataServer: RPCService {
     let message = mounts.send(
       compound, as: call.request.relayedCredential, by: call.context.caller, on: relay, reason
     ) { [self, isReadOnly = compound.isReadOnly] reply in
+      let status = try? reply.get().first?.peekInteger(as: UInt32.self)
+      if status != Nfsstat4.NFS4_OK.rawValue { closeWindow() }
       guard let call = waiting.take(hasProgressed: true) else { return }
       sessions.release(call.run)
       guard !isReadOnly else { return call.connection.reply(to: call.request, with: reply) }
@@ -610,6 +618,7 @@ package final class DataServer: RPCService {
     waiting.limitStalls { [isReadOnly = compound.isReadOnly, ticket = call.run.ticket] in
       (isReadOnly || ticket?.isRetry == false) && relay.cancel(message, evenIfSent: isReadOnly)
     } giveUp: { [self] in
+      closeWindow()
       delay(&$0)
     }
   }

@@ -271,6 +271,34 @@ import Testing
     }
   }
 
+  @Test("a lone reader's READ that the MDS never serves leaves no window for others to wait for")
+  func lostDirectRead() async throws {
+    try await withMount { cluster, client in
+      let peer = cluster.peers[0]
+      let windows = #"table_entries{table="mount_unavailable_files"}"#
+      try cluster.put([1], at: "rw/file")
+      try #require(truncate(cluster.directory.path + "/rw/file", 64 << 20) == 0)
+      var file = try client.open("rw/file")
+      try cluster.wait(for: "a window") {
+        file = try client.open("rw/file")
+        return try peer.metric(windows) == 1
+      }
+      try cluster.mds.stop()
+      let request = client.request(slot: 0) {
+        $0.append(PUTFH.self, PUTFH4args(object: file.handle))
+        $0.append(READ.self, READ4args(stateid: file.stateid, offset: 0, count: 1))
+      }
+      client.connection.sendRecord(client.call(request).record)
+      try cluster.wait(for: "the READ to take its place") {
+        try peer.metric(#"mount_relayed_calls_total{reason="lone_reader"}"#) == 1
+          || peer.metric(windows) == 0
+      }
+      try cluster.mds.start()
+      _ = try #require(try client.connection.receiveRecord())
+      #expect(try peer.metric(windows) == 0)
+    }
+  }
+
   @Test("a stalled change on a new connection keeps its slot, because the MDS may have run it")
   func stalledRetry() async throws {
     try await withMount { cluster, first in
