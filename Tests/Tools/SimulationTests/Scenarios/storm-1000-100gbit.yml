@@ -1,5 +1,6 @@
-# A thousand peers in 25 racks read a 1 GiB image at once. The processors are the bottleneck.
-# The CPU costs are assumptions; 'Tools/bench compare' measures those of a real machine.
+# A thousand peers in 25 racks read a 1 GiB image at once. The download loops are the bottleneck.
+# The costs per GiB are those of 'Tools/bench compare --only paths --mount' on an AMD EPYC,
+# with all 32 download connections open.
 
 title: a thousand peers read 1 GiB at once over 100 Gbit/s
 topology:
@@ -8,11 +9,22 @@ topology:
   link: {up: 100Gbit, down: 100Gbit}
   rack_link: {up: 400Gbit, down: 400Gbit}
   latency: {rack: 25us, zone: 50us}
-  cpu: {cores: 16, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us}
+  cpu:
+    cores: 64
+    send_per_gib: 800ms
+    receive_per_gib: 3s
+    per_message: 20us
+    serial_per_gib:
+      client_loop: 60ms
+      download_loop: 150ms
+      disk_writer: 55ms
+      upload_loop: 50ms
+      exchange_lock: 40ms
+      control_loop: 35ms
 # The MDS also reads, hashes and signs what it sends.
 mds:
   rack: own
-  cpu: {send_per_gib: 2s}
+  cpu: {send_per_gib: 3700ms, serial_per_gib: {upload_loop: 70ms}}
 # Larger pieces need fewer events, and still take little time on these links.
 network: {piece: 128KiB, window: 2MiB}
 files:

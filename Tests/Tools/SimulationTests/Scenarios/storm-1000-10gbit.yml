@@ -1,5 +1,6 @@
 # A thousand peers in 25 racks read a 1 GiB image at once. The cores are sufficient to fill the links.
-# The CPU costs are assumptions; 'Tools/bench compare' measures those of a real machine.
+# The costs per GiB are those of 'Tools/bench compare --only paths --mount' on an AMD EPYC,
+# with all 32 download connections open.
 
 title: a thousand peers read 1 GiB at once over 10 Gbit/s
 topology:
@@ -8,11 +9,22 @@ topology:
   link: {up: 10Gbit, down: 10Gbit}
   rack_link: {up: 40Gbit, down: 40Gbit}
   latency: {rack: 25us, zone: 50us}
-  cpu: {cores: 8, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us}
+  cpu:
+    cores: 64
+    send_per_gib: 800ms
+    receive_per_gib: 3s
+    per_message: 20us
+    serial_per_gib:
+      client_loop: 60ms
+      download_loop: 150ms
+      disk_writer: 55ms
+      upload_loop: 50ms
+      exchange_lock: 40ms
+      control_loop: 35ms
 # The MDS also reads, hashes and signs what it sends.
 mds:
   rack: own
-  cpu: {send_per_gib: 2s}
+  cpu: {send_per_gib: 3700ms, serial_per_gib: {upload_loop: 70ms}}
 # Larger pieces need fewer events, and still take little time on these links.
 network: {piece: 128KiB, window: 2MiB}
 files:
