@@ -9,7 +9,8 @@ import yaml
 from matplotlib import pyplot
 
 SCENARIO = "Tests/Tools/SimulationTests/Scenarios/storm-1000-{}gbit.yml"
-NODES = [1, 2, 4, 8, 16, 40, 120, 400, 1000]
+# A single node reads straight from the MDS, which these CPU costs do not describe.
+NODES = [2, 4, 8, 16, 40, 120, 400, 1000]
 FILE_BYTES = 1 << 30
 # A packet has 1,448 bytes of data and 66 of headers.
 PAYLOAD_SHARE = 1448 / 1514
@@ -26,8 +27,10 @@ def simulate(tune, gbit, nodes):
         yaml.safe_dump(scenario, file)
         file.flush()
         output = subprocess.check_output([tune, "simulate", "--json", file.name])
-    seconds = json.loads(output)[0]["report"]["makespanSeconds"]
-    print(f"{gbit} Gbit/s, {nodes} nodes: {seconds:.2f} s", flush=True)
+    report = json.loads(output)[0]["report"]
+    seconds = report["makespanSeconds"]
+    ratio = report["makespanOverBound"]
+    print(f"{gbit} Gbit/s, {nodes} nodes: {seconds:.2f} s, {ratio:.2f} of the minimum", flush=True)
     return seconds
 
 
@@ -37,8 +40,8 @@ def main(tune, output):
     for gbit, colour in [(10, "tab:blue"), (100, "tab:orange")]:
         plain = [nodes * FILE_BYTES * 8 / (gbit * 1e9 * PAYLOAD_SHARE) for nodes in NODES]
         peers = [simulate(tune, gbit, nodes) for nodes in NODES]
-        axes.loglog(NODES, plain, "--", color=colour, label=f"plain NFS, {gbit} Gbit/s (calculated)")
-        axes.loglog(NODES, peers, "o-", color=colour, label=f"p2pnfs, {gbit} Gbit/s (simulated)")
+        axes.loglog(NODES, plain, "--", color=colour, label=f"plain NFS, {gbit} Gbit/s (link limit)")
+        axes.loglog(NODES, peers, "o-", color=colour, label=f"p2pnfs, {gbit} Gbit/s (projection)")
     axes.set(xlabel="nodes that read the same 1 GiB", ylabel="seconds until all have finished")
     for axis in [axes.xaxis, axes.yaxis]:
         axis.set_major_formatter("{x:g}")
