@@ -33,38 +33,49 @@ public enum BufferPool {
     }
 
     var start: UnsafeMutableRawPointer? { UnsafeMutableRawPointer(bitPattern: address) }
+    var end: Int { address + byteCount }
 
     func unmap() { if byteCount > 0 { munmap(start, byteCount) } }
   }
 
-  /// The unused buffers, oldest first.
+  /// The unused memory, oldest first. Compressed blocks have all sizes, so adjacent buffers are
+  /// merged and divided anew. Otherwise each size would need its own peak of fresh pages.
   struct Spares {
     private(set) var mappings: [Mapping] = []
     private var byteCount = 0
 
-    /// Removes the newest buffer that wastes at most an eighth. It may still be in the CPU cache.
+    /// Cuts a buffer from the newest range that is long enough. It may still be in the CPU cache.
     mutating func take(_ wanted: Int) -> Mapping? {
-      let fitting = wanted...(wanted + wanted / 8)
-      guard let index = mappings.lastIndex(where: { fitting.contains($0.byteCount) }) else {
-        return nil
-      }
-      byteCount -= mappings[index].byteCount
-      return mappings.remove(at: index)
+      mappings.lastIndex { $0.byteCount >= wanted }.map { cut(wanted, from: $0) }
     }
 
     mutating func add(_ mapping: Mapping) {
-      mappings.append(mapping)
+      var merged = mapping
+      if let before = mappings.lastIndex(where: { $0.end == mapping.address }) {
+        merged = Mapping(mappings.remove(at: before).address..<merged.end)
+      }
+      if let after = mappings.lastIndex(where: { $0.address == mapping.end }) {
+        merged = Mapping(merged.address..<mappings.remove(at: after).end)
+      }
+      mappings.append(merged)
       byteCount += mapping.byteCount
     }
 
-    /// Removes and returns the oldest buffers, until at most `limitBytes` are left.
+    /// Removes and returns the oldest memory, until at most `limitBytes` are left.
     mutating func trim(to limitBytes: Int) -> [Mapping] {
       var removed: [Mapping] = []
       while byteCount > max(0, limitBytes) {
-        byteCount -= mappings[0].byteCount
-        removed.append(mappings.removeFirst())
+        removed.append(cut(min(mappings[0].byteCount, hugeBytes), from: 0))
       }
       return removed
+    }
+
+    private mutating func cut(_ wanted: Int, from index: Int) -> Mapping {
+      let whole = mappings[index]
+      mappings[index].byteCount -= wanted
+      if wanted == whole.byteCount { mappings.remove(at: index) }
+      byteCount -= wanted
+      return Mapping(whole.end - wanted..<whole.end)
     }
   }
 
@@ -147,7 +158,7 @@ public enum BufferPool {
       if let spare = state.spares.take(byteCount) { return spare }
       guard state.mappedCount < mappingLimit else { return nil }
       if state.fresh.count < byteCount {
-        Mapping(state.fresh).unmap()
+        if !state.fresh.isEmpty { state.spares.add(Mapping(state.fresh)) }
         state.fresh = mapHugePages()
         guard !state.fresh.isEmpty else { return nil }
       }

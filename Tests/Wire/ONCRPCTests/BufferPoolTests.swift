@@ -32,12 +32,29 @@ import Testing
     if let copy { #expect(copy == ByteBuffer(repeating: 7, count: 65_536)) }
   }
 
-  @Test("the newest unused buffers are kept, and reused only for similar sizes")
+  @Test("the newest unused buffers are kept and reused")
   func spares() {
     var spares = BufferPool.Spares()
-    for address in 1...18 { spares.add(BufferPool.Mapping(address..<address + 1 << 20)) }
-    #expect(spares.trim(to: 16 << 20).map(\.address) == [1, 2])
-    let taken = [2_000_000, 500_000, 1_000_000, 1_048_576].map { spares.take($0)?.address }
-    #expect(taken == [nil, nil, 18, 17])
+    for address in [100, 200, 300, 400] { spares.add(BufferPool.Mapping(address..<address + 10)) }
+    #expect(spares.trim(to: 20).map(\.address) == [100, 200])
+    #expect([11, 10, 6, 5, 4].map { spares.take($0)?.address } == [nil, 400, 304, nil, 300])
+  }
+
+  @Test("buffers of all sizes never overlap, and merge again when they are released")
+  func merging() {
+    let whole = BufferPool.Mapping(0..<1000)
+    var spares = BufferPool.Spares()
+    spares.add(whole)
+    var used: [BufferPool.Mapping] = []
+    for step in 0..<2000 {
+      guard let buffer = spares.take(1 + step * 37 % 101) else {
+        spares.add(used.remove(at: step % used.count))
+        continue
+      }
+      #expect(used.allSatisfy { $0.end <= buffer.address || buffer.end <= $0.address })
+      used.append(buffer)
+    }
+    for buffer in used { spares.add(buffer) }
+    #expect(spares.mappings == [whole])
   }
 }
