@@ -42,7 +42,7 @@ cache:
   # The unit of caching and transfer: a power of two from 64KiB to 1MiB. Large blocks need fewer
   # requests and compress better; small blocks transfer less unneeded data. Use the same value on
   # all nodes, because peers cannot share blocks of different sizes. Changing it invalidates the
-  # cache. Files of at least 2,048 blocks (512MiB by default) get blocks that are four times as
+  # cache. Files of at least 4,096 blocks (1GiB by default) get blocks that are four times as
   # large, up to 1MiB. Default 256KiB.
   block_bytes: 256KiB
   # The memory for blocks, in bytes. Memory that is not needed for transfers or the disk write queue

@@ -5,7 +5,7 @@
 public struct BlockGeometry: Hashable, Sendable {
   /// The number of ordinary blocks from which a file is large. A lower value saves CPU time on more
   /// files, and makes a storm on them longer.
-  private static let largeFileBlocks: UInt64 = 2048
+  private static let largeFileBlocks: UInt64 = 4096
 
   /// The size of ordinary blocks, which is `cache.block_bytes`.
   public let baseBytes: Int

@@ -2,9 +2,9 @@ import Support
 import Testing
 
 @Suite struct BlockGeometryTests {
-  @Test("files from 2,048 blocks get blocks that are four times as large, up to 1 MiB")
+  @Test("files from 4,096 blocks get blocks that are four times as large, up to 1 MiB")
   func sizes() {
-    let sizes: [UInt64] = [0, 536_870_911, 536_870_912, .max]
+    let sizes: [UInt64] = [0, 1_073_741_823, 1_073_741_824, .max]
     func kibibytes(base: Int) -> [Int] {
       sizes.map { BlockGeometry(baseBytes: base << 10).blockBytes(forFileOf: $0) >> 10 }
     }

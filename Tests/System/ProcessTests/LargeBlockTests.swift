@@ -5,13 +5,13 @@ import Testing
 extension ProcessTests {
   @Suite("Large blocks", .timeLimit(.minutes(3)))
   struct LargeBlockTests {
-    @Test("peers share a file of 512 MiB in blocks of 1 MiB")
+    @Test("peers share a file of 1 GiB in blocks of 1 MiB")
     func shared() async throws {
       let cluster = try await Cluster.create()
       let path = cluster.exportPath + "/model"
       let tail = Array(Cluster.large.prefix(1 << 20))
       // The last MiB straddles a whole block and a short one.
-      let offset: UInt64 = (511 << 20) + 4096
+      let offset: UInt64 = (1023 << 20) + 4096
       try cluster.write("", to: path)
       let file = try FileHandle(forWritingTo: URL(filePath: path))
       try file.seek(toOffset: offset)

@@ -99,7 +99,7 @@ import Testing
   func pinAcrossSizes() async throws {
     try await RunningExchange.with(Self.script()) { running in
       let grown = BlockFile(
-        handle: ScriptedServer.handle, change: 9, size: 128 << 20,
+        handle: ScriptedServer.handle, change: 9, size: 256 << 20,
         geometry: running.exchange.geometry)
       #expect(grown.blockBytes == 4 * running.file.blockBytes)
       let pace = JobThrottle(bytesPerSecond: nil)
@@ -116,7 +116,7 @@ import Testing
     try await RunningExchange.with(Self.script()) { running in
       let store = running.exchange.store
       let grown = BlockFile(
-        handle: ScriptedServer.handle, change: 9, size: 128 << 20,
+        handle: ScriptedServer.handle, change: 9, size: 256 << 20,
         geometry: running.exchange.geometry)
       let pace = JobThrottle(bytesPerSecond: nil)
       for (earlier, current) in [(running.file, grown), (grown, running.file)] {
