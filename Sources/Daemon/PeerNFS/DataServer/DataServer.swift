@@ -40,7 +40,8 @@ package final class DataServer: RPCService {
     var longestWait = Duration.seconds(40)
     /// The same for a READ with a layout, which is not relayed afterwards. A longer time lets more
     /// clients queue behind a slow link, and lets their READs delay a layout's recall for longer.
-    var longestLayoutWait = Duration.seconds(120)
+    /// It must stay below the default lease, after which the MDS revokes a recalled layout.
+    var longestLayoutWait = Duration.seconds(80)
     /// The further time for blocks that responsive peers are passing along. If the end of a long
     /// chain fell back instead, the MDS would send a copy to each of those readers.
     var chainWait = Duration.seconds(10)
