@@ -273,13 +273,17 @@ public struct ClusterCheck: Sendable {
         // A member needs only one address. The others may be on networks that it does not have.
         let hasOther = reply.tcp.contains { Self.failure($0, expecting: id) == nil }
         let isFault = index == 0 && !(hasOther && Sockets.isLocal(address.host))
+        let routeAdvice =
+          hasOther
+          ? "ignore this if \(name) is not on that network"
+          : "if others have no route to \(address.host), set 'advertise'"
         findings.append(
           Finding(
             isFault ? .bad : .advice,
             "\(name) cannot reach this node at its advertised address \(address): \(reason)",
             remedy: outcome.remedy ?? Self.foreignAddressRemedy(address.host)
               ?? "allow incoming TCP to port \(address.port) in this node's firewall and on the "
-              + "network; if others have no route to \(address.host), set 'advertise'"))
+              + "network; \(routeAdvice)"))
       }
       guard let gossip = request.udp else { continue }
       findings.append(

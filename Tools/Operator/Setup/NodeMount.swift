@@ -125,8 +125,8 @@ struct NodeMount {
     }
     guard let present, present.connections < connections else { return nil }
     return "Warning: nconnect=\(connections) is not in effect, because Linux keeps the value of a "
-      + "server's first mount. Set it for all that 'p2pnfs mounts' lists, unmount them all, and "
-      + "mount them again."
+      + "server's first mount. Set it for every mount that 'p2pnfs mounts' lists, unmount them "
+      + "all, and mount them again."
   }
 
   private func mount(isNewPeer: Bool) async throws {

@@ -154,7 +154,8 @@ struct Config: ParsableCommand {
   /// `p2pnfs config defaults`
   struct Defaults: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Print the defaults that depend on this machine's size, as YAML.")
+      abstract: "Print the defaults that depend on this machine's size, as YAML.",
+      discussion: "nconnect is a mount option, and cache.memory_bytes is a key of peer.yml.")
 
     func run() {
       print("nconnect: \(NodeSize.local.connections)")

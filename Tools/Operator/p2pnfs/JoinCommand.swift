@@ -74,8 +74,8 @@ struct JoinCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The address at which other nodes reach this one. (default: the one from which it reaches "
-        + "the server)", valueName: "ADDRESS"))
+      "The address at which other nodes reach this one. For several, edit 'advertise' in peer.yml. "
+        + "(default: the one from which it reaches the server)", valueName: "ADDRESS"))
   var advertise: String?
 
   @Option(
