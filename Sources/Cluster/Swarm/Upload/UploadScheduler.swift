@@ -327,18 +327,22 @@ public struct UploadScheduler: Sendable {
   {
     let extra = Int(
       min(Double(extraLimit), speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
-    let competing = active.values.filter { $0.competes(with: export) }
-    let started = competing.lazy.map { $0.upload }
-    let moving = competing.filter { isProgressing($0, now) }.lazy.map { $0.upload }
+    // This runs several times for each block, and a large MDS has hundreds in progress.
+    var started = (members: [MemberID](), far: 0)
+    var moving = (all: 0, far: 0)
+    started.members.reserveCapacity(active.count)
+    for (_, one) in active where one.competes(with: export) {
+      started.members.append(one.upload.member)
+      if one.upload.isFar { started.far += 1 }
+      guard isProgressing(one, now) else { continue }
+      moving.all += 1
+      if one.upload.isFar { moving.far += 1 }
+    }
     let limit = Self.stalledFactor * settings.slots + 2 * extra
-    guard moving.count < settings.slots + extra, started.count < limit else { return nil }
-    let yields =
-      !settings.disabled.contains(.ownRackFirst)
-      && moving.contains { !$0.isFar }
+    guard moving.all < settings.slots + extra, started.members.count < limit else { return nil }
+    let yields = !settings.disabled.contains(.ownRackFirst) && moving.all > moving.far
     // If the link between racks fails, all its uploads stall. Some slots remain for this rack.
-    let hasFarSlot =
-      moving.count(where: \.isFar) < settings.slotsFar + extra
-      && started.count(where: \.isFar) < limit - settings.slots
+    let hasFarSlot = moving.far < settings.slotsFar + extra && started.far < limit - settings.slots
     var best: (flow: Flow, order: (Int, ExchangeToken))?
     for (flow, queue) in queues where flow.export == export {
       guard let first = queue.uploads.first,
@@ -347,7 +351,7 @@ public struct UploadScheduler: Sendable {
       let order = (queue.turn, first.token)
       let slots = min(settings.slotsPerMember, first.isFar ? settings.slotsFar : .max) + extra
       if best.map({ order < $0.order }) ?? true,
-        started.count(where: { $0.member == flow.member }) < slots
+        started.members.count(where: { $0 == flow.member }) < slots
       {
         best = (flow, order)
       }
