@@ -80,6 +80,15 @@ public struct WriteQueue: Sendable {
     order.lazy.compactMap { key in blocks[key].map { (key, $0) } }
   }
 
+  /// Moves those of the next `count` blocks forward that are of the same kind as the first, so that
+  /// they can be written together. The order within each kind stays the same.
+  public mutating func gather(among count: Int, by kind: (BlockKey) -> some Equatable) {
+    let keys = order.prefix(count).map { (key: $0, kind: kind($0)) }
+    guard let first = keys.first?.kind else { return }
+    let sorted = keys.filter { $0.kind == first } + keys.filter { $0.kind != first }
+    order.replaceSubrange(..<keys.count, with: sorted.map(\.key))
+  }
+
   /// Returns the oldest queued block and marks it as in flight until ``finish()``. Several blocks
   /// can be in flight together.
   public mutating func take() -> (key: BlockKey, block: StoredBlock)? {

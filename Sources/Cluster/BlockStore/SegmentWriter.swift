@@ -177,6 +177,9 @@ final class SegmentWriter: Sendable {
       guard remainingCount > 0 else { return false }
       let next = state.withLock { state in
         if state.writingSince != nil { state.writingSince = .now }
+        // Home blocks have their own segment, and alternate with others when many files are read.
+        let index = state.index
+        state.queue.gather(among: min(remainingCount, Self.runLimit + 1), by: index.isHome)
         return state.queue.take()
       }
       guard let (key, block) = next else { return false }

@@ -19,6 +19,14 @@ import Testing
     #expect(queue.offer(block, for: key(5)) == true)
   }
 
+  @Test("gathering keeps the oldest block first, and the order within each kind")
+  func gathering() {
+    var queue = WriteQueue(limitBytes: 1 << 20)
+    _ = (0..<7).map { queue.offer(block, for: key($0)) }
+    queue.gather(among: 5) { $0.index % 2 }
+    #expect(queue.waiting.map(\.key.index) == [0, 2, 4, 1, 3, 5, 6])
+  }
+
   @Test("a block is readable while queued or in flight, and is taken only once")
   func order() {
     var queue = WriteQueue(limitBytes: 1 << 20)
