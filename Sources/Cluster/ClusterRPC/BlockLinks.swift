@@ -58,8 +58,8 @@ public final class BlockLinks: Sendable {
   /// Maximum number of failing members that one call of `retryFailing` connects to.
   static let retryLimit = 8
   static let connectTimeout = TimeAmount.milliseconds(1500)
-  /// The same if the member has another address to try. It must end before a reader gives up on the
-  /// member and turns to the MDS.
+  /// The connect timeout if the member has another address. It must end before a reader gives up on
+  /// the member and turns to the MDS.
   static let alternativeTimeout = TimeAmount.milliseconds(300)
   /// How long a connection must receive nothing to be considered dead, because the member is
   /// unresponsive or this host's address changed.

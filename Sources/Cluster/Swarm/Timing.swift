@@ -14,8 +14,8 @@ enum Timing {
   /// How long a reader waits for a parent that claims to be waiting itself. This is the delay that
   /// a dishonest parent can cause. It must exceed the time that a block takes through a chain.
   static let waitLimit = Duration.seconds(15)
-  /// The same for a parent that delivers other blocks meanwhile. If a reader left a long queue that
-  /// is moving, the MDS would send its blocks twice.
+  /// The longest wait for a parent that is still delivering other blocks. If a reader left a long
+  /// queue that is moving, the MDS would send its blocks twice.
   static let queueLimit = Duration.seconds(35)
   /// How long a peer is skipped after a timeout or a lost connection. A shorter value retries a
   /// dead peer more often; a longer one leaves a recovered peer's bandwidth unused.

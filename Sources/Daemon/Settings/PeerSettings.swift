@@ -13,7 +13,7 @@ public struct PeerSettings: Hashable, Sendable {
     public var bytes: Int
     /// The block size: a power of two from 64 KiB to 1 MiB, 256 KiB by default.
     public var blockBytes: Int
-    /// The block sizes that follow from it.
+    /// The block sizes derived from `blockBytes`.
     public var geometry: BlockGeometry { BlockGeometry(baseBytes: blockBytes) }
     /// The size of the memory cache of decompressed blocks in bytes.
     public var memoryBytes: Int

@@ -9,7 +9,7 @@ final class PreparedBlocks: Sendable {
     var ready = RecentBlocks(
       limitBytes: OriginBudget.machine.cacheBytes, limitCount: RecentBlocks.daemonLimitCount)
     var pending: [BlockKey: DispatchGroup] = [:]
-    /// The uploads that wait for a pending block without a thread. Each has an upload slot.
+    /// Uploads that wait for a block. Each holds an upload slot but no thread.
     var deferred: [BlockKey: [@Sendable () -> Void]] = [:]
   }
 

@@ -27,7 +27,7 @@ struct ReadSample: Sendable {
     /// The time for which it was ready to run, but other threads or a CPU limit prevented that.
     var queued = 0.0
 
-    /// A thread that is the limit still pauses when the client has no READ in flight.
+    /// The threshold is below 100%, because even a saturated thread idles between READs.
     var isBusy: Bool { running + queued >= 0.75 }
   }
 
