@@ -10,8 +10,8 @@ enum ReadLimit: String, Sendable {
         + "than this, check the server's storage and the load and egress limits of the sources"
     case .cacheDisk: "move cache.path to a faster disk, or raise cache.memory_bytes"
     case .cpu:
-      "give that daemon more processors: check the jobs on its node, its CPU request, weight and "
-        + "limit, and a peer's limits.threads"
+      "give the peer, or the MDS if it is named, more processors: check the jobs on its node, its "
+        + "CPU request, weight and limit, and a peer's limits.threads"
     case .connection:
       "raise the mount option nconnect (at most 16); it takes effect after all of the client's "
         + "mounts of this cluster have been unmounted"
