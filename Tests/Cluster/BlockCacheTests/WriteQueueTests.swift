@@ -22,7 +22,7 @@ import Testing
   @Test("gathering keeps the oldest block first, and the order within each kind")
   func gathering() {
     var queue = WriteQueue(limitBytes: 1 << 20)
-    _ = (0..<7).map { queue.offer(block, for: key($0)) }
+    _ = (0..<7).map { queue.offer(block, for: key(1, $0)) }
     queue.gather(among: 5) { $0.index % 2 }
     #expect(queue.waiting.map(\.key.index) == [0, 2, 4, 1, 3, 5, 6])
   }
