@@ -278,9 +278,18 @@ import Testing
       let windows = #"table_entries{table="mount_unavailable_files"}"#
       try cluster.put([1], at: "rw/file")
       try #require(truncate(cluster.directory.path + "/rw/file", 64 << 20) == 0)
-      var file = try client.open("rw/file")
+      let directory = try client.lookup("rw")
+      var file = (handle: try client.lookup("rw/file"), stateid: Stateid4.anonymous)
+      // An OPEN that declines a delegation would count as O_DIRECT.
+      var open = client.opening("file")
+      open.shareAccess = OPEN4.SHARE_ACCESS_READ
       try cluster.wait(for: "a window") {
-        file = try client.open("rw/file")
+        file.stateid = try client.walk([], from: directory) {
+          $0.append(OPEN.self, open)
+          $0.append(GETFH.self, Void4())
+        } read: { results throws(CompoundError) in
+          try results.next(OPEN.self).stateid
+        }
         return try peer.metric(windows) == 1
       }
       try cluster.mds.stop()
