@@ -22,16 +22,16 @@ import Testing
     #expect(window.bytes(at: 5e9) >> 20 == 128)
   }
 
-  @Test("the window holds 64 large blocks while they are being fetched")
+  @Test("large blocks are noted while they are being fetched, but do not enlarge the window")
   func largeBlocks() {
     var window = FetchWindow()
     window.record(latency: .milliseconds(1), now: .zero)
     window.record(blockBytes: 1 << 20, now: .zero)
-    let mebibytes = [1, 4].map { (second: Int) -> Int in
+    for (second, scale) in [(1, 4), (4, 1)] {
       window.record(blockBytes: 4096, now: .seconds(second))
-      return window.bytes(at: 1e8) >> 20
+      #expect(window.blockScale == scale)
+      #expect(window.bytes(at: 1e8) == 16 << 20)
     }
-    #expect(mebibytes == [64, 16])
   }
 
   @Test("queueing does not enlarge the window, but a lasting rise in latency does")
