@@ -34,6 +34,14 @@ import Testing
     }
   }
 
+  @Test("the wait of large blocks in a slow chain does not enlarge the window")
+  func slowChain() {
+    var window = FetchWindow()
+    window.record(latency: .seconds(1), now: .zero)
+    window.record(blockBytes: 1 << 20, now: .zero)
+    #expect(window.bytes(at: 12.5e6) == 16 << 20)
+  }
+
   @Test("queueing does not enlarge the window, but a lasting rise in latency does")
   func latency() {
     var window = FetchWindow()

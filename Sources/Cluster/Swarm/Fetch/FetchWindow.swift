@@ -38,8 +38,9 @@ struct FetchWindow: Sendable {
   func bytes(at bytesPerSecond: Double) -> Int {
     guard let latency else { return Int(Self.limits.lowerBound) }
     // A chunk takes two round trips, LOCATE and FETCH. The bandwidth-delay product is then doubled
-    // so that the rate can grow.
-    let delay = min(latency.current, latency.last) * 4
+    // so that the rate can grow. A long latency of large blocks is their wait in a chain, which a
+    // larger window would only prolong.
+    let delay = min(min(latency.current, latency.last) * 4, Timing.recentRate / blockScale)
     let lead = min(bytesPerSecond * ReadAhead.leadTime.inSeconds, Self.leadLimitBytes)
     let product = max(bytesPerSecond * delay.inSeconds, lead)
     // On a slow link, a longer window would commit other members to this one for too long.
