@@ -11,20 +11,20 @@ topology:
   latency: {rack: 25us, zone: 50us}
   cpu:
     cores: 64
-    send_per_gib: 800ms
-    receive_per_gib: 3s
+    send_per_gib: 750ms
+    receive_per_gib: 2550ms
     per_message: 20us
     serial_per_gib:
-      client_loop: 60ms
-      download_loop: 150ms
-      disk_writer: 55ms
-      upload_loop: 50ms
-      exchange_lock: 40ms
-      control_loop: 35ms
+      client_loop: 55ms
+      download_loop: 80ms
+      disk_writer: 45ms
+      upload_loop: 25ms
+      exchange_lock: 25ms
+      control_loop: 25ms
 # The MDS also reads, hashes and signs what it sends.
 mds:
   rack: own
-  cpu: {send_per_gib: 3700ms, serial_per_gib: {upload_loop: 70ms}}
+  cpu: {send_per_gib: 2850ms, serial_per_gib: {upload_loop: 105ms}}
 # Larger pieces need fewer events, and still take little time on these links.
 network: {piece: 128KiB, window: 2MiB}
 files:
