@@ -73,9 +73,7 @@ public struct StoredBlock: Hashable, Sendable {
   public func decompressed() throws(BlockError) -> ByteBuffer {
     try checkLengths()
     if encoding == .plain { return bytes }
-    // With room for a header, the pool can reuse the buffer for a large block that arrives plain.
-    let headerBytes = uncompressedBytes == BlockLimits.uncompressedBytes ? 4096 : 0
-    var plain = BufferPool.buffer(capacity: uncompressedBytes + headerBytes)
+    var plain = BufferPool.buffer(capacity: uncompressedBytes)
     try decompress(into: &plain)
     return plain
   }
