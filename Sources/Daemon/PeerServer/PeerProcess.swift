@@ -223,8 +223,7 @@ struct PeerProcess {
           metadata: ["port": "\(MountPort.fallbackNumber)"])
         return fallback
       }
-      guard mustStart(server), settings.hasDefaultListen || settings.listen.port != MountPort.number
-      else { throw error }
+      guard mustStart(server) else { throw error }
       let free = try await listen(server, port: 0)
       let detail = "using TCP port \(free.listener.localAddress?.port ?? 0)"
       problems.report(
@@ -252,6 +251,8 @@ struct PeerProcess {
         let address = try SocketAddress.makeAddressResolvingHost(host, port: port)
         isWildcard = address.hostAddress?.isUnspecified == true
         socket = try await keeper.socket(boundTo: address)
+      } else if port == 0, endpoint.address?.host.isMountAddress == true {
+        socket = try MountSocket.spare(on: host)
       }
       // A wildcard also gets the mounts of another cluster while its peer is away. They keep trying
       // if the connection is closed, whereas a reply would make their filehandles stale.
@@ -281,7 +282,7 @@ struct PeerProcess {
       mounts: server.mounts, keeper: keeper, problems: problems,
       listenHost: settings.listen.host, mayServe: settings.serve && !isMapped,
       isDrained: { [.draining, .off].contains(reporter.status.service.reported) },
-      listen: { try await listen(server, host: $0, port: MountPort.number) })
+      listen: { try await listen(server, host: $0, port: $1) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask(executorPreference: control) { [ready, group] in
         await mountPort.run(

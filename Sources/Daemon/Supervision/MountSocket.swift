@@ -43,6 +43,25 @@ package enum MountSocket {
     return try make(at: address, isShared: true)
   }
 
+  /// Returns a socket that listens on any free port of a mount address, for `direct(to:)`.
+  package static func spare(on host: String) throws -> Int32 {
+    try make(at: SocketAddress(ipAddress: host, port: 0))
+  }
+
+  /// Asks Configs/mounts/spare-port.rules to lead port 2049 of a mount address to this port, for
+  /// ten minutes. Port 2049 itself ends that, and must precede a change to another spare port.
+  /// - Returns: whether the packet filter has taken the request, which it does by dropping it.
+  @discardableResult
+  package static func direct(to address: SocketAddress) -> Bool {
+    let sender = socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    defer { close(sender) }
+    var hops: Int32 = 1
+    setsockopt(sender, Int32(IPPROTO_IP), IP_TTL, &hops, 4)
+    return address.withSockAddr {
+      sendto(sender, nil, 0, Int32(MSG_DONTWAIT), $0, socklen_t($1)) < 0 && errno == EPERM
+    }
+  }
+
   /// Listens on a mount address, unless a second peer of the same cluster does. SO_REUSEPORT would
   /// allow that, and any user could take a port or a name that served as a lock.
   private static func listeningAlone(at address: SocketAddress) throws -> Int32 {

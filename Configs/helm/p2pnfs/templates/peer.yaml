@@ -97,7 +97,7 @@ spec:
         - name: protect-mount-port
           {{- include "p2pnfs.container" (list . 0 "NET_ADMIN") | nindent 10 }}
           # If the kernel lacks nftables, the peer runs anyway and reports mount_port_unprotected.
-          command: [sh, -c, "/usr/sbin/nft -f /run/scripts/mount-port.nft || true"]
+          command: [sh, -c, "/usr/sbin/nft -f /run/scripts/mount-port.nft && /usr/sbin/nft -f /run/scripts/spare-port.nft || true"]
           resources: {{ toJson .Values.scriptResources }}
           volumeMounts:
             - {name: scripts, mountPath: /run/scripts, readOnly: true}

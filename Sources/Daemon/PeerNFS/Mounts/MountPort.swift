@@ -1,3 +1,4 @@
+import ClusterNode
 import Glibc
 import NFSv4
 import NIOCore
@@ -40,7 +41,7 @@ package final class MountPort: Sendable {
   package static let fallbackNumber = 2050
   private static let subject = "port \(number)"
 
-  /// A listener, with its socket descriptor if it listens on port 2049.
+  /// A listener, with its socket descriptor if mounts connect to it.
   package typealias Listening = (listener: RPCListener, socket: Int32?)
 
   private let mounts: MountServer
@@ -49,17 +50,19 @@ package final class MountPort: Sendable {
   private let listenHost: String
   private let mayServe: Bool
   private let isDrained: @Sendable () -> Bool
-  private let listen: @Sendable (_ host: String) async throws -> Listening
+  private let listen: @Sendable (_ host: String, _ port: Int) async throws -> Listening
   /// Whether the peer has port 2049 of the `listen` address, and of the mount address.
   private let ports = Mutex((node: false, loopback: false))
+  /// Where the peer listens because another program had port 2049 of the mount address.
+  private let spare = Mutex<SocketAddress?>(nil)
 
   /// - Parameters:
   ///   - mayServe: whether clients may be referred to this peer.
-  ///   - listen: starts a listener on port 2049.
+  ///   - listen: starts a listener.
   package init(
     mounts: MountServer, keeper: SocketKeeper, problems: ProblemTracker, listenHost: String,
     mayServe: Bool, isDrained: @escaping @Sendable () -> Bool,
-    listen: @escaping @Sendable (_ host: String) async throws -> Listening
+    listen: @escaping @Sendable (_ host: String, _ port: Int) async throws -> Listening
   ) {
     self.mounts = mounts
     self.keeper = keeper
@@ -99,12 +102,12 @@ package final class MountPort: Sendable {
         node = await bindNode()
         hasTriedNode = true
       }
-      guard let address, address.isMountAddress, address != loopback?.address,
+      guard let address, address.isMountAddress, address != loopback?.address || !renewSpare(),
         MonotonicClock.now() >= retryAt
       else { return }
       retryAt = MonotonicClock.now() + .seconds(10)
       let previous = loopback
-      loopback = (try await listen(address.map(String.init).joined(separator: ".")), address)
+      loopback = (try await bindLoopback(address), address)
       retryAt = .zero
       problems.resolve(.mountPortUnavailable, subject: Self.subject)
       await previous?.listening.listener.close()
@@ -150,6 +153,7 @@ package final class MountPort: Sendable {
 
   /// Follows a drain and the node's mounts. Call it about once a second.
   package func tick() {
+    _ = renewSpare()
     announce()
     if mounts.hasMounts, !Self.isProtected {
       problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
@@ -168,10 +172,38 @@ package final class MountPort: Sendable {
     }
   }
 
+  /// Any user can take port 2049 while the peer is stopped. Waiting mounts then get a spare port.
+  private func bindLoopback(_ address: HostAddress) async throws -> Listening {
+    let host = address.map(String.init).joined(separator: ".")
+    let usual = try SocketAddress(ipAddress: host, port: Self.number)
+    do {
+      let listening = try await listen(host, Self.number)
+      spare.withLock { $0 = nil }
+      MountSocket.direct(to: usual)
+      problems.resolve(.portTaken, subject: Self.subject)
+      return listening
+    } catch let error as PeerListenError where error.isPortInUse && mounts.mayBeInUse {
+      let listening = try await listen(host, 0)
+      MountSocket.direct(to: usual)
+      guard let bound = listening.listener.localAddress, MountSocket.direct(to: bound) else {
+        await listening.listener.close()
+        throw error
+      }
+      spare.withLock { $0 = bound }
+      let detail = "this host's mounts use TCP port \(bound.port ?? 0)"
+      problems.report(
+        Problem(.portTaken, subject: Self.subject, detail: detail), for: .seconds(Int32.max))
+      return listening
+    }
+  }
+
+  /// - Returns: false if the peer uses a spare port, and the rules that lead there are gone.
+  private func renewSpare() -> Bool { spare.withLock { $0 }.map(MountSocket.direct) ?? true }
+
   private func bindNode() async -> Listening? {
     let subject = "\(Self.subject) of 'listen'"
     do {
-      let listening = try await listen(listenHost)
+      let listening = try await listen(listenHost, Self.number)
       problems.resolve(.mountPortUnavailable, subject: subject)
       return listening
     } catch {
@@ -189,13 +221,7 @@ package final class MountPort: Sendable {
 
   /// Whether the packet filter has the rules of Configs/mounts/mount-port.nft. Listing them needs
   /// privileges, so one of them forbids a datagram that nothing else sends.
-  private static var isProtected: Bool {
-    let probe = socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    defer { close(probe) }
-    return MountSocket.unusedAddress.withSockAddr {
-      sendto(probe, nil, 0, Int32(MSG_DONTWAIT), $0, socklen_t($1)) < 0 && errno == EPERM
-    }
-  }
+  private static var isProtected: Bool { MountSocket.direct(to: MountSocket.unusedAddress) }
 }
 
 /// An error that prevents a peer from binding its NFS listen address.
