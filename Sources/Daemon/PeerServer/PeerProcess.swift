@@ -103,7 +103,7 @@ struct PeerProcess {
     links.setAddress(BlockExchange.originLink, (settings.mds[0].host, settings.mds[0].port))
     let exchange = makeExchange(links)
     let gossip = ClusterGossip(
-      view: exchange, links: links, host: settings.gossip.listen.host,
+      view: exchange, links: links, host: await LastAddresses.local(settings.gossip.listen).host,
       port: settings.gossip.listen.port, keys: [], settings: settings.gossip.preset.settings,
       control: control, logger: logger, problems: problems)
     let registration = ClusterRegistration(
@@ -143,8 +143,13 @@ struct PeerProcess {
       gossip: gossip, service: service, events: events, problemTracker: problems,
       credentials: credentials, kerberos: kerberos, live: live, ready: ready,
       monitor: BottleneckMonitor(counters: counters, group: group), adminAddress: adminAddress)
+    var adminSettings = settings.admin
+    adminSettings.listen = await LastAddresses.local(adminSettings.listen)
+    if let metrics = adminSettings.metricsListen {
+      adminSettings.metricsListen = await LastAddresses.local(metrics)
+    }
     let admin = AdminServer(
-      settings: settings.admin, source: status, access: adminAccess, logger: logger,
+      settings: adminSettings, source: status, access: adminAccess, logger: logger,
       onServing: { host, port in
         adminAddress.value = "\(Endpoint(host: host, port: port))"
         problems.resolve(.configurationRejected, subject: "admin")
@@ -243,7 +248,7 @@ struct PeerProcess {
     _ server: DataServer, host: String? = nil, port: Int
   ) async throws -> MountPort.Listening {
     let endpoint = Endpoint(host: host ?? settings.listen.host, port: port)
-    let host = await LastAddresses.usable(endpoint).host
+    let host = await LastAddresses.local(endpoint).host
     do {
       var socket = Int32?.none
       var isWildcard = false
@@ -261,7 +266,6 @@ struct PeerProcess {
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
         problems: problems, security: credentials, kerberos: kerberos, logger: logger,
         servesAddress: { [isWildcard] in !isWildcard || $0?.isMountAddress != true })
-      LastAddresses.record(listener.localAddress, of: endpoint)
       return (listener, socket)
     } catch {
       throw PeerListenError(Endpoint(host: host, port: port), error)

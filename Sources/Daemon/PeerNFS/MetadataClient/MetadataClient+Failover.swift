@@ -123,7 +123,14 @@ extension MetadataClient {
   }
 
   private func contact(_ address: Endpoint) async throws -> LeaderContact {
-    let target = await LastAddresses.usable(address)
+    var failure: (any Error)?
+    for target in await LastAddresses.usable(address) {
+      do { return try await contact(address, at: target) } catch { failure = failure ?? error }
+    }
+    throw failure ?? CancellationError()
+  }
+
+  private func contact(_ address: Endpoint, at target: Endpoint) async throws -> LeaderContact {
     try await configuration.enrollment?.joinIfNeeded(at: target)
     let connection = try await connect(to: target, service: CallbackService(client: self))
     do {
