@@ -391,6 +391,9 @@ struct PeerProcess {
       addresses: settings.mds, owner: identity.owner(verifier: verifier),
       credential: AuthsysParms(machinename: machine, uid: 0, gid: 0).credential,
       security: credentials, problems: problems)
+    configuration.formerAddresses = LastConfiguration.awaitMDS().filter {
+      !settings.mds.contains($0)
+    }
     configuration.onConnected = { [links = cluster.exchange.links] leader, isNew in
       links.setAddress(BlockExchange.originLink, (leader.host, leader.port))
       if isNew { links.drop(BlockExchange.originLink) }

@@ -1,3 +1,4 @@
+import Dispatch
 import Glibc
 public import Settings
 import Support
@@ -33,6 +34,9 @@ public enum LastConfiguration {
     /// The text that this process has last reloaded.
     var reloaded: [UInt8]?
     var problem: Problem?
+    var isReady = false
+    /// Whether this is a peer that has not reached an address in `mds`. It can be ready even so.
+    var awaitsMDS = false
   }
 
   private static let state = Mutex(State())
@@ -105,11 +109,28 @@ public enum LastConfiguration {
     return hasFailover == (last.failover != nil)
   }
 
+  /// Keeps a peer's configuration from being saved until `confirmMDS` is called.
+  /// - Returns: the last `mds` that worked, if mounts wait.
+  package static func awaitMDS() -> [Endpoint] {
+    state.withLock { $0.awaitsMDS = true }
+    guard RuntimeDirectory.hasWaitingMounts, case .peer(let last) = saved else { return [] }
+    return last.mds
+  }
+
+  /// Records that the peer has reached an address in `mds`.
+  package static func confirmMDS() {
+    let isDue = state.withLock { exchange(&$0.awaitsMDS, with: false) && $0.isReady }
+    if isDue { DispatchQueue.global().async { save() } }
+  }
+
   /// Records that the daemon is ready.
   public static func save() {
     RuntimeDirectory.write(nil, to: "failure")
     let text = state.withLock { state -> [UInt8]? in
-      guard directory != nil, state.problem == nil, let text = state.text else { return nil }
+      state.isReady = true
+      guard directory != nil, state.problem == nil, !state.awaitsMDS, let text = state.text else {
+        return nil
+      }
       RuntimeDirectory.write(text, to: startedName, in: directory)
       RuntimeDirectory.write(state.reloaded, to: reloadedName, in: directory)
       return state.reloaded ?? text

@@ -20,6 +20,9 @@ extension MetadataClient {
   private static let retentionLimit = Duration.seconds(10)
   /// How long retained grants must be unused to be dropped before `retentionLimit`.
   private static let retentionIdleLimit = Duration.seconds(1)
+  /// How much later than the configured addresses a former one is tried. Mounts wait meanwhile,
+  /// but a shorter time would reject a correct address that is slow.
+  private static let headStart = Duration.seconds(3)
 
   /// The address of the latest MDS that the peer has reached, or else the first configured one.
   package var address: Endpoint {
@@ -32,16 +35,27 @@ extension MetadataClient {
   /// Connects to the MDS that serves, and ends the session if that is a new leader.
   func connectToLeader() async throws -> LeaderContact {
     var found = state.withLock { $0.successor.take() }
-    if configuration.addresses.count == 1 {
+    let isConfirmed = state.withLock { $0.leader?.address }.map(configuration.addresses.contains)
+    let addresses =
+      configuration.addresses + (isConfirmed == true ? [] : configuration.formerAddresses)
+    if addresses.count == 1 {
       found = try await contact(address)
     } else if found == nil {
-      found = await search(configuration.addresses).run()
+      found = await search(addresses).run()
     }
     guard let leader = found else { throw CancellationError() }
     let previous = address
     let verdict = state.withLock { $0.epoch.admit(leader.trust.epoch) }
     guard verdict != .outdated else { throw reject(leader) }
     state.withLock { $0.leader = leader }
+    if configuration.addresses.contains(leader.address) {
+      LastConfiguration.confirmMDS()
+      configuration.problems?.resolve(.configurationRejected, subject: "mds")
+    } else {
+      let reason = "no MDS of this cluster has replied there; using \(leader.address)"
+      configuration.problems?.report(
+        LastConfiguration.rejection(of: "mds", reason), for: .seconds(Int32.max))
+    }
     let isNew = verdict == .newer || leader.address != previous
     configuration.onConnected(numericAddress(of: leader.connection), isNew)
     guard isNew else { return leader }
@@ -123,6 +137,7 @@ extension MetadataClient {
   }
 
   private func contact(_ address: Endpoint) async throws -> LeaderContact {
+    if !configuration.addresses.contains(address) { try await Task.sleep(for: Self.headStart) }
     var failure: (any Error)?
     for target in await LastAddresses.usable(address) {
       do { return try await contact(address, at: target) } catch { failure = failure ?? error }

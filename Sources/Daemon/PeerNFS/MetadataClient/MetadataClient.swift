@@ -29,6 +29,9 @@ package final class MetadataClient: Sendable {
   package struct Configuration: Sendable {
     /// At least one address. At most one server among them serves at a time.
     var addresses: [Endpoint]
+    /// Other addresses, from the last configuration that worked. They are tried as well until one
+    /// of `addresses` has been reached.
+    package var formerAddresses: [Endpoint] = []
     var owner: ClientOwner4
     /// The credential of all requests.
     var credential: OpaqueAuth
