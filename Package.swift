@@ -73,6 +73,7 @@ let package = Package(
     .library("Sources/Cluster/ClusterNode", ["BlockCache", "ClusterRPC", "Swarm"]),
 
     .target(name: "CMemoryLock", path: "Sources/Daemon/CMemoryLock"),
+    .target(name: "CSocketCloser", path: "Sources/Daemon/CSocketCloser"),
     .target(name: "CResources", path: "Sources/Daemon/CResources"),
     .library("Sources/Daemon/HTTPClient", [.nioCore, .nioHTTP1, .nioPosix, .nioSSL]),
     .library("Sources/Daemon/Etcd", ["HTTPClient"]),
@@ -94,7 +95,8 @@ let package = Package(
     .library("Sources/Daemon/PeerServer", ["PeerNFS"]),
     .library("Sources/Daemon/ClusterControl", ["AdminServer", "Origin"]),
     .library("Sources/Daemon/MetadataServer", ["ClusterControl", "StateStorage"]),
-    .shippedProgram("Sources/Daemon/p2pnfsd", ["MetadataServer", "PeerServer", .arguments]),
+    .shippedProgram(
+      "Sources/Daemon/p2pnfsd", ["CSocketCloser", "MetadataServer", "PeerServer", .arguments]),
 
     .library("Tools/Operator/Terminal", ["Support"]),
     .library("Tools/Operator/Reports", ["AdminAPI", "Terminal"]),

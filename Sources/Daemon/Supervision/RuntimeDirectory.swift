@@ -16,9 +16,12 @@ package enum RuntimeDirectory {
   package static let path = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) }
 
   /// Whether a previous process has left mounts, which wait until this one serves.
-  package static let hasWaitingMounts =
+  package static let hasWaitingMounts = hasMounts
+
+  static var hasMounts: Bool {
     path.flatMap { try? FileManager.default.contentsOfDirectory(atPath: $0) }?
-    .contains { $0.hasPrefix("mounts-") } ?? false
+      .contains { $0.hasPrefix("mounts-") } ?? false
+  }
 
   package static func read(_ name: String, in path: String? = path) -> [UInt8]? {
     path.flatMap { try? WholeFile.read($0 + "/" + name) }

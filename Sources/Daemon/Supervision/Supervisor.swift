@@ -85,14 +85,19 @@ public struct Supervisor {
     defer { child.heartbeat.close() }
     var firstEvents: [SupervisorState.Event]? = inherited.child == nil ? nil : [.adopted]
     var clock: ProgressClock?
+    var abandoned: [pid_t] = []
     while true {
       onCheck()
+      abandoned.removeAll { waitpid($0, nil, WNOHANG) != 0 }
       for var event in firstEvents.take() ?? wait(for: child, signals, sockets) {
         // The mounts of a peer cannot wait for its disk. An MDS must end before another one serves.
-        if event == .check, restartStatus == nil, supervision.isStopping || supervision.isReplacing,
-          child.isStuckInExit
+        if event == .check, restartStatus == nil, child.isStuckInExit,
+          case let isExpected = supervision.isStopping || supervision.isReplacing,
+          isExpected || RuntimeDirectory.hasMounts
         {
-          event = .ended(.code(0))
+          event = .ended(isExpected ? .code(0) : .signal(SIGKILL))
+          abandoned.append(child.pid)
+          child.isAbandoned = true
         }
         // Only progress between two consecutive checks counts.
         clock = event == .check ? clock ?? ProgressClock(process: child.pid) : nil
@@ -173,10 +178,12 @@ public struct Supervisor {
   private struct Child {
     let pid: pid_t
     let heartbeat: PipeEnd
+    /// Whether its end has been handled before it could be reaped.
+    var isAbandoned = false
 
-    /// Whether it has shut down and exited, but cannot be reaped because a thread waits for a disk.
+    /// Whether it has exited or died, but cannot be reaped because a thread waits for a disk.
     var isStuckInExit: Bool {
-      guard heartbeat.descriptor < 0 else { return false }
+      guard !isAbandoned else { return false }
       let status = (try? String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)) ?? ""
       let lines = status.split(separator: "\n")
       return lines.contains("State:\tZ (zombie)") && !lines.contains("Threads:\t1")
@@ -275,7 +282,9 @@ public struct Supervisor {
     }
     for signal in signals.take() where signal != SIGCHLD { events.append(.signal(signal)) }
     var status: Int32 = 0
-    if waitpid(child.pid, &status, WNOHANG) == child.pid {
+    // In a container, this process inherits the socket closer of a child that has died.
+    while case let pid = waitpid(getpid() == 1 ? -1 : child.pid, &status, WNOHANG), pid > 0 {
+      guard pid == child.pid, !child.isAbandoned else { continue }
       let signal = status & 0x7f
       events.append(.ended(signal == 0 ? .code((status >> 8) & 0xff) : .signal(signal)))
     }

@@ -2,6 +2,7 @@ import AdminServer
 import ArgumentParser
 import CLinux
 import CMemoryLock
+import CSocketCloser
 import CStaticRuntime
 import Dispatch
 import Glibc
@@ -156,6 +157,13 @@ struct P2pnfsd: AsyncParsableCommand {
         bytes: BlockMemory.Budget(configuredBytes: peer.cache.memoryBytes).poolBytes)
     }
     let logger = Self.logger(settings)
+    if settings.role == .peer, !noWatchdog, RuntimeDirectory.path != nil,
+      case let error = csocket_closer_start(), error != 0
+    {
+      logger.warning(
+        "cannot start a process, so a crash on a hung disk would block mounts; raise TasksMax=",
+        metadata: ["errno": "\(error)"])
+    }
     let live = LiveSettings(settings)
     let problems = ProblemTracker(logger: logger)
     let reload = Reload(

@@ -74,8 +74,8 @@ import Testing
       "NodeIdentity", "PeerCache", "RPC", "Settings", "Supervision", "VFS",
     ],
     "p2pnfsd": [
-      "AdminServer", "CMemoryLock", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerCache",
-      "PeerServer",
+      "AdminServer", "CMemoryLock", "CSocketCloser", "CStaticRuntime", "MetadataServer",
+      "NodeIdentity", "PeerCache", "PeerServer",
       "Settings", "StateStorage", "Supervision",
     ],
   ]
