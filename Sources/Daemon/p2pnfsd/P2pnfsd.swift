@@ -37,7 +37,9 @@ struct P2pnfsd: AsyncParsableCommand {
       the line ends with `missing=STEP`.
 
       A peer runs as a child process under a watchdog. If the peer hangs, the watchdog kills and \
-      restarts it, so that its clients fail over instead of waiting.
+      restarts it, so that its clients fail over instead of waiting. Mounts are referred to a \
+      peer only if $RUNTIME_DIRECTORY names a directory of its own, such as /run/p2pnfs, in which \
+      their state outlasts a restart.
 
       An MDS with a failover section also runs as a child process. It prints `ready role=standby \
       admin=HOST:PORT`, and the usual line when it is elected. When its leadership ends, the child \
@@ -75,6 +77,7 @@ struct P2pnfsd: AsyncParsableCommand {
 
   func run() async throws {
     let isSupervised = Heartbeat.inherited != nil
+    if !check, let path = RuntimeDirectory.path { mkdir(path, 0o700) }
     if isSupervised { Self.restoreProcessName() }
     let watch = autoReload ? ConfigurationWatch(file: config) : nil
     let settings: NodeSettings
@@ -218,7 +221,7 @@ struct P2pnfsd: AsyncParsableCommand {
       case .peer(let settings):
         PeerRole(
           settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
-          problems: problems, logger: logger,
+          problems: problems, allowsMounts: RuntimeDirectory.allowsMounts, logger: logger,
           onListening: {
             started.yield(true)
             ServiceManager.waitForRegistration()

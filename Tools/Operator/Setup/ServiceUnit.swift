@@ -64,7 +64,8 @@ enum ServiceUnit: String {
     guard isAvailable else {
       LocalHost.report(
         "systemd is not running or has no \(name).service. Start the daemon with:\n"
-          + "  p2pnfsd --config \(configurationFile)")
+          + (self == .peer ? "  RUNTIME_DIRECTORY=\(PeerSetup.runtimeDirectory) " : "  ")
+          + "p2pnfsd --config \(configurationFile)")
       return false
     }
     guard starts else {
