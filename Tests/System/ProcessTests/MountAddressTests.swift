@@ -192,6 +192,165 @@ extension ProcessTests {
       }
     }
 
+    /// A client that threads use one after another.
+    private struct Mount: @unchecked Sendable { let raw: RawClient }
+
+    /// Starts a cluster whose peer has a runtime directory and a mount.
+    private static func startMounted(_ prepare: (Cluster) async throws -> Void = { _ in })
+      async throws -> (Cluster, address: String, client: Mount)
+    {
+      let (cluster, _) = try await Cluster.startMDS { $0.serveMetadata() }
+      mkdir(cluster.directory + "/run", 0o700)
+      cluster.peer.prefix = ["env", "RUNTIME_DIRECTORY=\(cluster.directory)/run"]
+      try await prepare(cluster)
+      try await cluster.peer.start()
+      let address = try await mountAddress(of: cluster.mdsNode, cluster)
+      let client = try await cluster.peerNode.inside {
+        Mount(raw: try RawClient(to: address, owner: owner))
+      }
+      return (cluster, address, client)
+    }
+
+    /// Uses a mount's session on a new connection.
+    @discardableResult
+    private static func resume(_ old: Mount, at address: String, _ cluster: Cluster)
+      async throws -> Mount
+    {
+      try await cluster.peerNode.inside {
+        let client = RawClient(try RawConnection(to: address), sharing: old.raw)
+        _ = try client.lookup("small", in: client.lookup("env"))
+        return Mount(raw: client)
+      }
+    }
+
+    @Test("a peer without a runtime directory gets no mounts, and says so")
+    func noRuntimeDirectory() async throws {
+      let (cluster, _) = try await Cluster.startMDS { $0.serveMetadata() }
+      cluster.peer.prefix = ["env", "-u", "P2PNFSD_MOUNTS_IN_CACHE"]
+      let peer = try await cluster.peer.start()
+      try #require(try await Self.referral(from: cluster.mdsNode, cluster) == [])
+      try await eventually("the peer lists the problem") {
+        try await Self.problems(of: peer).contains("runtime_directory_missing")
+      }
+    }
+
+    @Test("a mount keeps its lock if the cache is erased while the peer is stopped")
+    func erasedCache() async throws {
+      let (cluster, address, first) = try await Self.startMounted()
+      let lock = try await cluster.peerNode.inside {
+        try first.raw.lock(first.raw.open("env/small"), .READ_LT)
+      }
+      try await cluster.peer.stop()
+      try FileManager.default.removeItem(atPath: cluster.cachePath)
+      try await cluster.peer.start()
+      let client = try await Self.resume(first, at: address, cluster)
+      let status = try await cluster.peerNode.inside {
+        try client.raw.compound { $0.append(FREE_STATEID.self, .init(stateid: lock)) }.status
+      }
+      #expect(status == .NFS4ERR_LOCKS_HELD)
+    }
+
+    @Test("a wrong 'mds' neither blocks mounts nor becomes the fallback, even of a drained peer")
+    func wrongMDS() async throws {
+      let (cluster, address, client) = try await Self.startMounted()
+      let saved = {
+        try String(contentsOfFile: cluster.directory + "/run/peer.yml", encoding: .utf8)
+      }
+      let good = try saved()
+      try await cluster.peer.command("drain", "--persistent")
+      let peer = try await cluster.peer.start { $0.mds = [cluster.stranger.address] }
+      #expect(try saved() == good)
+      try await eventually("the peer uses the former address") {
+        try await Self.problems(of: peer).contains("configuration_rejected")
+      }
+      // A drained peer is ready before it listens on the mount address.
+      try await eventually("the mount continues") {
+        (try? await Self.resume(client, at: address, cluster)) != nil
+      }
+      #expect(try saved() == good)
+      try await cluster.peer.start { $0.mds = [cluster.mdsNode.address] }
+      try await eventually("a configuration that works is saved") { try saved() != good }
+    }
+
+    /// Resolves ADDRESS.test. If HANG is set, only the first lookup of the MDS's name returns.
+    private static let nameService = """
+      #define _GNU_SOURCE
+      #include <dlfcn.h>
+      #include <stdlib.h>
+      #include <string.h>
+      #include <unistd.h>
+      int getaddrinfo(const char *name, void *port, void *hints, void *found) {
+        static _Atomic int count;
+        const char *end = name ? strstr(name, ".test") : 0;
+        if (end && getenv("HANG") && (*name == '0' || count++)) for (;;) pause();
+        __typeof__(&getaddrinfo) next = dlsym(RTLD_NEXT, "getaddrinfo");
+        return next(end ? strndupa(name, end - name) : name, port, hints, found);
+      }
+      """
+
+    @Test("a peer restarts although some lookups hang", arguments: ["0.0.0.0", "0.0.0.0.test"])
+    func hangingLookups(gossip: String) async throws {
+      let (cluster, address, client) = try await Self.startMounted { cluster in
+        let library = cluster.directory + "/names"
+        try cluster.write(Self.nameService, to: library + ".c")
+        try await cluster.stranger.run(["gcc", "-shared", "-fPIC", "-o", library, library + ".c"])
+        cluster.peer.prefix += ["LD_PRELOAD=\(library)"]
+        cluster.peer.configuration.mds = [cluster.mdsNode.address + ".test"]
+        cluster.peer.configuration.merge("gossip.listen: \(gossip):7946")
+      }
+      cluster.peer.prefix += ["HANG=1"]
+      let peer = try await cluster.peer.start()
+      #expect(!peer.logTail.contains("Connect timeout"))
+      try await Self.resume(client, at: address, cluster)
+    }
+
+    @Test("a mount continues if its peer dies while the cache disk hangs", .needsOtherUsers)
+    func hungDisk() async throws {
+      let (cluster, address, first) = try await Self.startMounted()
+      try await cluster.peer.stop()
+      let mounts = try await MountNamespace(cluster)
+      let cache = cluster.cachePath
+      try await mounts.shell(
+        "mkfs.ext4 -qF disk 16M; mount -o loop disk \(cache); fsfreeze -f \(cache)")
+      cluster.peer.prefix += mounts.prefix
+      await #expect(throws: Never.self) {
+        let peer = try await cluster.peer.start()
+        let client = try await Self.resume(first, at: address, cluster)
+        let dead = peer.pid
+        kill(dead, SIGKILL)
+        #expect(
+          try await cluster.peerNode.inside { try client.raw.connection.isClosedByOtherSide() })
+        try await Self.resume(client, at: address, cluster)
+        #expect(kill(dead, 0) == 0, "the disk still holds the dead process")
+      }
+      // A cancelled test must not leave a process that cannot be killed.
+      _ = try await Task { try await mounts.shell("fsfreeze -u \(cache)") }.value
+    }
+
+    @Test("a mount continues if a user takes port 2049 while the peer is stopped", .needsOtherUsers)
+    func sparePort() async throws {
+      var (cluster, address, client) = try await Self.startMounted()
+      let rules = URL(filePath: #filePath + "/../../../../Configs/mounts").standardized.path
+      let load = #"sed 's/, "p2pnfs"//' $0/mount-port.nft | nft -f - && nft -f $0/spare-port.rules"#
+      try await cluster.peerNode.run(["sh", "-c", load, rules])
+      try await cluster.peer.stop()
+      let script = """
+        import os, signal, socket
+        os.setuid(1000)
+        held = socket.create_server(('', 2049))
+        print('ready role=user', flush=True)
+        signal.pause()
+        """
+      let user = try await Daemon.start(
+        "user", on: cluster.peerNode, command: ["python3", "-c", script])
+      for isTaken in [true, true, false] {
+        if !isTaken { await user.kill() }
+        let peer = try await cluster.peer.start()
+        client = try await Self.resume(client, at: address, cluster)
+        #expect(try await Self.problems(of: peer).contains("port_taken") == isTaken)
+      }
+    }
+
     @Test("after SIGTERM a peer serves until it is unmounted, and SIGINT does not wait")
     func terminate() async throws {
       let (cluster, _, first) = try await Cluster.start { $0.serveMetadata() }
