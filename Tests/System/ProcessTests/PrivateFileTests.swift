@@ -323,6 +323,21 @@ extension ProcessTests {
           #expect(try await bed.fetch(bed.file(path), from: node) == .refused, "\(path)")
         }
       }
+      try await expectErasure(bed)
+    }
+
+    /// Stricter rules erase private files from a running peer, and from one that was down.
+    private func expectErasure(_ bed: PrivateTestBed) async throws {
+      let names = ["env/secret", "export/secret", "export/secret2"]
+      func cached() throws -> [String] { try names.filter { bed.isOnDisk(try bed.content($0)) } }
+      try await waitUntil("all are cached") { try cached() == names }
+      try await bed.cluster.mds.apply { $0.exports[1].squash = .root }
+      try await waitUntil("root's file is erased") { try !cached().contains(names[0]) }
+      await bed.cluster.peer.kill()
+      #expect(try cached() == Array(names[1...]))
+      try await bed.cluster.mds.apply { $0.exports[0].overrides = ["sec: [krb5]"] }
+      try await bed.cluster.peer.start()
+      try await waitUntil("the files from before Kerberos are erased") { try cached().isEmpty }
     }
   }
 }

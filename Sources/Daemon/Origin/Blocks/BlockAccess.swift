@@ -22,7 +22,7 @@ import VFS
 /// requires Kerberos, only a grant is.
 package final class BlockAccess: Sendable {
   private struct Admission: Hashable {
-    let member: MemberID
+    let holder: MemberID
     let permissionClass: UInt64
   }
 
@@ -58,11 +58,26 @@ package final class BlockAccess: Sendable {
     state.withLock { $0.isWarming = body }
   }
 
+  /// Returns the ID under which a member holds private files of an export; nil if its entry in
+  /// `clients` is not known. The ID depends on which users its host may act as, so the member loses
+  /// all that it has obtained when the export starts to require Kerberos or to squash them.
+  private func holder(_ member: MemberID, at host: HostAddress, in export: UInt32) -> MemberID? {
+    let all = tree.registry.export(id: export)?.definition.options(at: host) ?? []
+    guard let entry = all.first(where: { $0.flavors.contains(.sys) }) ?? all.first else {
+      return nil
+    }
+    var users = ByteBuffer(string: entry.squash.rawValue)
+    users.writeMultipleIntegers(
+      entry.anonymousUID, entry.anonymousGID, UInt8(entry.flavors.contains(.sys) ? 1 : 0))
+    return MemberID(xxh3Hash64(users, seed: member.rawValue))
+  }
+
   /// Handles ADMIT from the user of a relayed connection. May block.
   package func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
     guard let peer = caller.relay,
       let object = try? tree.object(arguments.object, for: caller),
       tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
+      let holder = holder(peer.member, at: peer.address, in: object.exportID),
       let directory = try? tree.object(arguments.directory, for: caller),
       let rights = try? tree.rights(to: object, in: directory, for: caller)
     else { return ADMIT1res(.undecided) }
@@ -77,14 +92,15 @@ package final class BlockAccess: Sendable {
       return result
     }
     guard knowsPrivateExport(peer.member, object.exportID) else { return ADMIT1res(.undecided) }
-    distributed.recordAdmission(of: peer.member, to: id, in: object.exportID)
+    distributed.recordAdmission(of: holder, to: id, in: object.exportID)
     let end = operations.currentTime + ADMIT1args.lifetime * 2
-    state.withLock { $0.admissions[Admission(member: peer.member, permissionClass: id)] = end }
+    state.withLock { $0.admissions[Admission(holder: holder, permissionClass: id)] = end }
     return result
   }
 
-  private func isAdmitted(_ member: MemberID, to id: UInt64) -> Bool {
-    let end = state.withLock { $0.admissions[Admission(member: member, permissionClass: id)] }
+  private func isAdmitted(_ holder: MemberID?, to id: UInt64) -> Bool {
+    guard let holder else { return false }
+    let end = state.withLock { $0.admissions[Admission(holder: holder, permissionClass: id)] }
     return operations.currentTime < end ?? .zero
   }
 
@@ -130,9 +146,12 @@ package final class BlockAccess: Sendable {
       if !distributed.isPublic(wanted.file) { try serveRules.recordDistributed(wanted, of: object) }
       return .everyone
     }
+    guard let holder = holder(member, at: caller.address, in: object.exportID) else {
+      throw .NFS4ERR_ACCESS
+    }
     let listed = distributed.permissionClass(of: wanted)
     let classes = object.requiresKerberos ? [] : try serveRules.classes(of: object)
-    let admitted = classes.map(\.id).filter { isAdmitted(member, to: $0) }
+    let admitted = classes.map(\.id).filter { isAdmitted(holder, to: $0) }
     // A file with hard links can be in several classes. It stays listed under the first.
     if let id = admitted.first(where: { $0 == listed ?? $0 }) {
       if listed == nil {
@@ -140,7 +159,7 @@ package final class BlockAccess: Sendable {
       }
       return .admitted(to: id)
     }
-    if distributed.isHolder(member, of: wanted) { return .member(member) }
+    if distributed.isHolder(holder, of: wanted) { return .member(member) }
     let isGranted = server(member).map { peer in
       operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
     }
@@ -151,7 +170,7 @@ package final class BlockAccess: Sendable {
       guard hasJob else { throw .NFS4ERR_ACCESS }
     }
     guard knowsPrivateExport(member, wanted.file.export) else { throw .NFS4ERR_DELAY }
-    try serveRules.recordDistributed(wanted, of: object, to: .member(member))
+    try serveRules.recordDistributed(wanted, of: object, to: .member(holder))
     return .member(member)
   }
 
@@ -170,7 +189,9 @@ package final class BlockAccess: Sendable {
     }
     let pack = name.kind == .bundle ? try directories.pack(of: name) : nil
     guard let needed = pack?.0.permissionClass ?? current,
-      needed.isPublic || directory.servesPrivateFiles && isAdmitted(member, to: needed.id)
+      needed.isPublic
+        || directory.servesPrivateFiles
+          && isAdmitted(holder(member, at: caller.address, in: file.export), to: needed.id)
     else { throw .refused }
     let stated =
       if let pack { pack.1.permissionClass } else {
@@ -210,12 +231,16 @@ package final class BlockAccess: Sendable {
     else { return PERMIT1reply(.PERMIT1_REFUSED) }
     // A peer that accepts a request may have to fetch the blocks itself.
     func permit(_ id: UInt64) -> PERMIT1res {
-      distributed.wasAdmitted(uploader, to: id) ? .PERMIT1_MEMBER : .PERMIT1_UNDECIDED
+      guard let holder = holder(uploader, at: host, in: arguments.export) else {
+        return .PERMIT1_UNDECIDED
+      }
+      return distributed.wasAdmitted(holder, to: id) ? .PERMIT1_MEMBER : .PERMIT1_UNDECIDED
     }
     guard let wire = arguments.file else {
       let id = arguments.permissionClass
       guard id != 0 else { return PERMIT1reply(.PERMIT1_MEMBER) }
-      guard isAdmitted(arguments.member, to: id) else { return PERMIT1reply(.PERMIT1_REFUSED) }
+      let requester = holder(arguments.member, at: address, in: arguments.export)
+      guard isAdmitted(requester, to: id) else { return PERMIT1reply(.PERMIT1_REFUSED) }
       return PERMIT1reply(permit(id), permissionClass: id)
     }
     guard let file = ExchangedFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
@@ -231,7 +256,7 @@ package final class BlockAccess: Sendable {
       return PERMIT1reply(error == .refused ? .PERMIT1_REFUSED : .PERMIT1_UNDECIDED)
     }
     let local = Caller.server(for: host)
-    if reply.result.isGranted || distributed.wasAdmitted(uploader, to: reply.permissionClass)
+    if reply.result.isGranted || permit(reply.permissionClass).isGranted
       || (try? admit(file, member: uploader, caller: local, isPatient: false)) != nil
     {
       reply.result = .PERMIT1_MEMBER
@@ -247,12 +272,17 @@ package final class BlockAccess: Sendable {
     let distributed = self.distributed
     reply.exports = tree.registry.exportIDs(keptByPeerAt: host)
     reply.withdrawals = distributed.position
-    reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, member) }
+    let keeper = holder(member, at: host, in: arguments.export)
+    reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, keeper) }
     for id in reply.exports {
       let definition = tree.registry.export(id: id)?.definition
       // A stopped peer can hold private files long after `serve.private` was switched off.
       if definition?.servesPrivateFiles != false || distributed.mayIncludePrivateFiles(of: id) {
         reply.privateExports.append(id)
+        // The name service can change the peer's entry, and the peer must then check its files.
+        if reply.rules != 0, let holder = holder(member, at: host, in: id) {
+          reply.rules = max(1, reply.rules &+ holder.rawValue)
+        }
       }
       guard let definition, definition.isPeerAllowed != nil else { continue }
       reply.network = host.unmapped

@@ -106,9 +106,11 @@ public final class DistributedFiles: Sendable {
   }
 
   /// Whether a member may keep the blocks whose `FileID` has this upper half.
-  public func mayKeep(_ id: UInt64, _ member: MemberID) -> Bool {
+  /// - Parameter member: nil for one whose rights are not known now. It keeps what is listed.
+  public func mayKeep(_ id: UInt64, _ member: MemberID?) -> Bool {
     guard isLoaded.load(ordering: .acquiring) else { return true }
     guard let entry = access(to: id) else { return false }
+    guard let member else { return true }
     return entry.privateChange == nil || entry.holders.contains(member)
       || entry.permissionClass.map { wasAdmitted(member, to: $0) } == true
   }

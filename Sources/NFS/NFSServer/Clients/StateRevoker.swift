@@ -46,8 +46,10 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
           let object = try fileSystem.object(file, for: caller)
           if exports?.contains(object.exportID) != false { touched.insert(file) }
           let isAllowed = servePolicy.peersAllowed(for: object)
+          // A delegation entitles a peer to a private file, so it must not outlast the rules.
           isServed =
             servePolicy.mayBeServedByPeers(object)
+            && !(touched.contains(file) && servePolicy.isServedPrivately(object))
             && servers.allSatisfy { isAllowed?(addresses[$0] ?? .unknown) != false }
         } catch {
           refused.append((file, reader))
