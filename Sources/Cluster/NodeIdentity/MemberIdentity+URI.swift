@@ -13,6 +13,14 @@ extension MemberIdentity {
     return MemberID(rawValue: bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) })
   }
 
+  /// The prefix of an NFS client's name among the revoked identities. No member's name has it.
+  public static let clientPrefix = "client:"
+
+  /// Returns the name under which the NFS client certificates with a name are revoked.
+  public static func clientName(_ name: String) -> String {
+    clientPrefix + String(name.lowercased().prefix(253).map { isValidName("\($0)") ? $0 : "-" })
+  }
+
   init?(uri: String) {
     guard uri.hasPrefix(Self.uriPrefix) else { return nil }
     let parts = uri.dropFirst(Self.uriPrefix.count)

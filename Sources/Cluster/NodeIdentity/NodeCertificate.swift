@@ -52,6 +52,20 @@ public struct NodeCertificate: Hashable, Sendable {
     return member
   }
 
+  /// The IDs that revoke an NFS client's certificate: those of its DNS names, its common names and
+  /// its serial number, as OpenSSL prints it.
+  var clientIDs: [MemberID] {
+    let serial = x509.serialNumber.bytes.drop { $0 == 0 }
+    var names = [serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()]
+    for attribute in x509.subject.joined() where attribute.type == .RDNAttributeType.commonName {
+      names.append(String(attribute.value) ?? "")
+    }
+    if let alternatives = try? x509.extensions.subjectAlternativeNames {
+      for case .dnsName(let name) in alternatives { names.append(name) }
+    }
+    return names.map { MemberIdentity.derivedID(name: MemberIdentity.clientName($0)) }
+  }
+
   /// The last second of validity, in seconds since 1970.
   public var expiresAt: Int64 { Int64(x509.notValidAfter.timeIntervalSince1970) }
 

@@ -10,17 +10,21 @@ import Telemetry
 /// thread-safe.
 ///
 /// A member's connection ends when the member is revoked, when the certificate that it presented
-/// expires, or when a CA is no longer trusted.
+/// expires, or when a CA is no longer trusted. So does an NFS client's, except that it outlasts the
+/// certificate.
 public final class NodeCredentials: ConnectionSecurity {
+  /// A connection, and the IDs whose revocation ends it.
+  private typealias Certified = (connection: RPCConnection, ids: [MemberID])
+
   private struct State {
     var material = TLSMaterial()
     /// The CAs of NFS clients; nil if they are those of members.
     var clientRoots: [NodeCertificate]?
     /// Whether the first call of `load` named a site certificate.
     var hasSiteCertificate: Bool?
-    var isRevoked: @Sendable (MemberIdentity) -> Bool = { _ in false }
-    /// The open connections whose remote end is a member.
-    var connections: [ObjectIdentifier: RPCConnection] = [:]
+    var revoked: Set<MemberID> = []
+    /// The open connections of members, and of NFS clients with certificates.
+    var connections: [ObjectIdentifier: Certified] = [:]
     var failureCounts: [HandshakeFailure.Cause: Int] = [:]
   }
 
@@ -82,25 +86,33 @@ public final class NodeCredentials: ConnectionSecurity {
     if let previous = local, let next = material?.local, previous.uri != next.uri {
       throw CertificateError("changing from \(previous.uri) to \(next.uri) requires a restart")
     }
+    let formerRoots = state.withLock { $0.clientRoots ?? $0.material.roots }
     state.withLock {
       $0.clientRoots = clientRoots
       $0.hasSiteCertificate = material != nil
     }
     if let material { adopt(material) }
+    if !Set(formerRoots).isSubset(of: clientRoots ?? roots) {
+      closeConnections { $0.connection.identity.member == nil }
+    }
   }
 
-  /// Replaces the test for revoked members, and closes their connections in both directions.
-  /// - Parameter isRevoked: is called on event loops and must not block.
-  public func setRevoked(_ isRevoked: @escaping @Sendable (MemberIdentity) -> Bool) {
-    state.withLock { $0.isRevoked = isRevoked }
-    closeConnections(where: isRevoked)
+  /// Replaces the revoked members and NFS clients, and closes their connections in both directions.
+  public func setRevoked(_ ids: Set<MemberID>) {
+    state.withLock { $0.revoked = ids }
+    closeConnections { $0.ids.contains(where: ids.contains) }
+  }
+
+  /// Returns a connection that the revocation of an ID would close.
+  public func connection(of id: MemberID) -> RPCConnection? {
+    state.withLock { $0.connections.values.first { $0.ids.contains(id) }?.connection }
   }
 
   /// Closes the connections whose remote certificate has expired, and reports a problem if this
   /// node's certificate or one of its CAs expires soon. Call it once a second.
   public func tick() {
     let now = NodeCertificate.now
-    closeConnections { $0.expiresAt < now }
+    closeConnections { $0.connection.identity.member?.expiresAt ?? now < now }
     for (name, certificate) in watchedCertificates {
       if certificate.expiresSoon {
         let detail = "valid until \(certificate.x509.notValidAfter)"
@@ -121,9 +133,9 @@ public final class NodeCredentials: ConnectionSecurity {
     if !Set(previous).isSubset(of: material.roots) { closeConnections { _ in true } }
   }
 
-  private func closeConnections(where isEnded: (MemberIdentity) -> Bool) {
-    for connection in state.withLock({ Array($0.connections.values) }) {
-      if let member = connection.identity.member, isEnded(member) { connection.close() }
+  private func closeConnections(where isEnded: (Certified) -> Bool) {
+    for entry in state.withLock({ Array($0.connections.values) }) where isEnded(entry) {
+      entry.connection.close()
     }
   }
 
@@ -144,20 +156,25 @@ public final class NodeCredentials: ConnectionSecurity {
     }
     let clientRoots = use == .acceptClient ? state.withLock({ $0.clientRoots }) : nil
     let member = try await ChainPolicy(use: use).verify(parsed, roots: clientRoots ?? roots)
-    if let member, let failure = revocation(of: member) { throw failure }
+    let ids = member.map { [$0.id] } ?? parsed[0].clientIDs
+    if let failure = revocation(of: ids, named: parsed[0].holder) { throw failure }
     return member
   }
 
   public func established(_ connection: RPCConnection) {
-    guard let member = connection.identity.member else { return }
+    let member = connection.identity.member
+    guard member != nil || connection.identity.transport == .mtls else { return }
+    guard let ids = member.map({ [$0.id] }) ?? Self.certificate(on: connection)?.clientIDs else {
+      return connection.close()
+    }
     let key = ObjectIdentifier(connection)
-    state.withLock { $0.connections[key] = connection }
+    state.withLock { $0.connections[key] = (connection, ids) }
     connection.channel.closeFuture.whenComplete { _ in
       _ = self.state.withLock { $0.connections.removeValue(forKey: key) }
     }
-    // The member may have been revoked since `verify`, so check again. A later revocation will find
+    // The holder may have been revoked since `verify`, so check again. A later revocation will find
     // the connection in the table.
-    guard let failure = revocation(of: member) else { return }
+    guard let failure = revocation(of: ids, named: member?.name ?? "a client") else { return }
     record(failure, remote: connection.remoteAddress)
     connection.close()
   }
@@ -167,9 +184,16 @@ public final class NodeCredentials: ConnectionSecurity {
     record(failure, remote: remote)
   }
 
-  private func revocation(of member: MemberIdentity) -> HandshakeFailure? {
-    let isRevoked = state.withLock { $0.isRevoked }
-    return isRevoked(member) ? HandshakeFailure(.revoked, "\(member.name) has been revoked") : nil
+  private static func certificate(on connection: RPCConnection) -> NodeCertificate? {
+    let presented = try? connection.channel.pipeline.syncOperations.nioSSL_peerCertificate()
+    return presented.flatMap { try? NodeCertificate(der: $0.toDERBytes()) }
+  }
+
+  private func revocation(of ids: [MemberID], named name: @autoclosure () -> String)
+    -> HandshakeFailure?
+  {
+    guard state.withLock({ !$0.revoked.isDisjoint(with: ids) }) else { return nil }
+    return HandshakeFailure(.revoked, "\(name()) has been revoked")
   }
 
   private func record(_ failure: HandshakeFailure, remote: SocketAddress?) {

@@ -96,9 +96,22 @@ import Testing
   @Test("a revoked member is refused and others are not")
   func revocation() async throws {
     let local = pki.credentials(role: .mds)
-    local.setRevoked { $0.name == "a" }
-    #expect(try await verdict(pki.credentials(name: "a"), .acceptMember, at: local) == "revoked")
+    let member = pki.credentials(name: "a")
+    local.setRevoked([try #require(member.local).id])
+    #expect(try await verdict(member, .acceptMember, at: local) == "revoked")
     #expect(try await verdict(pki.credentials(name: "b"), .acceptMember, at: local) == "b")
+  }
+
+  @Test("an NFS client is revoked by its DNS name, its common name or its serial number")
+  func clientRevocation() async throws {
+    let local = pki.credentials(role: .mds)
+    let client = pki.client(name: "Host")
+    let serial = try #require(client.certificate).x509.serialNumber.bytes.drop { $0 == 0 }
+    for name in ["host", "p2pnfs client Host", serial.map { String(format: "%02X", $0) }.joined()] {
+      local.setRevoked([MemberIdentity.derivedID(name: MemberIdentity.clientName(name))])
+      #expect(try await verdict(client, .acceptClient, at: local) == "revoked")
+      #expect(try await verdict(pki.client(), .acceptClient, at: local) == "client")
+    }
   }
 
   @Test("the clients' CA replaces the cluster's for clients and cannot issue members")

@@ -108,6 +108,42 @@ extension ProcessTests {
       #expect(good.isRunning)
     }
 
+    @Test("a revoked NFS client loses its connections to all nodes, and nodes can still join")
+    func clientRevocation() async throws {
+      let (cluster, _, _) = try await Cluster.start()
+      let authority = try #require(try CertificateAuthority(directory: cluster.statePath))
+      let key = NodeKey()
+      let issued = try authority.issueClient(
+        SigningRequest(key), name: "a", lifetime: .seconds(600))
+      let credentials = NodeCredentials()
+      try credentials.install(key: key, chain: [issued], roots: [authority.certificate])
+      let context = try #require(credentials.context(for: .callServer))
+      func clients() async throws -> [Int32] {
+        try await cluster.stranger.inside {
+          [cluster.mdsNode, cluster.peerNode].compactMap { node in
+            let client = try? RawClient(
+              RawConnection(to: node.address, tls: context, startTLS: true))
+            return withExtendedLifetime(client) { client.map { dup($0.connection.descriptor) } }
+          }
+        }
+      }
+      let sockets = try await clients()
+      try #require(sockets.count == 2)
+      #expect(
+        try await cluster.mds.command("tls", "revoke", "a").contains(cluster.stranger.address))
+      for socket in sockets {
+        var bytes = [UInt8](repeating: 0, count: 4096)
+        try await waitUntil("it is closed") { recv(socket, &bytes, 4096, Int32(MSG_DONTWAIT)) == 0 }
+        close(socket)
+      }
+      #expect(try await clients().isEmpty)
+      _ = try await RogueMember.join(cluster)
+      try await cluster.mds.start()
+      #expect(try await clients().isEmpty)
+      try await peers("forget", "client:a", in: cluster)
+      try await waitUntil("it is lifted") { try await clients().map { close($0) }.count == 2 }
+    }
+
     @Test("dropping a key shuts out the nodes that have no other, until they get the new one")
     func droppedKey() async throws {
       let cluster = try await Cluster.create()

@@ -95,7 +95,7 @@ extension Peers {
   }
 
   @discardableResult
-  private static func show(_ bytes: [UInt8], from node: NodeOption, isJSON: Bool) throws
+  static func show(_ bytes: [UInt8], from node: NodeOption, isJSON: Bool) throws
     -> [IdentityDocument]
   {
     let list = try node.decoded(bytes) { try JSONText.decoded([IdentityDocument].self, from: $0) }

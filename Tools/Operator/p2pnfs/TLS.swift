@@ -1,8 +1,10 @@
+import AdminAPI
 import ArgumentParser
 import Commands
 import Glibc
 import NodeIdentity
 import Settings
+import Support
 
 /// `p2pnfs tls`
 struct TLS: ParsableCommand {
@@ -18,7 +20,7 @@ struct TLS: ParsableCommand {
       Then restart tlshd on the client and mount with -o xprtsec=tls. For xprtsec=mtls, also run \
       'p2pnfs tls issue NAME', and pass --client NAME to 'p2pnfs tls tlshd'.
       """,
-    subcommands: [CA.self, Tlshd.self, Issue.self])
+    subcommands: [CA.self, Tlshd.self, Issue.self, Revoke.self])
 
   private static let clientDirectory = "/etc/p2pnfs/tls"
 
@@ -101,13 +103,40 @@ struct TLS: ParsableCommand {
     }
   }
 
+  /// `p2pnfs tls revoke`
+  struct Revoke: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Revoke an NFS client's certificates.",
+      discussion: """
+        The MDS and all peers close the client's connections, and refuse every client certificate \
+        with this name, whichever CA has issued it. Issue its replacement under another name. \
+        'p2pnfs peers identities' lists the revocation, and 'p2pnfs peers forget client:NAME' \
+        lifts it.
+        """)
+
+    @Argument(help: "A DNS name or common name in the certificate, or its serial number in hex.")
+    var name: String
+
+    @OptionGroup var node: NodeOption
+
+    func run() async throws {
+      let path = "/v1/identities/\(MemberIdentity.clientName(name))/revoke"
+      let bytes = try await node.body { () throws(AdminClient.Failure) in
+        try await node.client.post(path, json: [])
+      }
+      if try Peers.show(bytes, from: node, isJSON: false).contains(where: \.address.isEmpty) {
+        printError("p2pnfs: warning: no such client is connected to the MDS; check the name")
+      }
+    }
+  }
+
   /// `p2pnfs tls issue`
   struct Issue: ParsableCommand {
     static let configuration = CommandConfiguration(
       abstract: "Issue a client certificate for xprtsec=mtls.",
       discussion: """
         Writes NAME.crt and NAME.key, and never overwrites a file. The certificate does not make \
-        its holder a member of the cluster. It cannot be revoked and is not renewed automatically.
+        its holder a member of the cluster. It is not renewed automatically.
         """)
 
     @Argument(help: "The client's name, such as its host name.")

@@ -13,7 +13,8 @@ struct IdentityTable: Codable, Sendable {
       /// record can therefore be removed after the certificate has expired.
       case suffixed
       case temporary
-      /// The node has a certificate from the site's CA and needs no cluster key.
+      /// The node has a certificate from the site's CA and needs no cluster key. Revoked NFS
+      /// clients have such records too.
       case site
     }
 

@@ -444,19 +444,25 @@ package final class NodeAuthority: IdentitySource {
     return .success(ended)
   }
 
-  private func end(_ node: String, by action: IdentityAction) -> [IdentityDocument] {
-    let keys = self.keys
+  private func end(_ name: String, by action: IdentityAction) -> [IdentityDocument] {
+    let prefix = MemberIdentity.clientPrefix
+    let isClient = name.hasPrefix(prefix)
+    let node = isClient ? MemberIdentity.clientName(String(name.dropFirst(prefix.count))) : name
+    // An NFS client knows no cluster key.
+    let keys = isClient ? JoinKeys([]) : self.keys
     let now = self.now
     // A certificate may have no record: a site CA issued it, or state_dir was restored from a
-    // backup. Only a site's IDs can be derived from names.
+    // backup. Only the IDs of a site's nodes and of NFS clients can be derived from names.
     var stranger: MemberIdentity?
     let given = node.count == 16 ? UInt64(node, radix: 16) : nil
-    if action == .revoke, ca == nil || given != nil, MemberIdentity.isValidName(node),
+    if action == .revoke,
+      isClient || (ca == nil || given != nil) && MemberIdentity.isValidName(node),
       IPAddress(node) == nil
     {
       let id = given.map { MemberID($0) } ?? MemberIdentity.derivedID(name: node)
       if id != credentials.local?.id { stranger = MemberIdentity(role: .peer, name: node, id: id) }
     }
+    let client = isClient ? stranger.flatMap { credentials.connection(of: $0.id) } : nil
     return state.withLock { [stranger] state in
       if let stranger, state.saved.table.find(node).isEmpty {
         _ = state.saved.table.saw(stranger, at: "", hasSiteCA: true)
@@ -469,6 +475,7 @@ package final class NodeAuthority: IdentitySource {
         case .forget: state.saved.table.forget(id)
         }
         document.state = state.saved.table.document(of: id, now: now)?.state ?? .forgotten
+        if let client { document.address = Self.address(of: client) }
         ended.append(document)
       }
       return ended
@@ -562,7 +569,7 @@ package final class NodeAuthority: IdentitySource {
       state.version += 1
       return (state.reply, state.excluded, waiters)
     }
-    credentials.setRevoked { excluded.contains($0.id) }
+    credentials.setRevoked(excluded)
     let result = reply.xdr
     for waiter in waiters {
       guard let id = waiter.connection.identity.member?.id, !excluded.contains(id) else { continue }

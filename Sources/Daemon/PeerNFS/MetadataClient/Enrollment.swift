@@ -127,7 +127,7 @@ package final class Enrollment: Sendable {
 
   private func apply(_ reply: TRUST1res) {
     let excluded = Set(reply.excluded.map { MemberID($0) })
-    credentials.setRevoked { excluded.contains($0.id) }
+    credentials.setRevoked(excluded)
     gossip.setTrust(keys: reply.gossipKeys, excluded: excluded)
     if excluded != identity.file.excluded { identity.update { $0.excluded = excluded } }
   }

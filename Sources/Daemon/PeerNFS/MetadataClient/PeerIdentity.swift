@@ -48,7 +48,7 @@ package final class PeerIdentity: Sendable {
         metadata: ["reason": "\(error)"])
     }
     let file = kept ?? IdentityFile(machine: machine)
-    credentials.setRevoked { [excluded = file.excluded] in excluded.contains($0.id) }
+    credentials.setRevoked(file.excluded)
     name = site?.name ?? node ?? localHostName
     member = site?.id ?? MemberID(keyDigest: file.key.digest)
     directory = cacheDirectory
