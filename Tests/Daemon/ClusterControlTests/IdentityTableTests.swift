@@ -38,7 +38,19 @@ import Testing
     #expect(registry.join(2, others: .doubtful) == "\(JoinRefusal1.unavailable)")
     #expect(registry.join(2, others: .absent) == "node")
     #expect(registry.table.find("node") == [2] && registry.table.excluded.isEmpty)
+    #expect(registry.table.replaced == [1: 100])
     #expect(registry.join(1).hasPrefix("node-"))
+    #expect(registry.table.replaced == [:])
+  }
+
+  @Test("the list of replaced nodes is bounded, and ends with their certificates")
+  func replacedNodes() {
+    var registry = Registry()
+    for node in UInt8(1)...4 { registry.join(node, others: .absent) }
+    #expect(registry.table.expireReplaced(now: 100, limit: 2) == 1)
+    #expect(registry.table.replaced?.count == 2)
+    #expect(registry.table.expireReplaced(now: 1_000_000) == 0)
+    #expect(registry.table.replaced == [:])
   }
 
   @Test("another node's token admits no other public key")

@@ -144,6 +144,21 @@ extension ProcessTests {
       try await waitUntil("it is lifted") { try await clients().map { close($0) }.count == 2 }
     }
 
+    @Test("peers refuse the certificate of a replaced node, until it joins again")
+    func replacement() async throws {
+      let (cluster, _, peer) = try await Cluster.start()
+      try await cluster.strangerPeer.start { $0.locality.node = "old" }
+      let cache = cluster.strangerPeer.configuration.cache.path
+      try await waitUntil("it is saved") { try IdentityFile(cacheDirectory: cache)?.issued != nil }
+      await cluster.strangerPeer.kill()
+      let stolen = try thief(of: cache, cluster)
+      #expect(try await stolen.isAccepted(by: peer))
+      #expect(try await RogueMember.join(cluster, name: "old").identity.name == "old")
+      try await waitUntil("it is refused") { try await stolen.isAccepted(by: peer) == false }
+      try await cluster.strangerPeer.start()
+      try await waitUntil("it is accepted") { try await stolen.isAccepted(by: peer) }
+    }
+
     @Test("dropping a key shuts out the nodes that have no other, until they get the new one")
     func droppedKey() async throws {
       let cluster = try await Cluster.create()

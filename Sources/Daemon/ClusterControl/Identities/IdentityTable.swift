@@ -52,6 +52,8 @@ struct IdentityTable: Codable, Sendable {
   /// The number of absent nodes beyond which each new node displaces one. A displaced node that
   /// returns joins again.
   static let absentLimit = 1024
+  /// The number of replaced nodes that peers refuse. Each takes 8 bytes in every reply to TRUST.
+  static let replacedLimit = 16_384
   static let exposedKeyLimit = 1024
   /// How long a record outlives its certificate, for peers whose clocks are behind.
   static let retentionSeconds: Int64 = 86_400
@@ -59,6 +61,10 @@ struct IdentityTable: Codable, Sendable {
   private(set) var records: [MemberID: Record] = [:]
   /// The identifiers of the cluster keys that a revoked node may know, oldest first.
   private(set) var exposedKeys: [[UInt8]] = []
+
+  /// When the certificates of replaced nodes expire; nil if there never was one. They have no
+  /// records, because nodes without disks are replaced at every boot.
+  private(set) var replaced: [MemberID: Int64]?
 
   var excluded: Set<MemberID> { Set(records.filter { $0.value.isExcluded }.keys) }
 
@@ -91,7 +97,10 @@ struct IdentityTable: Codable, Sendable {
           case .doubtful: throw .unavailable
           // A node that has lost the cluster key must stay excluded until its certificate expires.
           case .absent where held.isExcluded: records[holder]?.isForgotten = true
-          case .absent: records[holder] = nil
+          case .absent:
+            records[holder] = nil
+            if replaced == nil { replaced = [:] }
+            replaced?[holder] = held.expiresAt
           }
         }
         displaceAbsentNode { presence($0, false) == .absent }
@@ -101,7 +110,7 @@ struct IdentityTable: Codable, Sendable {
     record.address = address
     record.tokens = request.tokens.values
     record.hasKey = true
-    record.expiresAt = max(expiresAt, known?.expiresAt ?? 0)
+    record.expiresAt = max(expiresAt, known?.expiresAt ?? 0, replaced?.removeValue(forKey: id) ?? 0)
     records[id] = record
     return record.name
   }
@@ -233,6 +242,19 @@ struct IdentityTable: Codable, Sendable {
     }
     for id in ended.keys { records[id] = nil }
     return !ended.isEmpty
+  }
+
+  /// Drops the replaced nodes whose certificates have expired, and the oldest beyond `limit`.
+  /// - Returns: the number of those that were too many.
+  mutating func expireReplaced(now: Int64, limit: Int = replacedLimit) -> Int {
+    guard let valid = replaced?.filter({ $0.value >= now - Self.retentionSeconds }) else {
+      return 0
+    }
+    replaced = valid
+    let excess = valid.count - min(limit, Self.limit - records.count)
+    guard excess > 0 else { return 0 }
+    for (id, _) in valid.sorted(by: { $0.value < $1.value }).prefix(excess) { replaced?[id] = nil }
+    return excess
   }
 
   func document(of id: MemberID, now: Int64) -> IdentityDocument? {

@@ -23,6 +23,9 @@ extension Problem.Kind {
   static let joinsSuspended = Self(
     "joins_suspended", summary: "new nodes cannot join: a revoked node knows the cluster key",
     remedy: "rotate the cluster key with p2pnfs key rotate")
+  static let tooManyReplaced = Self(
+    "too_many_replaced", summary: "peers accept the certificates of some replaced nodes again",
+    remedy: "lower tls.certificate_lifetime, or keep cache.path across reboots")
   static let clusterKeysDiffer = Self(
     .wrongClusterKey, summary: "this leader's cluster keys are not those of its predecessor")
   static let identitiesNotSaved = Self(
@@ -65,6 +68,9 @@ package final class NodeAuthority: IdentitySource {
     var saved: Saved
     var rotation: GossipKeyRotation
     var excluded: Set<MemberID>
+    /// The replaced nodes that peers have been told to refuse. Additions wait for the next tick and
+    /// keep the gossip key, because a whole cluster may be reimaged at once.
+    var replaced: Set<MemberID>
     /// The version in TRUST replies. It starts at a random value, so that a version from before a
     /// restart is not mistaken for the current one.
     var version = UInt64.random(in: 1...(1 << 62))
@@ -79,7 +85,9 @@ package final class NodeAuthority: IdentitySource {
     weak var delegate: (any NodeAuthorityDelegate)?
 
     var reply: TRUST1res {
-      TRUST1res(version: version, excluded: excluded.map(\.rawValue), gossipKeys: rotation.keys)
+      let refused = (Array(excluded) + replaced).prefix(TRUST1res.excludedLimit)
+      return TRUST1res(
+        version: version, excluded: refused.map(\.rawValue), gossipKeys: rotation.keys)
     }
   }
 
@@ -131,7 +139,9 @@ package final class NodeAuthority: IdentitySource {
       saved = read
     }
     state = Mutex(
-      State(saved: saved, rotation: .settled(saved.gossipKey), excluded: saved.table.excluded))
+      State(
+        saved: saved, rotation: .settled(saved.gossipKey), excluded: saved.table.excluded,
+        replaced: Set((saved.table.replaced ?? [:]).keys)))
     self.store = store
     self.ca = ca
     self.credentials = credentials
@@ -178,6 +188,7 @@ package final class NodeAuthority: IdentitySource {
     state.withLock {
       [
         TableSize("node_identities", $0.saved.table.records.count),
+        TableSize("replaced_nodes", $0.replaced.count),
         TableSize("present_nodes", $0.presence.count),
         TableSize("exposed_cluster_keys", $0.saved.table.exposedKeys.count),
         TableSize("trust_waiters", $0.waiters.count), TableSize("joining_hosts", $0.pending.count),
@@ -517,12 +528,16 @@ package final class NodeAuthority: IdentitySource {
     let now = self.now
     let instant = NIODeadline.now()
     let identifiers = keys.codes(.identifier).values
-    let hasStepped = state.withLock { state in
-      let previous = state.rotation
-      state.rotation = previous.step(towards: state.saved.gossipKey)
-      return state.rotation != previous
+    if state.withLock({ $0.saved.table.expireReplaced(now: now) }) > 0 {
+      problems.report(Problem(.tooManyReplaced, subject: "node identities"), for: .seconds(3600))
     }
-    if hasStepped { publish() }
+    let isNews = state.withLock { state in
+      let previous = (state.rotation, state.replaced)
+      state.rotation = state.rotation.step(towards: state.saved.gossipKey)
+      state.replaced = Set((state.saved.table.replaced ?? [:]).keys)
+      return (state.rotation, state.replaced) != previous
+    }
+    if isNews { publish() }
     let mustCommit = state.withLock { state in
       state.presence.expire(now: instant)
       let hasExpired = state.saved.table.expire(now: now)
@@ -557,7 +572,9 @@ package final class NodeAuthority: IdentitySource {
       let excluded = state.saved.table.excluded
       if !excluded.isSubset(of: previous) { state.saved.gossipKey = GossipKeyRotation.newKey() }
       state.excluded = excluded
-      return excluded != previous
+      let returned = state.replaced.filter { state.saved.table.replaced?[$0] == nil }
+      state.replaced.subtract(returned)
+      return excluded != previous || !returned.isEmpty
     }
     if hasChanged { publish() }
   }
@@ -567,7 +584,7 @@ package final class NodeAuthority: IdentitySource {
       let waiters = Array(state.waiters.values)
       state.waiters = [:]
       state.version += 1
-      return (state.reply, state.excluded, waiters)
+      return (state.reply, state.excluded.union(state.replaced), waiters)
     }
     credentials.setRevoked(excluded)
     let result = reply.xdr
