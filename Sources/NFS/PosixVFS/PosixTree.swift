@@ -255,7 +255,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     try portability.verify(definitions, against: (try? portability.published()) ?? [:])
   }
 
-  /// Returns the path of the first export whose directory the cluster with that store serves too.
+  /// Returns the path of the first export that shares files with the cluster that has that store.
   /// Blocks on the store and the file systems.
   public static func firstExport(
     of definitions: [ExportDefinition], servedFrom store: any StateStore
@@ -267,7 +267,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       guard let root = try? Linux.open(path: export.path, flags: Linux.pathFlag | O_CLOEXEC),
         let local = try? PortableRoot(root, of: export, options: Options())
       else { return false }
-      return served.values.contains { local.difference(from: $0) == nil }
+      return served.values.contains(where: local.overlaps)
     }?.path
   }
 

@@ -327,7 +327,7 @@ extension ServiceTests {
         let typo = EtcdStateStore(client: bed.client, prefix: "/u/")
         try EtcdStorage.checkNewCluster(typo, exports: [exports[1]])
         let refusal = errorText { try EtcdStorage.checkNewCluster(typo, exports: exports) }
-        #expect(refusal.contains("the cluster t already exports \(exports[0].path)"))
+        #expect(refusal.contains("the cluster t already exports files of \(exports[0].path)"))
         try bed.apply(.put("/u/new", []))
         try EtcdStorage.checkNewCluster(typo, exports: exports)
       }

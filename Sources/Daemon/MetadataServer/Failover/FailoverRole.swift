@@ -296,6 +296,6 @@ public struct FailoverRole: Service {
 
 extension Problem.Kind {
   static let clusterDuplicated = Self(
-    "cluster_duplicated", summary: "another cluster in the same etcd exports the same directory",
+    "cluster_duplicated", summary: "another cluster in the same etcd exports the same files",
     remedy: "correct failover.cluster and delete the wrong cluster; see the failover guide")
 }

@@ -73,9 +73,9 @@ package struct EtcdStorage: Sendable {
       let (name, path) = otherCluster(than: store, exporting: exports)
     else { return }
     throw StateStoreError(
-      "etcd has no cluster under \(store.prefix), but the cluster \(name) already exports \(path); "
-        + "correct failover.cluster, or run 'etcdctl put \(store.prefix)new yes' if you want a "
-        + "second cluster on the same files")
+      "etcd has no cluster under \(store.prefix), but the cluster \(name) already exports files of "
+        + "\(path); correct failover.cluster, or run 'etcdctl put \(store.prefix)new yes' if "
+        + "you want a second cluster on the same files")
   }
 
   private static func isAbsent(_ key: String, _ store: EtcdStateStore) -> Bool {
@@ -83,7 +83,7 @@ package struct EtcdStorage: Sendable {
       .isEmpty == true
   }
 
-  /// Returns a cluster that has one of these exports, unless an operator has consented. It blocks.
+  /// Returns a cluster with files of these exports, unless an operator has consented. It blocks.
   package static func otherCluster(
     than store: EtcdStateStore, exporting exports: [ExportDefinition]
   ) -> (

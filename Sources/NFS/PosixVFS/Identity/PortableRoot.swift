@@ -8,6 +8,8 @@ struct PortableRoot: Codable, Hashable, Sendable {
   var fileSystem: String
   var handleType: Int32
   var handle: [UInt8]
+  /// The components of the directory's path within the file system or at the filer.
+  var place: [String]?
   /// Whether other machines can mount the file system at the same time.
   var isShared: Bool
   var hostName: String
@@ -60,6 +62,19 @@ struct PortableRoot: Codable, Hashable, Sendable {
     hostName = options.hostName
     bootID = options.bootID
     device = status.device
+    if let info = probe.info, let path = realpath(export.path, nil) {
+      place = info.place(of: String(cString: path))
+      free(path)
+    }
+  }
+
+  /// Whether both are the same directory, or one contains the other.
+  func overlaps(_ other: PortableRoot) -> Bool {
+    if difference(from: other) == nil { return true }
+    guard fileSystem == other.fileSystem, let place, let otherPlace = other.place,
+      isShared || device == other.device && (bootID == other.bootID || hostName == other.hostName)
+    else { return false }
+    return place.starts(with: otherPlace) || otherPlace.starts(with: place)
   }
 
   /// Samples a directory's entries, because a filer's root often has a shorter handle than they do.
