@@ -38,6 +38,17 @@ public struct IdentityFile: Sendable {
     issued = (list[0], list[1])
   }
 
+  /// Returns the pinned CA of a file that is unusable otherwise, if that part is intact.
+  public static func salvageCA(cacheDirectory: String) -> NodeCertificate? {
+    let start = "-----BEGIN CERTIFICATE-----"
+    guard
+      let last = (try? PrivateFile.read(cacheDirectory + "/identity"))?.split(separator: start)
+        .last,
+      let ca = try? NodeCertificate.list(pem: start + last).first, ca.isIssued(by: ca)
+    else { return nil }
+    return ca
+  }
+
   /// Replaces the file atomically. It blocks.
   /// - Throws: `CertificateError`.
   public func write(cacheDirectory: String) throws {

@@ -88,7 +88,8 @@ public struct NodeCertificate: Hashable, Sendable {
   /// The name of the certificate's holder, for use in log and error messages.
   var holder: String { member?.name ?? "'\(x509.subject)'" }
 
-  func isIssued(by issuer: NodeCertificate) -> Bool {
+  /// Whether the certificate has the name and the signature of `issuer`.
+  public func isIssued(by issuer: NodeCertificate) -> Bool {
     x509.issuer == issuer.x509.subject
       && issuer.x509.publicKey.isValidSignature(x509.signature, for: x509)
   }

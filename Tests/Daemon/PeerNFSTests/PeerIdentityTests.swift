@@ -27,14 +27,14 @@ import Testing
     }
   }
 
-  @Test("a malformed identity file is replaced")
+  @Test("a malformed identity file is kept, because it may have pinned a CA")
   func malformed() throws {
     try withTemporaryDirectory { directory in
       let file = directory + "/identity"
       for nonsense in ["", "one\n\nno key", "not sixteen digits of anything"] {
         try nonsense.write(toFile: file, atomically: false, encoding: .utf8)
-        let made = number(directory, machine: "one")
-        #expect(number(directory, machine: "one") == made)
+        _ = number(directory, machine: "one")
+        #expect(try String(contentsOfFile: file, encoding: .utf8) == nonsense)
       }
     }
   }

@@ -221,6 +221,27 @@ extension ProcessTests {
       #expect(try await registered(at: mds) == 0)
     }
 
+    @Test("a peer whose identity is unusable accepts no other CA")
+    func unusableIdentity() async throws {
+      let (cluster, _, _) = try await Cluster.start()
+      let cache = cluster.cachePath
+      try await waitUntil("it is saved") { try IdentityFile(cacheDirectory: cache)?.issued != nil }
+      await cluster.peer.kill()
+      let text = try #require(try PrivateFile.read(cache + "/identity"))
+      let state = cluster.statePath
+      try await cluster.mds.start { $0.stateDirectory = cluster.directory + "/other" }
+      for (damaged, complaint) in [
+        (String(text.dropLast(100)), "identity_corrupt"), ("other host" + text, "new state_dir"),
+        (text.replacing("KEY", with: "?"), "new state_dir"),
+      ] {
+        try PrivateFile.write(damaged, to: cache + "/identity")
+        #expect(try await cluster.peer.run(until: complaint).text.contains(complaint))
+        #expect(try PrivateFile.read(cache + "/identity") == damaged)
+      }
+      try await cluster.mds.start { $0.stateDirectory = state }
+      try await cluster.peer.start { $0.locality.node = "repaired" }
+    }
+
     @Test("a revocation can be repeated after its record is lost, and a lost CA is not replaced")
     func lostState() async throws {
       let (cluster, first) = try await Cluster.startMDS()

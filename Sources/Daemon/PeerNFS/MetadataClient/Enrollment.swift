@@ -15,6 +15,9 @@ extension Problem.Kind {
   static let joinRefused = Self(
     "join_refused", summary: "the MDS does not issue a certificate to this peer",
     remedy: "remove the cause that the MDS reported; the peer retries automatically")
+  static let identityCorrupt = Self(
+    "identity_corrupt", summary: "this peer does not join, because it has lost the pinned CA",
+    remedy: "restore the file, or remove it to trust the cluster key again; then restart the peer")
 }
 
 /// Maintains a peer's membership: it joins the cluster, renews the certificate, and applies the
@@ -62,11 +65,15 @@ package final class Enrollment: Sendable {
     let file = identity.file
     guard !settings.tls.hasSiteCertificate, isDoubted || file.issued?.certificate.isExpired != false
     else { return }
+    if case .failure(let error) = identity.formerCA {
+      problems.report(Problem(.identityCorrupt, subject: identity.name, detail: "\(error)"))
+    }
+    let pinned = try file.issued?.ca ?? identity.formerCA?.get()
     let client = JoinClient(
       host: address.host, port: address.port, keys: ring.keys, group: control.loop, logger: logger)
     do {
       let ca: NodeCertificate
-      if let pinned = file.issued?.ca { ca = pinned } else { ca = try await client.discoverCA() }
+      if let pinned { ca = pinned } else { ca = try await client.discoverCA() }
       try install(await client.certificate(for: file.key, name: identity.name, from: ca), ca: ca)
       logger.notice("joined the cluster", metadata: ["name": "\(credentials.local?.name ?? "")"])
     } catch let refusal as JoinRefusal1 {

@@ -16,6 +16,9 @@ package final class PeerIdentity: Sendable {
   /// else the host name.
   package let name: String
   package let member: MemberID
+  /// The CA that an unusable identity had pinned, or why it is unknown. That file is kept until
+  /// this peer has a new certificate, so that a restart does not end the pin either.
+  let formerCA: Result<NodeCertificate, CertificateError>?
   private let directory: String
   private let logger: Logger
   private let contents: Mutex<IdentityFile>
@@ -34,8 +37,10 @@ package final class PeerIdentity: Sendable {
     let source = savedIn ?? cacheDirectory
     let site = credentials.local
     var kept: IdentityFile?
+    var mayHaveJoined = site == nil
     do {
       if let file = try IdentityFile(cacheDirectory: source) {
+        if file.issued == nil { mayHaveJoined = false }
         guard file.machine == machine else {
           throw CertificateError("the host name or /etc/machine-id has changed")
         }
@@ -47,6 +52,14 @@ package final class PeerIdentity: Sendable {
         "cannot use the identity in cache.path, so this peer creates a new one",
         metadata: ["reason": "\(error)"])
     }
+    let path = source + "/identity"
+    if kept == nil, mayHaveJoined, access(path, F_OK) == 0 {
+      formerCA =
+        IdentityFile.salvageCA(cacheDirectory: source).map { .success($0) }
+        ?? .failure(CertificateError("\(path) is unreadable or corrupt"))
+    } else {
+      formerCA = nil
+    }
     let file = kept ?? IdentityFile(machine: machine)
     credentials.setRevoked(file.excluded)
     name = site?.name ?? node ?? localHostName
@@ -54,7 +67,7 @@ package final class PeerIdentity: Sendable {
     directory = cacheDirectory
     self.logger = logger
     contents = Mutex(file)
-    Self.saveCopy(of: file)
+    saveCopy(of: file)
     if source != cacheDirectory {
       hasWriteFailed.withLock { $0 = true }
     } else if kept == nil {
@@ -68,17 +81,19 @@ package final class PeerIdentity: Sendable {
   func update(_ change: (inout IdentityFile) -> Void) {
     contents.withLock {
       change(&$0)
-      Self.saveCopy(of: $0)
+      saveCopy(of: $0)
     }
     DispatchQueue.global().async { self.save() }
   }
 
-  private static func saveCopy(of file: IdentityFile) {
+  private func saveCopy(of file: IdentityFile) {
+    guard formerCA == nil || file.issued != nil else { return }
     if let directory = RuntimeDirectory.path { try? file.write(cacheDirectory: directory) }
   }
 
   /// Writes the identity to the cache directory. It blocks.
   package func save() {
+    guard formerCA == nil || file.issued != nil else { return }
     hasWriteFailed.withLock { hasFailed in
       do {
         try file.write(cacheDirectory: directory)
