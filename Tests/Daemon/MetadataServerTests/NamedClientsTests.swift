@@ -128,10 +128,12 @@ import VFS
     #expect(problems.active.map(\.subject) == ["entry @nodes"])
   }
 
-  @Test("the nested groups that a netgroup file does not define are found")
-  func foreignGroups() {
-    let file = "all (a, , ) near \\\n far # old\nnear all (b,,)(c,,) farther\nother unused\n"
-    #expect(SystemHosts.foreignGroups(in: "all", file: file) == ["far", "farther"])
+  @Test("a netgroup is incomplete while a group at any depth is unavailable")
+  func nestedGroups() {
+    var groups: [String: SystemHosts.Listing] = ["all": (["a"], ["near"]), "near": ([], ["far"])]
+    #expect(SystemHosts.expand("all") { groups[$0] } == nil)
+    groups["far"] = (["b"], ["all"])
+    #expect(SystemHosts.expand("all") { groups[$0] } == ["a", "b"])
   }
 
   @Test("a relayed client has no more rights than its peer")

@@ -17,10 +17,11 @@ public enum SystemHosts {
       netgroupLock.withLock { _ in
         // If the service fails meanwhile, the C library skips nested groups without an error.
         guard let found = members(of: group) else { return nil }
+        let sources = sources(of: "netgroup")
         let isComplete =
-          sources(of: "netgroup") == ["files"]
-          || foreignGroups(in: group, file: text(of: "/etc/netgroup"))
-            .allSatisfy { members(of: $0)?.isSubset(of: found) == true }
+          sources == ["files"]
+          || expand(group) { listing(of: $0, in: sources.isEmpty ? ["files", "nis"] : sources) }?
+            .isSubset(of: found) == true
         guard found == members(of: group) else { return nil }
         return isComplete ? found : found.union([HostNames.unknownMembers])
       }
@@ -140,20 +141,60 @@ public enum SystemHosts {
     return String(decoding: bytes, as: UTF8.self)
   }
 
-  /// The groups that a netgroup(5) file nests in a group, and leaves to another source to define.
-  static func foreignGroups(in group: String, file: String) -> Set<String> {
-    var nested: [String: [String]] = [:]
-    for line in file.replacing("\\\n", with: " ").split(separator: "\n") {
-      let words = line.prefix { $0 != "#" }.split(separator: ")")
-        .flatMap { $0.prefix { $0 != "(" }.split(whereSeparator: \.isWhitespace) }.map(String.init)
-      if let name = words.first, nested[name] == nil { nested[name] = Array(words.dropFirst()) }
-    }
-    var seen = Set<String>()
-    var queue = nested[group] ?? []
+  /// The direct members of a netgroup.
+  typealias Listing = (hosts: [String], groups: [String])
+
+  /// Returns the hosts of a netgroup and of all groups within it; nil if one cannot be listed.
+  static func expand(_ group: String, list: (String) -> Listing?) -> Set<String>? {
+    var hosts = Set<String>()
+    var seen: Set = [group]
+    var queue = [group]
     while let next = queue.popLast() {
-      if seen.insert(next).inserted { queue += nested[next] ?? [] }
+      guard let listing = list(next) else { return nil }
+      hosts.formUnion(listing.hosts)
+      queue += listing.groups.filter { seen.insert($0).inserted }
     }
-    return seen.filter { nested[$0] == nil }
+    return hosts
+  }
+
+  /// Lists a netgroup at the first source that has it. Only the modules name its nested groups.
+  private static func listing(of group: String, in sources: [String]) -> Listing? {
+    typealias Out = UnsafeMutableRawPointer
+    typealias Start = @convention(c) (UnsafePointer<CChar>, Out) -> Int32
+    typealias Next = @convention(c) (Out, Out, Int, Out) -> Int32
+    typealias End = @convention(c) (Out) -> Int32
+    let success: Int32 = 1  // NSS_STATUS_SUCCESS; errors are negative.
+    let size = 65_536
+    for source in sources {
+      // Without a module, the functions are sought in the C library, which has those of `files`.
+      let module = dlopen("libnss_\(source).so.2", RTLD_LAZY | RTLD_NODELETE)
+      defer { if let module { dlclose(module) } }
+      guard let start = dlsym(module, "_nss_\(source)_setnetgrent"),
+        let next = dlsym(module, "_nss_\(source)_getnetgrent_r"), let entry = calloc(2, size)
+      else { continue }
+      defer {
+        _ = dlsym(module, "_nss_\(source)_endnetgrent").map {
+          unsafeBitCast($0, to: End.self)(entry)
+        }
+        free(entry)
+      }
+      guard unsafeBitCast(start, to: Start.self)(group, entry) == success else { continue }
+      var listing: Listing = ([], [])
+      while true {
+        let status = unsafeBitCast(next, to: Next.self)(
+          entry, entry + size, size, __errno_location())
+        guard status == success else { return status < 0 ? nil : listing }
+        // A `struct __netgrent` begins with the kind of member and a pointer to its name.
+        let (kind, text) = entry.load(as: (Int32, UnsafePointer<CChar>?).self)
+        let name = text.map { String(cString: $0) } ?? ""
+        if kind == 0 {
+          listing.hosts.append(name.lowercased())
+        } else {
+          listing.groups.append(name)
+        }
+      }
+    }
+    return nil
   }
 
   /// innetgr(3) reports a failure as "not a member", so this lists the group instead. A group that
