@@ -153,6 +153,8 @@ import Testing
     ("/a *", "/a"), ("/a *(crossmnt)", "/a+"), ("/a *\n/a/b build", "/a /a/b:inner_first"),
     ("/a *(crossmnt)\n/a/b *(sec=none)", "/a"), ("/a * build(crossmnt)", "/a /a/b+:inner_first"),
     ("/a *(crossmnt)\n/a/b/c build", "/a+ /a/b/c:outer_first"),
+    ("/c *(rw,crossmnt)\n/c/d *(ro,crossmnt)", "/c /c/d+:outer_first"),
+    ("/ *(rw,crossmnt)\n/a *(sec=none,crossmnt)", "/ /ab+:inner_first"),
   ]
 
   @Test("an export includes a mount (+) only if the kernel's does", arguments: nestingCases)

@@ -130,16 +130,20 @@ public struct ExportsImport {
     let groups = written.mapValues { usable($0, host) }
     let mountPoints = Set(host.mountPoints)
     // Clients must not reach these file systems with the options of another export.
-    let incomplete = groups.filter { !$1.isComplete && mountPoints.contains($0) }.keys
+    let crossing = Set(written.filter { $1.contains(where: \.options.crossesMounts) }.keys)
+    let incomplete = mountPoints.union(crossing).filter { groups[$0]?.isComplete == false }
+    // Nor may they reach the mounts below these directories with those of an export above.
+    let barriers = incomplete.union(crossing.subtracting(mountPoints))
     var converted: [String: (entries: [Entry], coversMounts: Bool)] = [:]
     var exports: [ServerConfiguration.Export] = []
     for path in mountPoints.union(written.keys).sorted() {
       let above = sequence(first: path) { $0 == "/" || $0 == root ? nil : $0.parentPath }
         .compactMap { converted[$0] }
-      let inherited =
+      let offered =
         above.first?.coversMounts == true
-        ? [] : above.map { $0.entries.filter(\.options.crossesMounts) }.first { !$0.isEmpty } ?? []
-      let isExcluded = (incomplete + ["/proc", "/sys", "/dev"]).contains(where: path.isWithin)
+        ? [] : above.map { $0.entries.filter(\.options.crossesMounts) }
+      let inherited = offered.first { !$0.isEmpty } ?? []
+      let isExcluded = incomplete.union(["/proc", "/sys", "/dev"]).contains(where: path.isWithin)
       let entries = groups[path]?.entries ?? (isExcluded ? [] : inherited)
       guard let first = entries.first, let pseudo = pseudoPath(of: path, first, root: root, host)
       else { continue }
@@ -150,7 +154,7 @@ public struct ExportsImport {
       if let mountPoint { export.options.append("mountpoint: \(mountPoint.yamlScalar)") }
       let crossesMounts =
         entries.allSatisfy(\.options.crossesMounts)
-        && !incomplete.contains { $0 != path && $0.isWithin(path) }
+        && !barriers.contains { $0 != path && $0.isWithin(path) }
       if !crossesMounts {
         export.options.append("crossmnt: false")
         for entry in entries where entry.options.crossesMounts {
@@ -165,7 +169,7 @@ public struct ExportsImport {
         if !isMount { coversMounts = false }
         let hosts = Set(entries.map(\.host))
         if isMount {
-          for entry in inherited where hosts.isDisjoint(with: [entry.host, "*"]) {
+          for entry in offered.joined() where hosts.isDisjoint(with: [entry.host, "*"]) {
             add(.restricted, client: entry, "'crossmnt' does not reach \(path); list it there")
           }
         } else if export.clients != outer.entries.flatMap(\.clients) {
