@@ -166,11 +166,19 @@ import Testing
     }
   }
 
+  @Test("join keeps an ro that the operator has added", arguments: ["mds:/a", "old:/b"])
+  func operatorsRestriction(source: String) async throws {
+    let line = try await mount(over: "").line.replacing("nosuid", with: "ro,nosuid")
+    #expect(try await mount(over: line.replacing("mds:/a", with: source)).line == line)
+  }
+
   @Test("join uses the site's line in fstab, and replaces only its own")
   func fstab() async throws {
     let own = try await mount(over: #"# old:/a /m\040n nfs4 ro"#)
     #expect(own.isAdded && MountEntry.parse(own.line) == [own])
-    for (part, other) in [("mds:/a", "old:/b"), ("nosuid", "ro,nosuid"), (" 0 0", ",port=1")] {
+    for (part, other) in [
+      ("mds:/a", "old:/b"), ("nosuid", "ro,x-p2pnfs.ro,nosuid"), (" 0 0", ",port=1"),
+    ] {
       #expect(try await mount(over: own.line.replacing(part, with: other)) == own)
     }
     for kept in [#"alias:/a/ /m\040n nfs hard 0 0"#, own.line.replacing("noatime", with: "noac")] {

@@ -28,6 +28,9 @@ extension MountEntry {
   /// Marks the lines that `join` has added. mount(8) ignores options that begin with `x-`.
   static let marker = "x-p2pnfs.added"
 
+  /// Marks an `ro` that `join` has added, and may therefore remove.
+  static let readOnlyMarker = "x-p2pnfs.ro"
+
   static var hasHelper: Bool {
     ["/sbin", "/usr/sbin"].contains { LocalHost.exists($0 + "/mount.nfs4") }
   }
@@ -52,7 +55,9 @@ extension MountEntry {
 
   /// Adds `ro` if this host may not write to any export that the mount shows.
   mutating func restrict(to exports: [ClientStatus.Export]) {
-    if !exports.isEmpty, !exports.contains(where: \.isWritable) { options = "ro," + options }
+    if !exports.isEmpty, !exports.contains(where: \.isWritable) {
+      options = "ro,\(options),\(Self.readOnlyMarker)"
+    }
   }
 
   private func option(_ name: String) -> String? {

@@ -35,7 +35,14 @@ struct NodeMount {
     if listed.isAdded {
       // The administrator may have changed the options, which are then kept.
       let kept = listed.redirected(to: wanted.server)
-      if hasExport, kept.options(without: "ro") != entry.options(without: "ro") { entry = kept }
+      let mark = MountEntry.readOnlyMarker
+      let usual = entry.options(without: "ro", mark)
+      let isRestricted = listed.has("ro") && !listed.has(mark)
+      if hasExport, isRestricted || kept.options(without: "ro", mark) != usual {
+        entry = kept
+      } else if isRestricted {
+        entry.options = "ro," + usual
+      }
       entry.connections = self.connections
       return
     }

@@ -217,7 +217,8 @@ public struct PeerRemoval: Sendable {
     }
     try await MountEntry.changeTable { entry in
       var kept = entry.namesPeer ? entry.redirected(to: server) : entry
-      kept.options = kept.options(without: MountEntry.ordering, MountEntry.marker)
+      kept.options = kept.options(
+        without: MountEntry.ordering, MountEntry.marker, MountEntry.readOnlyMarker)
       return keepsMounts ? kept : nil
     }
   }
