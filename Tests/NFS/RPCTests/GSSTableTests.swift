@@ -24,12 +24,25 @@ import Testing
   @Test("only a context that has verified a call can evict an established one")
   func eviction() {
     var table = ContextTable<Bool>(pendingLimit: 2, establishedLimit: 1)
-    table.add(true, as: 0)
-    let fits = table.confirm(0)
-    for handle: UInt128 in 1...10 { table.add(true, as: handle) }
+    table.add(true, as: 0, of: [])
+    let fits = table.confirm(0) == nil
+    for handle: UInt128 in 1...10 { table.add(true, as: handle, of: []) }
     #expect(fits && (0...10).filter { table[$0] != nil } == [0, 9, 10])
-    let fitsToo = table.confirm(10)
+    let fitsToo = table.confirm(10) == nil
     table.expire(now: .zero + .seconds(301))
     #expect(!fitsToo && (0...10).filter { table[$0] != nil } == [10])
+  }
+
+  @Test(
+    "a principal that creates contexts in a loop displaces only its own", arguments: [false, true])
+  func fairness(confirms: Bool) {
+    var table = ContextTable<Bool>(pendingLimit: 6, establishedLimit: 6)
+    let flood = (0..<20).map { ["bob", "Bob", "bOb", "BOB"][$0 % 4] }
+    for (handle, name) in (["alice", "alice"] + flood + ["carol"] + flood).enumerated() {
+      table.add(true, as: UInt128(handle), of: Array(name.utf8))
+      if confirms { _ = table.confirm(UInt128(handle)) }
+    }
+    let kept: [UInt128] = (0...42).filter { table[$0] != nil }
+    #expect(kept == [0, 1, 22, 40, 41, 42])
   }
 }

@@ -132,11 +132,12 @@ extension ServiceTests {
       #expect(try await bed.problems().contains("kerberos_call_refused"))
     }
 
-    @Test("replaying the creation of a context evicts no established one, and stays bounded")
+    @Test("replaying the creation of a context evicts none of another user, and stays bounded")
     func flood() async throws {
       let bed = try await RealmTestBed()
       try await bed.cluster.stranger.inside {
         let client = try RawClient(bed.connect(bed.alice))
+        let pending = try bed.connect(bed.alice)
         let attacker = try RawConnection(to: bed.mds)
         _ = try GSSClient(
           server: KerberosRealm.service("mds"), cache: bed.bob, service: .RPC_GSS_SVC_NONE
@@ -145,9 +146,10 @@ extension ServiceTests {
           return try attacker.results(of: attacker.nullCall($1, as: $0))
         }
         try client.open("krb5p/small")
+        _ = try pending.results(of: pending.nullCall())
       }
-      #expect(try await bed.cluster.mds.daemon.entries("gss_contexts") == 1)
-      #expect(try await bed.cluster.mds.daemon.entries("gss_pending_contexts") == 4096)
+      #expect(try await bed.cluster.mds.daemon.entries("gss_contexts") == 2)
+      #expect(try await bed.cluster.mds.daemon.entries("gss_pending_contexts") == 4095)
     }
 
     @Test("only the machine's principal manages its sessions, and it may close its users' files")

@@ -12,8 +12,8 @@ extension Problem.Kind {
     remedy: "if this repeats, look for a faulty device or an attacker on the path from that client")
   static let kerberosContextsEvicted = Self(
     "kerberos_contexts_evicted",
-    summary: "the table of Kerberos contexts is full, so idle users have to authenticate again",
-    remedy: "check whether this client creates Kerberos contexts in a loop")
+    summary: "the table of Kerberos contexts is full, so the principal with the most loses some",
+    remedy: "check whether this principal creates Kerberos contexts in a loop")
   static let kerberosClientLockedOut = Self(
     .kerberosKeytabUnusable,
     summary:
@@ -120,7 +120,7 @@ public final class GSSServer: Sendable {
       let verifier = try accepted.context.sign([ByteBuffer(integer: SequenceWindow.size)])
       // Each call signs its handle, so no captured call is valid in a context with a new one.
       let handle = UInt128.random(in: .min ... .max)
-      table.withLock { $0.add(Context(accepted), as: handle) }
+      table.withLock { $0.add(Context(accepted), as: handle, of: accepted.client) }
       problems.resolve(.kerberosClientLockedOut, subject: Self.subject(connection))
       let results = RpcGssInitRes(
         handle: ByteBuffer(integer: handle), window: SequenceWindow.size, token: accepted.token)
@@ -169,8 +169,8 @@ public final class GSSServer: Sendable {
     let principal = KerberosPrincipal(name: context.client, service: service)
     if credential.procedure == .RPCSEC_GSS_DESTROY {
       table.withLock { $0.remove(handle) }
-    } else if !table.withLock({ $0.confirm(handle) }) {
-      report(.kerberosContextsEvicted, connection, principal.description)
+    } else if let evicted = table.withLock({ $0.confirm(handle) }) {
+      report(.kerberosContextsEvicted, connection, String(decoding: evicted.client, as: UTF8.self))
     }
     return GSSCall(
       principal, context: context.security, number: context.number, sequence: credential.sequence)
