@@ -62,8 +62,16 @@ public enum IDMap {
       return (qualified.uid, qualified.gid)
     }
     // A backslash escapes an @, with which the rest could name a user of another domain.
-    guard isMapped, uid != 0, qualified?.uid ?? uid == uid, !principal.contains(UInt8(ascii: "\\"))
-    else { return nil }
+    guard !principal.contains(UInt8(ascii: "\\")) else { return nil }
+    // winbind finds EXAMPLE\alice by the domain's DNS name too. Unlike a mail address, that form
+    // names the domain for certain. A realm without a dot could pass for another's short name.
+    let realm = String(decoding: principal[(separator + 1)...], as: UTF8.self)
+    if realm.contains("."), let member = try account(named: "\(realm)\\\(short)"), member.uid != 0,
+      member.name.lowercased().hasSuffix("\\" + short.lowercased())
+    {
+      return (member.uid, member.gid)
+    }
+    guard isMapped, uid != 0, qualified?.uid ?? uid == uid else { return nil }
     // Those who may create accounts in a domain need not be administrators of this host.
     return try mayBeLocal(short) && isInDomain(keytab) ? nil : (uid, gid)
   }

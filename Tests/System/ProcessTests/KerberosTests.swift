@@ -185,6 +185,10 @@ extension ServiceTests {
     func mapping(localRealm: String) async throws {
       let bed = try await RealmTestBed { realm in
         try await realm.admin("addprinc -pw secret mapped", "addprinc -pw secret unknown")
+        try await realm.admin("addprinc -pw secret member")
+        for name in ["LAB.TEST\\member", "OTHER.TEST\\unknown"] {
+          try realm.append("\(name):x:1001:1001::/:", to: "passwd")
+        }
         try realm.append(
           """
           [General]\nLocal-Realms = \(localRealm)
@@ -193,7 +197,7 @@ extension ServiceTests {
           """, to: "idmapd.conf")
       }
       for (user, isAlice) in [
-        ("alice", localRealm == "LAB.TEST"), ("mapped", true), ("unknown", false),
+        ("alice", localRealm == "LAB.TEST"), ("mapped", true), ("member", true), ("unknown", false),
       ] {
         let cache = try await bed.realm.tickets(of: user, for: ["mds"])
         try await bed.cluster.stranger.inside {
