@@ -178,7 +178,7 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
 
   /// Returns the name under which rpc.gssd looks for the server at a numeric address, which is the
   /// result of a reverse lookup; nil if there is none.
-  public static func hostName(of address: String) -> String? {
+  public static func hostName(of address: String, duringOutage previous: String? = nil) -> String? {
     var hints = addrinfo()
     var found = UnsafeMutablePointer<addrinfo>?.none
     hints.ai_flags = AI_NUMERICHOST
@@ -188,6 +188,7 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     defer { freeaddrinfo(found) }
     var name = [CChar](repeating: 0, count: 1025)
     let status = getnameinfo(info.ai_addr, info.ai_addrlen, &name, 1025, nil, 0, NI_NAMEREQD)
+    if status == EAI_AGAIN { return previous }
     return status == 0 ? String(terminated: name) : nil
   }
 

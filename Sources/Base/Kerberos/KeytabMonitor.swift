@@ -10,11 +10,11 @@ import Telemetry
 /// because any host can send one.
 public final class KeytabMonitor: Sendable {
   private static let interval = Duration.seconds(3)
-  /// The minimum time between two queries to DNS, or to the KDC about the same key.
+  /// The minimum time between two queries to the KDC about the same key.
   private static let queryInterval = Duration.seconds(60)
   /// How often a key is tested without a reason. Each test is a login in the KDC's audit log.
   private static let testInterval = Duration.seconds(3600)
-  /// How often ``watchKDC()`` checks that the KDC replies.
+  /// How often ``watchKDC()`` checks that the KDC replies, and a peer that it has a name.
   private static let watchInterval = Duration.seconds(15)
   /// How long the KDC may take. The library tries a further KDC of the realm every second.
   private static let replyTimeout = Duration.seconds(5)
@@ -172,8 +172,10 @@ public final class KeytabMonitor: Sendable {
   }
 
   private func check(address: String?, now: Instant) throws(Problem) {
-    let address = address ?? state.withLock { $0.host?.address }
-    let key = try keytab.serviceKey(host: address.flatMap { isRequired ? name(of: $0, now) : nil })
+    let address = state.withLock { $0.isRequired ? address ?? $0.host?.address : nil }
+    let host = address.flatMap { name(of: $0, now) }
+    let key = try keytab.serviceKey(host: host)
+    if let address, host == nil { throw Problem(.kerberosNoReverseDNS, subject: address) }
     let needsTest = state.withLock { state in
       // A new key is usable until it is tested, because the test is slow while the KDC is down.
       if state.test?.key != key {
@@ -201,16 +203,12 @@ public final class KeytabMonitor: Sendable {
     state.withLock { $0.outcome = .success(()) }
   }
 
-  /// A missing name does not make the keytab unusable, because clients may use another resolver.
+  /// Returns the name under which clients ask for this peer's ticket.
   private func name(of address: String, _ now: Instant) -> String? {
-    var host = state.withLock { $0.host }
-    if host.map({ $0.address != address || now - $0.at >= Self.queryInterval }) ?? true {
-      host = (address, Keytab.hostName(of: address), now)
-      state.withLock { $0.host = host }
-    }
-    if host?.name == nil {
-      problems.report(Problem(.kerberosNoReverseDNS, subject: address), for: Problem.recurrence)
-    }
-    return host?.name
+    let known = state.withLock { $0.host?.address == address ? $0.host : nil }
+    if let known, let name = known.name, now - known.at < Self.watchInterval { return name }
+    let name = Keytab.hostName(of: address, duringOutage: known?.name)
+    state.withLock { $0.host = (address, name, now) }
+    return name
   }
 }

@@ -231,7 +231,7 @@ extension MetadataCluster {
       let distance = Ranking.distance(from: location, to: server.candidate)
       var excluded = Self.exclusion(of: server, isInReach: distance != nil, of: client)
       if excluded == nil, usesKerberos, !server.acceptsKerberos {
-        excluded = "it has no usable keytab"
+        excluded = "it has no usable keytab or no reverse DNS name"
       }
       if excluded == nil, !allowed.contains(server.id) {
         excluded = "the export's 'serve.peers' does not include it"

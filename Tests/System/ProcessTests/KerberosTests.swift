@@ -294,6 +294,23 @@ extension ServiceTests {
       }
     }
 
+    @Test("a peer gets Kerberos clients only while its address has a name")
+    func reverseDNS() async throws {
+      let bed = try await RealmTestBed {
+        try await $0.shell("cp etc/hosts all; grep -v node1 all >etc/hosts")
+      }
+      let address = bed.cluster.peerNode.address
+      for hasName in [false, true] {
+        if hasName { try await bed.realm.shell("cat all >etc/hosts") }
+        try await eventually("the choice follows the name", within: .seconds(45)) {
+          try await Task.sleep(for: .milliseconds(500))
+          let why = try await bed.cluster.mds.command("why", "/krb5p/large", "--client", address)
+          return why.contains("from \(address):") == hasName
+            && why.contains("add a PTR record") != hasName
+        }
+      }
+    }
+
     @Test("a principal gets a local account only if both keytabs show a host outside a domain")
     func localAccounts() async throws {
       let bed = try await RealmTestBed()
