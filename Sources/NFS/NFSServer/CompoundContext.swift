@@ -28,6 +28,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var isExcluded = false
   /// Whether that export would admit the caller with another flavor: see `mayIgnoreFlavor`.
   var hasWrongFlavor = false
+  /// Whether SAVEFH has saved nothing because of `hasWrongFlavor`.
+  var savedWrongFlavor = false
   /// Whether PUTROOTFH has set the current filehandle.
   var isAtRoot = false
   /// Whether this COMPOUND has just opened the current file read-only.

@@ -128,8 +128,7 @@ extension MetadataOperations {
     if context.hasWrongFlavor, opnum.setsFilehandle, !run.isLastOperation,
       let next = run.decoder.nextUInt32.flatMap(NfsOpnum4.init), !mayIgnoreFlavor(next, context)
     {
-      // Linux names the source of a COPY with the flavor of its destination, which is no fault.
-      if opnum == .OP_PUTFH, next != .OP_SAVEFH, let export = context.current?.exportID {
+      if opnum == .OP_PUTFH, let export = context.current?.exportID {
         serverState.events?.refusedFlavor(of: context.caller, export: export)
       }
       throw OperationFailure(.NFS4ERR_WRONGSEC)

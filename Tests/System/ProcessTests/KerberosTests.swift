@@ -82,6 +82,14 @@ extension ServiceTests {
             let arguments = SECINFO4args(name: Array(name.utf8))
             #expect(try client.perform(SECINFO.self, arguments, on: directory) == .init([.krb5p]))
           }
+          let restoring = client.session.request(slot: 0, cachethis: false) {
+            $0.append(PUTFH.self, PUTFH4args(object: file.handle))
+            $0.append(SAVEFH.self, Void4())
+            $0.append(RESTOREFH.self, Void4())
+            $0.append(READ.self, READ4args(stateid: file.stateid, offset: 0, count: 8))
+          }
+          let restored = try CompoundResults(client.connection.results(of: client.call(restoring)))
+          #expect(restored.status == .NFS4ERR_WRONGSEC)
           let retry = try CompoundResults(client.connection.results(of: client.call(cached)))
           #expect(retry.status == .NFS4ERR_SEQ_FALSE_RETRY)
         }

@@ -31,7 +31,13 @@ extension WaitingClients {
           let copy = bed.cluster.exportPath + "/" + flavor
           try await bed.cluster.mds.node.run(["cmp", bed.cluster.exportPath + "/data", copy])
         }
-        try await bed.alice("cp /mnt/krb5/data /mnt/krb5p/across")
+        try await bed.alice(
+          """
+          python3 -Sc 'import os\nwhile os.copy_file_range(0, 1, 1 << 30): pass' \
+          </mnt/krb5/data >/mnt/krb5p/across
+          """)
+        try await bed.cluster.mds.node.run(
+          ["cmp", bed.cluster.exportPath + "/data", bed.cluster.exportPath + "/across"])
         // The groups that a client claims do not count.
         for (uid, gid, verdict) in [
           ("1001", "1001", "may read it"), ("1002", "2000", "may not read it"),

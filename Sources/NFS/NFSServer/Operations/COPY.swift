@@ -68,7 +68,10 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> (source: CopySide, target: CopySide) {
     let target = try context.object()
     guard isLocal else { throw .NFS4ERR_OFFLOAD_DENIED }
-    guard let source = context.saved else { throw .NFS4ERR_NOFILEHANDLE }
+    // Linux names the source with the flavor of the destination. After this error it copies the
+    // data itself.
+    guard !context.savedWrongFlavor else { throw .NFS4ERR_XDEV }
+    let source = try context.savedObject()
     try requireOrdinary(source)
     try requireOrdinary(target)
     var sourceStateid = srcStateid

@@ -4,7 +4,7 @@ extension MetadataOperations {
   /// LINK (RFC 8881 §18.9). Creates a hard link to the saved object in the current directory.
   func link(_ arguments: LINK4args, _ context: inout Context) throws(Nfsstat4) -> LINK4resok {
     let directory = try context.object()
-    guard let object = context.saved else { throw .NFS4ERR_NOFILEHANDLE }
+    let object = try context.savedObject()
     guard object.type != .NF4DIR else { throw .NFS4ERR_ISDIR }
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     try NFS4.checkName(arguments.newname)

@@ -27,7 +27,7 @@ extension MetadataOperations {
     var isMachine: Bool { client?.isMachine(context.caller.principal) == true }
     switch opnum {
     // These check the flavor themselves.
-    case .OP_LOOKUP, .OP_LOOKUPP, .OP_SECINFO, .OP_SECINFO_NO_NAME: return true
+    case .OP_LOOKUP, .OP_LOOKUPP, .OP_SECINFO, .OP_SECINFO_NO_NAME, .OP_SAVEFH: return true
     // Linux sends these with CLOSE and DELEGRETURN. It also asks the root for the lease time, with
     // the flavor of its client ID.
     case .OP_GETATTR: return context.isAtRoot || isMachine

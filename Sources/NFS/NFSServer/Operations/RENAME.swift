@@ -9,7 +9,7 @@ extension MetadataOperations {
     _ arguments: RENAME4args, _ context: inout Context
   ) throws(Nfsstat4) -> RENAME4resok {
     let target = try context.object()
-    guard let source = context.saved else { throw .NFS4ERR_NOFILEHANDLE }
+    let source = try context.savedObject()
     guard source.type == .NF4DIR, target.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     try NFS4.checkName(arguments.oldname)
     try NFS4.checkName(arguments.newname)
