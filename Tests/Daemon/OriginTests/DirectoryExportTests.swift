@@ -30,11 +30,17 @@ import VFS
   private let blocks: BlockExport
   private let directories: DirectoryExport
   private let access: BlockAccess
+  private let problems: ProblemTracker
   private let peer = Caller(principal: .none, address: [127, 0, 0, 1], isPrivileged: true)
 
   init() throws { try self.init(servesPrivate: false) }
 
-  private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20) throws {
+  private init(
+    servesPrivate: Bool, contentLimitBytes: Int = 1 << 20,
+    watchLimit: @escaping @Sendable () -> Int = { InodeWatch.share }
+  ) throws {
+    problems = ProblemTracker(logger: Logger(label: "test")) { [host] in host.clock.withLock { $0 }
+    }
     fixture = try TreeFixture()
     try fixture.directory("export/sub")
     try fixture.directory("export/closed", mode: 0o750)
@@ -59,8 +65,8 @@ import VFS
     blocks = BlockExport(serveRules: serveRules, signer: tree.blockSigner, metrics: metrics)
     directories = DirectoryExport(
       operations: operations, serveRules: serveRules, metrics: metrics,
-      problems: ProblemTracker(logger: Logger(label: "test")), directoryLimit: 16,
-      contentLimitBytes: contentLimitBytes
+      problems: problems, directoryLimit: 16,
+      contentLimitBytes: contentLimitBytes, watchLimit: watchLimit
     ) { _, work in work(true) }
     blocks.directories = directories
     access = BlockAccess(
@@ -278,6 +284,25 @@ import VFS
     #expect(logged == 6)
     #expect(directories.tableSizes.contains(TableSize("directory_objects", 16)))
     #expect(directories.tableSizes.contains(TableSize("directory_watches", 16)))
+  }
+
+  @Test("a missing watch is listed although other watches succeed, until the limit is raised")
+  func unwatched() throws {
+    let limit = Atomic(1)
+    let bed = try Self(servesPrivate: false, watchLimit: { limit.load(ordering: .relaxed) })
+    func problems() throws -> [String] {
+      _ = try bed.isLogged(after: Problem.recurrence)
+      return bed.problems.active.map(\.kind)
+    }
+    // The root is refused, and then its subdirectory gets the watch that it already has.
+    _ = try bed.directories.object(bed.name("sub"))
+    _ = try bed.directories.object(bed.name())
+    for _ in 0..<2 { #expect(try problems() == ["directories_unwatched"]) }
+    limit.store(9, ordering: .relaxed)
+    #expect(try problems() == [])
+    _ = try bed.directories.object(bed.name())
+    #expect(try problems() == [])
+    #expect(!bed.directories.tableSizes.contains(TableSize("directory_watches", 1)))
   }
 
   @Test("an object that no peer uses ends with its watches, and the cached descriptors follow")

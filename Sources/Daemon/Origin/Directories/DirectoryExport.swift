@@ -107,6 +107,9 @@ package final class DirectoryExport: Sendable {
     var outdatedPacks: [(ids: [UInt64], due: Instant)] = []
     /// The directories for which `outdateNames` waits.
     var outdatedNames: Set<NfsFh4> = []
+    /// The objects that lack a watch, and the last refusal with the limit at that time.
+    var unwatched: Set<UInt64> = []
+    var refusal = (reason: "", limit: 0)
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
@@ -121,6 +124,7 @@ package final class DirectoryExport: Sendable {
       guard builds[key] == nil, distributed[key] == nil else { return }
       due[key] = nil
       unverified[key] = nil
+      unwatched.remove(key)
     }
   }
 
@@ -128,7 +132,8 @@ package final class DirectoryExport: Sendable {
   private let serveRules: ServeRules
   private let problems: ProblemTracker
   private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
-  private let watch = InodeWatch(for: .changesInDirectories)
+  private let watch: InodeWatch
+  private let watchLimit: @Sendable () -> Int
   private let table = Mutex(Table())
   /// Held while events are on their way from the kernel to `table`.
   private let reading = Mutex(())
@@ -143,11 +148,14 @@ package final class DirectoryExport: Sendable {
   package init(
     operations: MetadataOperations<PosixTree>, serveRules: ServeRules, metrics: MetricRegistry,
     problems: ProblemTracker, directoryLimit: Int = 262_144, contentLimitBytes: Int = 64 << 20,
+    watchLimit: @escaping @Sendable () -> Int = { InodeWatch.share },
     schedule: @escaping @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
   ) {
     self.operations = operations
     self.serveRules = serveRules
     self.problems = problems
+    self.watchLimit = watchLimit
+    watch = InodeWatch(for: .changesInDirectories, limit: watchLimit)
     self.schedule = schedule
     self.directoryLimit = directoryLimit
     self.contentLimitBytes = contentLimitBytes
@@ -424,6 +432,7 @@ package final class DirectoryExport: Sendable {
   private func scan(_ name: ObjectName, head: DirectorySnapshot?) throws(DirectoryScanner.Failure)
     -> (DirectoryScanner.Result, ByteBuffer)
   {
+    _ = table.withLock { $0.unwatched.remove(name.key) }
     var scanner = try DirectoryScanner(
       name.directory, operations: operations, serveRules: serveRules
     ) { [self] in
@@ -450,12 +459,27 @@ package final class DirectoryExport: Sendable {
 
   private func startWatching(_ directory: PosixObject, _ key: UInt64) -> InodeWatch.Watch? {
     do throws(InodeWatch.Refusal) {
-      let added = try watch.add(directory, token: key)
-      problems.resolve(.directoriesUnwatched, subject: "inotify")
-      return added
+      return try watch.add(directory, token: key)
     } catch {
-      problems.report(Problem(.directoriesUnwatched, subject: "inotify", detail: error.reason))
+      let limit = watchLimit()
+      table.withLock { table in
+        table.unwatched.insert(key)
+        table.refusal = (error.reason, limit)
+      }
       return nil
+    }
+  }
+
+  /// Reports the objects that lack a watch, and has them built again once the limit is raised.
+  private func checkUnwatched() {
+    let (keys, refusal) = table.withLock { ($0.unwatched, $0.refusal) }
+    guard !keys.isEmpty else { return }
+    guard watchLimit() > refusal.limit else {
+      let problem = Problem(.directoriesUnwatched, subject: "inotify", detail: refusal.reason)
+      return problems.report(problem, for: Problem.recurrence)
+    }
+    for known in table.withLock({ table in keys.compactMap { table.distributed[$0] } }) {
+      log(known)
     }
   }
 
@@ -688,6 +712,7 @@ package final class DirectoryExport: Sendable {
     let now = operations.currentTime
     let sweep = operations.directories.withLog { $0.sweepInterval }
     releaseLogged(now: now)
+    checkUnwatched()
     suspect(takeRemounted())
     let due = table.withLock { table in
       table.refusedUntil.expire(unusedFor: .seconds(600), now: now)

@@ -132,7 +132,8 @@ final class NameWatch: Sendable {
       }
     } catch {
       problems.report(
-        Problem(.directoriesUnwatched, subject: "changed directories", detail: error.reason))
+        Problem(.directoriesUnwatched, subject: "changed directories", detail: error.reason),
+        for: .seconds(60))
       return nil
     }
   }
