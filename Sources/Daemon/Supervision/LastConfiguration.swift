@@ -91,7 +91,13 @@ public enum LastConfiguration {
   }
 
   package static func rejection(of file: String, _ reason: String) -> Problem {
-    Problem(.configurationRejected, subject: file, detail: reason.replacing("\n", with: "; "))
+    // The subject already names the file, with which most errors begin.
+    let errors = reason.split(separator: "\n").map { error in
+      guard error.hasPrefix(file + ":") else { return String(error) }
+      let rest = error.dropFirst(file.count + 1)
+      return rest.first == " " ? String(rest.dropFirst()) : "line \(rest)"
+    }
+    return Problem(.configurationRejected, subject: file, detail: errors.joined(separator: "; "))
   }
 
   private static func mayUse(_ saved: NodeSettings, insteadOf file: String) -> Bool {

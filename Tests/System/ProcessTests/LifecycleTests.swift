@@ -120,6 +120,13 @@ extension ServiceTests {
           try await daemon.status().problems.contains { $0.kind == "configuration_rejected" }
         }
       }
+      try cluster.write("role: mds\nmisspelled: 1\n", to: cluster.mds.writeConfiguration())
+      mds.reload()
+      try await eventually("the problem names the file only once") {
+        try await mds.status().problems.contains {
+          $0.detail.contains("line 2") && !$0.detail.contains($0.subject)
+        }
+      }
       #expect(try await peer.peerDetail().registered)
       try await cluster.stranger.inside {
         let read = try PeerReader(cluster, owner: "reader").read()
