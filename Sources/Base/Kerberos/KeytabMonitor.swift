@@ -40,9 +40,12 @@ public final class KeytabMonitor: Sendable {
       case .current: self = Test(key: key, isAccepted: true, due: due, nextRetest: nextRetest)
       case .unreachable: due = now + KeytabMonitor.queryInterval
       case .unknown: break
+      case .faulty(let problem) where problem.isCaused(by: .kerberosClockSkew):
+        fault = problem
+        due = now + KeytabMonitor.watchInterval
       case .faulty(let problem):
-        // A fault can end by itself: the clock is corrected, or the key reaches a replica of the
-        // KDC. But frequent logins with a stale key could make the KDC lock the principal.
+        // The fault ends by itself when the key reaches a replica of the KDC. But frequent logins
+        // with a stale key could make the KDC lock the principal.
         fault = problem
         due = now + retestInterval
         nextRetest = due

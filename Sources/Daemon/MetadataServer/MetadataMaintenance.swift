@@ -308,7 +308,9 @@ final class MetadataMaintenance: Sendable {
     logger.notice(
       "reloaded the exports",
       metadata: ["new": "\(added)", "withdrawn": "\(withdrawn)"])
-    for kind in [Problem.Kind.unprivilegedPort, .transportRefused, .nestedMountRefused] {
+    for kind in [
+      Problem.Kind.unprivilegedPort, .transportRefused, .nestedMountRefused, .kerberosFlavorRefused,
+    ] {
       problems.resolve(kind)
     }
     exportsChanged(rulesOf: changed)

@@ -41,7 +41,8 @@ final class MemoryMonitor: Sendable {
     if host.isShort, isNews { threads.submit { _ in clinux_return_freed_memory() } }
     guard hasMounts else { return MemoryReserve.release() }
     if host.isShort, let error = lockError.withLock({ $0 }) {
-      problems.report(Problem(.codeNotLocked, subject: "this host", detail: error))
+      problems.report(
+        Problem(.codeNotLocked, subject: "this host", detail: error), for: Problem.recurrence)
     }
     // The memory cache makes up for the reserve at the next tick.
     if IOFlusher.isEnabled, MemoryReserve.isEmpty, !host.isShort || host.availableBytes > 96 << 20 {

@@ -99,6 +99,10 @@ extension ServiceTests {
           try client.perform(SECINFO.self, weaker, on: client.lookup("")) == .init([.krb5i, .krb5]))
       }
       #expect(try await bed.problems().contains("kerberos_flavor_refused"))
+      try await bed.cluster.stranger.inside {
+        _ = try RawClient(bed.connect(bed.alice), owner: "remounted").lookup("krb5p")
+      }
+      #expect(try await !bed.problems().contains("kerberos_flavor_refused"))
     }
 
     @Test("a call is refused if a byte is altered, its body is another's, or it is replayed")
@@ -217,6 +221,10 @@ extension ServiceTests {
         }
       }
       #expect(try await bed.problems().contains("kerberos_user_unknown"))
+      try bed.cluster.mds.daemon.reload()
+      try await eventually("a reload ends the problem") {
+        try await !bed.problems().contains("kerberos_user_unknown")
+      }
     }
 
     @Test("a user gets neither data nor a layout with the stateids of another user of the client")
@@ -300,6 +308,8 @@ extension ServiceTests {
       try await bed.cluster.stranger.inside {
         _ = try RawClient(bed.connect(cache)).open("krb5p/small")
       }
+      let problems = try await bed.cluster.mds.status().problems
+      #expect(!problems.contains { $0.subject.hasPrefix("client ") })
     }
 
     @Test("a peer gets Kerberos clients only while its address has a name")

@@ -166,7 +166,10 @@ package final class ClientDiagnostics: Sendable {
   // MARK: Mounts
 
   package func mounted(by address: HostAddress) {
-    for kind in [Problem.Kind.unprivilegedPort, .transportRefused, .clientVersionRefused] {
+    for kind in [
+      Problem.Kind.unprivilegedPort, .transportRefused, .clientVersionRefused,
+      .kerberosFlavorRefused,
+    ] {
       problems.resolve(kind, subject: "client \(Self.text(address))")
     }
   }

@@ -161,6 +161,6 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   }
 
   private func report(_ key: Key, _ detail: String) {
-    problems.report(Problem(failure, subject: subject(key), detail: detail))
+    problems.report(Problem(failure, subject: subject(key), detail: detail), for: .seconds(60))
   }
 }

@@ -51,6 +51,7 @@ public final class NameService: Sendable {
     users.invalidate()
     owners.invalidate()
     CredentialSalt.renew()
+    problems.resolve(.kerberosUserUnknown)
   }
 
   /// Returns a caller's IDs before squashing, or `none` for the anonymous user.
@@ -106,7 +107,10 @@ public final class NameService: Sendable {
     try Self.mapOwners(in: &attributes) { owner throws(Nfsstat4) in
       guard case .name(let name) = owner.name else { return owner.name }
       guard let found = try owners.value(for: owner) else { throw .NFS4ERR_BADOWNER }
-      if case .id = found { return found }
+      if case .id = found {
+        problems.resolve(.idDomainMismatch, subject: "client \(caller.addressText)")
+        return found
+      }
       let parts = String(decoding: name, as: UTF8.self).lowercased().split(separator: "@")
       if let theirs = parts.dropFirst().last, let ours = IDMap.domain, theirs != ours.lowercased() {
         problems.report(

@@ -149,7 +149,7 @@ public final class SilentChanges: Sendable {
 
   private func refusal(of file: PosixFile, _ reason: String) -> Nfsstat4 {
     let path = file.backing.export.definition.path
-    problems.report(Problem(.writersUndetectable, subject: path, detail: reason))
+    problems.report(Problem(.writersUndetectable, subject: path, detail: reason), for: .seconds(60))
     return .NFS4ERR_ACCESS
   }
 

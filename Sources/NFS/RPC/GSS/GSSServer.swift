@@ -121,7 +121,12 @@ public final class GSSServer: Sendable {
       // Each call signs its handle, so no captured call is valid in a context with a new one.
       let handle = UInt128.random(in: .min ... .max)
       table.withLock { $0.add(Context(accepted), as: handle, of: accepted.client) }
-      problems.resolve(.kerberosClientLockedOut, subject: Self.subject(connection))
+      for kind: Problem.Kind in [
+        .kerberosClientLockedOut, .kerberosKeytabUnusable, .kerberosPrincipalMissing,
+        .kerberosKeyStale, .kerberosClockSkew,
+      ] {
+        problems.resolve(kind, subject: Self.subject(connection))
+      }
       let results = RpcGssInitRes(
         handle: ByteBuffer(integer: handle), window: SequenceWindow.size, token: accepted.token)
       connection.reply(xid: call.xid, .success, verifier: .gss(verifier), results: [results.xdr])
