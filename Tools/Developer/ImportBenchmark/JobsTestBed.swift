@@ -9,7 +9,6 @@ public struct JobsTestBed: Sendable {
     /// The mode, after the word "other" if another build ran.
     public var server: String
     public var stage: ImportRun.Stage
-    public var roundTripMilliseconds: Double
     /// The time of the job alone, on the slowest node.
     public var seconds = 0.0
     public var mdsCPUSeconds = 0.0
@@ -34,9 +33,7 @@ public struct JobsTestBed: Sendable {
   private var kernel: KernelServer?
   private let cluster: ImportCluster
   private let workload: ImportWorkload
-  private let roundTripMilliseconds: Double
   private let readAheadKiB: Int?
-  private let link: Wiretap?
   private let clients: [ImportPlan.Client]
   /// Each job, and what it prints on the server.
   private var jobs: [(name: String, output: String)] = []
@@ -44,15 +41,13 @@ public struct JobsTestBed: Sendable {
   /// Boots the clients, and runs each job once so that they have its programs in memory.
   /// - Throws: `LabError` if a machine cannot be set up or a job fails.
   public init(
-    on network: Network, jobs names: [String], nodeCount: Int, roundTripMilliseconds: Double,
-    readAheadKiB: Int?, hasKernelServer: Bool
+    on network: Network, jobs names: [String], nodeCount: Int, readAheadKiB: Int?,
+    hasKernelServer: Bool
   ) async throws {
-    self.roundTripMilliseconds = roundTripMilliseconds
     self.readAheadKiB = readAheadKiB
     let original = try ImportWorkload(named: "everyday")
     let cluster = try await ImportCluster(on: network, nodeCount: nodeCount, hasRelay: false)
     self.cluster = cluster
-    link = roundTripMilliseconds > 0 ? try await Wiretap(on: cluster.origin) { _ in } : nil
     workload = try await original.prepared(on: cluster.origin)
     let guests = try await ImportPlan.boot(on: cluster.nodes)
     for (index, guest) in guests.enumerated() { try await guest.pin(to: index) }
@@ -73,7 +68,6 @@ public struct JobsTestBed: Sendable {
       jobs.append((name, try await runOnServer(name + " server", .plain)))
     }
     try await measure([.together], .plain, program: nil) { _ in }
-    link?.setRoundTrip(.milliseconds(roundTripMilliseconds))
   }
 
   /// Runs every job in the stages, on the kernel's server or on a new MDS with empty peers.
@@ -92,8 +86,7 @@ public struct JobsTestBed: Sendable {
       for job in jobs {
         for stage in stages {
           var run = Run(
-            job: job.name, server: (program == nil ? "" : "other ") + mode.rawValue, stage: stage,
-            roundTripMilliseconds: roundTripMilliseconds)
+            job: job.name, server: (program == nil ? "" : "other ") + mode.rawValue, stage: stage)
           try await measure(&run, mode, at: mds, peers: peers, expecting: job.output)
           report(run)
         }

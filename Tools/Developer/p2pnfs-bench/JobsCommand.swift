@@ -27,9 +27,6 @@ struct JobsCommand: AsyncParsableCommand {
   @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
   var stages: [ImportRun.Stage] = [.first, .cold, .warm, .together]
 
-  @Option(parsing: .upToNextOption, help: "The milliseconds to add to a round trip to the MDS.")
-  var roundTrips = [0, 0.5]
-
   @Option(help: "The number of nodes in the stage 'together'.")
   var nodes = 3
 
@@ -49,7 +46,6 @@ struct JobsCommand: AsyncParsableCommand {
     try check("nodes", nodes, 2...16)
     try check("rounds", rounds, 1...100)
     try check("read-ahead", readAhead ?? 0, 0...65_536)
-    for value in roundTrips { try check("round-trips", value, 0...1000) }
     guard !modes.contains(where: \.isImage), !modes.contains(.fscache), !stages.contains(.distant)
     else {
       throw ValidationError("only 'import' has images, fscache and the stage distant")
@@ -62,25 +58,19 @@ struct JobsCommand: AsyncParsableCommand {
   func run() async throws {
     try OutputFile.check(json)
     let report = try await interruptible {
-      var report = JobsReport(readAheadKiB: readAhead)
-      for roundTrip in roundTrips {
-        try await Network.temporary { try await measure(on: $0, roundTrip, into: &report) }
-      }
-      return report
+      try await Network.temporary { try await measure(on: $0) }
     }
     print(report.lines.joined(separator: "\n"))
     try writeJSON(report, to: json)
   }
 
-  private func measure(on network: Network, _ roundTrip: Double, into report: inout JobsReport)
-    async throws
-  {
+  private func measure(on network: Network) async throws -> JobsReport {
+    var report = JobsReport(readAheadKiB: readAhead)
     let progress = ProgressLine()
-    progress.note("Starting clients with \(roundTrip) ms added to a round trip")
+    progress.note("Starting the clients")
     let testBed = try await JobsTestBed(
       on: network, jobs: jobs, nodeCount: stages.contains(.together) ? nodes : 2,
-      roundTripMilliseconds: roundTrip, readAheadKiB: readAhead,
-      hasKernelServer: modes.contains(.kernel))
+      readAheadKiB: readAhead, hasKernelServer: modes.contains(.kernel))
     report.kernelServer = testBed.kernelServer
     report.client = testBed.client
     var servers = ([.plain] + modes.filter { $0 != .plain }).map { ($0, String?.none) }
@@ -97,5 +87,6 @@ struct JobsCommand: AsyncParsableCommand {
       }
     }
     progress.clear()
+    return report
   }
 }

@@ -12,7 +12,7 @@ struct JobsReport: Encodable {
     .split(whereSeparator: \.isWhitespace).contains { $0 == "sha_ni" || $0 == "sha2" }
   var runs: [JobsTestBed.Run] = []
 
-  /// Tables of median times and requests for each round-trip time.
+  /// Tables of median times and requests.
   var lines: [String] {
     let header = [
       "", "seconds", "range", "over plain", "MDS CPU s", "peers' CPU s", "MDS MiB", "clients' MiB",
@@ -24,12 +24,9 @@ struct JobsReport: Encodable {
       "\(client); read-ahead: \(readAheadKiB.map { "\($0) KiB" } ?? "the kernel's"); "
         + "SHA instructions: \(hasSHAInstructions.map { $0 ? "yes" : "no" } ?? "unknown")"
     ]
-    for table in Self.groups(of: runs, by: \.roundTripMilliseconds) {
-      lines += ["", "\(table[0].roundTripMilliseconds) ms added to a round trip to the MDS"]
-      let jobs = Self.groups(of: table, by: \.job)
-      lines += TextTable.lines([header] + jobs.flatMap(Self.rows))
-      lines += [""] + TextTable.lines([requestHeader] + jobs.flatMap(Self.requestRows))
-    }
+    let jobs = Self.groups(of: runs, by: \.job)
+    lines += [""] + TextTable.lines([header] + jobs.flatMap(Self.rows))
+    lines += [""] + TextTable.lines([requestHeader] + jobs.flatMap(Self.requestRows))
     if let kernelServer { lines += ["", KernelServer.note(on: kernelServer)] }
     return lines
   }
