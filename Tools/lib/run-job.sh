@@ -39,6 +39,7 @@ case $1 in
   clone) GIT_CONFIG_GLOBAL=$LOCAL/gitconfig timed git clone -q --no-local source.git "$target" ;;
   du) timed du -s --inodes headers ;;
   reopen) python_loop 3000 'open("small", "rb", 0).read()' ;;
+  passes) python_loop 3000 'open(f"passes/{n % 300:03}", "rb", 0).read()' ;;
   faults) python_loop 100 'data[(at := random.randrange(len(data))):at + 1]' \
     'data = mmap.mmap(os.open("faults", os.O_RDONLY), 0, prot=mmap.PROT_READ)' ;;
   preads) python_loop 500 'os.pread(file, 16384, random.randrange(128 << 20))' \

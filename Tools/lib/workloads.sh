@@ -396,13 +396,14 @@ for file in *.c; do ccache gcc -c -o $out $file; cksum <$out; done | cksum'
 workload_everyday() {
   need_packages git
   need_workloads python
-  mkdir ../local headers heads source
+  mkdir ../local headers heads passes source
   cp -a ../../python/tree python
   cp ../../python/command ../local/import
   head -c 64M <(find /usr/lib -type f -name '*.so*' -readable | sort | xargs cat 2>/dev/null) >large
   head -c 64M /dev/urandom >>large
   cp large ../local
   head -c 4K /dev/urandom >small
+  head -c $((300 * 4))K /dev/urandom | split -b 4K -d -a 3 - passes/
   head -c 128M /dev/urandom >faults
   head -c 128M /dev/urandom >preads
   head -c 128M /dev/urandom | split -b 4M -d - heads/

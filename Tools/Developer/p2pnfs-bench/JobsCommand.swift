@@ -17,8 +17,8 @@ struct JobsCommand: AsyncParsableCommand {
 
   @Option(parsing: .upToNextOption, help: "The jobs. There are also faults, preads and heads.")
   var jobs = [
-    "import", "read", "write", "extract", "clone", "du", "reopen", "neighbours", "remove", "append",
-    "readback",
+    "import", "read", "write", "extract", "clone", "du", "reopen", "passes", "neighbours", "remove",
+    "append", "readback",
   ]
 
   @Option(parsing: .upToNextOption, help: "The modes to compare with this build's plain NFS.")
