@@ -14,6 +14,8 @@ struct Pass: Sendable {
 
   var kind: Kind
   var seconds: Double
+  /// How busy this machine's cores were.
+  var busyPercent: Int
   var counts: Counts
   /// One message for each wrong result.
   var failures: [String]
@@ -23,6 +25,9 @@ struct Pass: Sendable {
 struct Report: Sendable {
   /// The maximum number of failures that are shown for each pass.
   private static let failureLimit = 5
+  /// From this load on, a pass waits mostly for the cores. Programs that call each other leave
+  /// them partly idle even then.
+  private static let saturatedPercent = 80
 
   var workload: Workload
   var python: Result<Python, LabError>
@@ -76,7 +81,26 @@ struct Report: Sendable {
         "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time of "
           + "plain NFS, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
     }
-    return (lines + verdict + [""] + pythonLines).joined(separator: "\n")
+    return (lines + verdict + [""] + pythonLines + processorLines).joined(separator: "\n")
+  }
+
+  /// Names the passes in which the cores were saturated and the server's link was not.
+  private var processorLines: [String] {
+    let all = passes.map { ("reading", $0) } + pythonPasses.map { ("Python", $0) }
+    let limited = all.compactMap { work, pass -> String? in
+      let linkSeconds = Double(pass.counts.mdsEgress) * 8 / (Double(linkMegabits) * 1e6)
+      let linkPercent = Int(100 * linkSeconds / pass.seconds)
+      guard pass.busyPercent >= Self.saturatedPercent, linkPercent < Self.saturatedPercent else {
+        return nil
+      }
+      return "  \(work), \(pass.kind.title): the CPU was \(pass.busyPercent)% busy, "
+        + "and the server's link \(linkPercent)%"
+    }
+    guard !limited.isEmpty else { return [] }
+    var lines = ["", "This machine's CPU was the limit in these passes:"] + limited
+    lines.append("Here the server and all nodes share one CPU. In a cluster, each has its own.")
+    if build == "debug" { lines.append("With --release, the daemons need much less CPU time.") }
+    return lines
   }
 
   private var verdict: [String] {
@@ -123,7 +147,7 @@ struct Report: Sendable {
   private func fields(of pass: Pass, resultCount: Int) -> [String: Any] {
     let counts = pass.counts
     return [
-      "name": pass.kind.rawValue, "seconds": pass.seconds,
+      "name": pass.kind.rawValue, "seconds": pass.seconds, "cpu_busy_percent": pass.busyPercent,
       "matched": resultCount - pass.failures.count,
       "peer_ram_bytes": counts.memory, "peer_disk_bytes": counts.disk,
       "peer_peer_bytes": counts.peers, "peer_mds_bytes": counts.mdsFetched,

@@ -102,6 +102,7 @@ struct TestBed: Sendable {
   ) async throws -> Pass {
     for client in clients { try await client.mount() }
     let before = try await counts()
+    let ticks = ProcessorTicks()
     let start = ContinuousClock.now
     // The tasks are unstructured, so that an error need not wait for clients that are stuck.
     let (results, report) = AsyncThrowingStream.makeStream(of: [String].self)
@@ -117,13 +118,15 @@ struct TestBed: Sendable {
     var failures: [String] = []
     for try await result in results.prefix(clients.count) { failures += result }
     let seconds = (ContinuousClock.now - start) / .seconds(1)
+    let busyPercent = ProcessorTicks().busyPercent(since: ticks)
     monitor.cancel()
     await monitor.value
     try Task.checkCancellation()
     progress.clear()
     let added = try await counts() - before
     for client in clients { try await client.unmount() }
-    return Pass(kind: kind, seconds: seconds, counts: added, failures: failures)
+    return Pass(
+      kind: kind, seconds: seconds, busyPercent: busyPercent, counts: added, failures: failures)
   }
 
   /// Shows the progress of a pass until it is cancelled or fails. It does not query the daemons,
