@@ -93,15 +93,7 @@ public struct ImportCluster: Sendable {
     for peer in cluster.peers { peer.program = program }
   }
 
-  /// Gives each peer a tmpfs for the journal of its mounts, as its systemd unit does.
-  func useRuntimeDirectories() {
-    let script = #"mkdir -p $0 && mount -t tmpfs tmpfs $0 && RUNTIME_DIRECTORY=$0 exec "$@""#
-    for peer in cluster.peers {
-      peer.prefix = [
-        "unshare", "--mount", "sh", "-c", script, cluster.network.directory + "/runtime",
-      ]
-    }
-  }
+  func useRuntimeDirectories() { cluster.useRuntimeDirectories() }
 
   /// Calls `body` while an MDS exports a directory to peers that were empty at first.
   /// - Throws: `LabError` if a daemon does not start or become ready, or the error of `body`.

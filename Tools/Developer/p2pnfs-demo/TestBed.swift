@@ -33,6 +33,7 @@ struct TestBed: Sendable {
     cluster.mds.configuration.grantsLayouts = false
     if network.kind == .namespaces {
       relayedLink = nil
+      cluster.useRuntimeDirectories()
       do {
         let copy = try await Python(on: cluster.mds.node)
         cluster.mds.configuration.exports.append(Export(path: copy.root, pseudo: Python.exportPath))
@@ -44,6 +45,10 @@ struct TestBed: Sendable {
       try await cluster.mds.start()
       let checksums = try await workload.checksums(on: cluster.mds.node)
       let guests = try await cluster.bootGuests(sharesNodeAddress: true, memoryMiB: 192)
+      // Pinning uses the host's Python.
+      if case .success = python {
+        for (index, guest) in guests.enumerated() { try await guest.pin(to: index) }
+      }
       self.clients = try guests.map { guest in
         try LinuxClient(guest, of: cluster, workload, checksums: checksums)
       }

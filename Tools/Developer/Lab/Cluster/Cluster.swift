@@ -68,6 +68,14 @@ public struct Cluster: Sendable {
     if network.kind == .namespaces { mds.configuration.localities = localities }
   }
 
+  /// Gives each peer a tmpfs for the journal of its mounts, as its systemd unit does.
+  public func useRuntimeDirectories() {
+    let script = #"mkdir -p $0 && mount -t tmpfs tmpfs $0 && RUNTIME_DIRECTORY=$0 exec "$@""#
+    for peer in peers {
+      peer.prefix = ["unshare", "--mount", "sh", "-c", script, network.directory + "/runtime"]
+    }
+  }
+
   /// Returns another MDS with a state directory of its own, such as a standby. It has the default
   /// export and the `localities` of ``mds``.
   public func makeMDS(_ name: String, on node: Node) -> Server<MDSConfiguration> {
