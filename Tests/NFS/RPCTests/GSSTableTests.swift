@@ -45,4 +45,16 @@ import Testing
     let kept: [UInt128] = (0...42).filter { table[$0] != nil }
     #expect(kept == [0, 1, 22, 40, 41, 42])
   }
+
+  @Test("idle contexts make room for a busy principal, until it has over a quarter of the table")
+  func idleContexts() {
+    var table = ContextTable<Bool>(establishedLimit: 8)
+    for handle: UInt128 in 0..<20 {
+      if handle == 8 { table.expire(now: .zero + .seconds(601)) }
+      table.add(true, as: handle, of: [UInt8(min(handle, 8))])
+      _ = table.confirm(handle)
+    }
+    let kept: [UInt128] = (0..<20).filter { table[$0] != nil }
+    #expect(kept == [3, 4, 5, 6, 7, 17, 18, 19])
+  }
 }

@@ -56,7 +56,8 @@ struct ContextTable<Context: Sendable>: Sendable {
     var usedAt = Instant.zero
   }
 
-  /// A full pool evicts the least recently used context of the principal that has the most.
+  /// A full pool evicts the least recently used context of the principal that has the most. But
+  /// while none has more than a quarter of the pool, contexts that have long been idle go first.
   private struct Pool {
     var entries: BoundedCache<UInt128, Entry>
     /// The handles of each owner that has any.
@@ -83,6 +84,12 @@ struct ContextTable<Context: Sendable>: Sendable {
 
     private func victim(for owner: Int) -> UInt128? {
       let largest = handles.values.max { $0.count < $1.count }
+      // Abandoned contexts must not limit a user who works on many hosts to an equal share.
+      if (largest?.count ?? 0) <= entries.capacity / 4, let oldest = entries.oldest,
+        now - oldest.value.usedAt > .seconds(600)
+      {
+        return oldest.key
+      }
       let own = handles[owner]
       return (own?.count == largest?.count ? own : largest)?.oldest?.key
     }
@@ -98,6 +105,8 @@ struct ContextTable<Context: Sendable>: Sendable {
     mutating func expire(unusedFor age: Duration, now: Instant) {
       self.now = now
       while let oldest = entries.oldest, now - oldest.value.usedAt > age { remove(oldest.key) }
+      // This frees the memory.
+      if entries.isEmpty { entries.removeAll() }
     }
   }
 }

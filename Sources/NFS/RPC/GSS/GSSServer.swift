@@ -12,7 +12,7 @@ extension Problem.Kind {
     remedy: "if this repeats, look for a faulty device or an attacker on the path from that client")
   static let kerberosContextsEvicted = Self(
     "kerberos_contexts_evicted",
-    summary: "the table of Kerberos contexts is full, so the principal with the most loses some",
+    summary: "the table of Kerberos contexts is full, so a principal has to authenticate again",
     remedy: "check whether this principal creates Kerberos contexts in a loop")
   static let kerberosClientLockedOut = Self(
     .kerberosKeytabUnusable,
