@@ -10,11 +10,11 @@ import Telemetry
 /// because any host can send one.
 public final class KeytabMonitor: Sendable {
   private static let interval = Duration.seconds(3)
-  /// The minimum time between two queries to the KDC about the same key.
+  /// The minimum time between two queries to the KDC about the same key, unless a clock is wrong.
   private static let queryInterval = Duration.seconds(60)
   /// How often a key is tested without a reason. Each test is a login in the KDC's audit log.
   private static let testInterval = Duration.seconds(3600)
-  /// How often ``watchKDC()`` checks that the KDC replies, and a peer that it has a name.
+  /// How often the KDC's availability, a peer's known name and a wrong clock are checked again.
   private static let watchInterval = Duration.seconds(15)
   /// How long the KDC may take. The library tries a further KDC of the realm every second.
   private static let replyTimeout = Duration.seconds(5)

@@ -69,7 +69,7 @@ extension MetadataOperations {
     let target = try context.object()
     guard isLocal else { throw .NFS4ERR_OFFLOAD_DENIED }
     // Linux names the source with the flavor of the destination. After this error it copies the
-    // data itself.
+    // data itself. RFC 7862 lists the error only for CLONE.
     guard !context.savedWrongFlavor else { throw .NFS4ERR_XDEV }
     let source = try context.savedObject()
     try requireOrdinary(source)
