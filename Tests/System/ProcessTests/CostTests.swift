@@ -38,10 +38,15 @@ extension ProcessTests {
         ["--replay", Self.samples + "/import-numpy.json", "--clients", "1"]
           + ["--modes", "layouts", "metadata", "--stages", "first", "again", "cold"], in: folder)
       #expect(runs.count == 5)
-      for run in runs {
+      for (index, run) in runs.enumerated() {
         let calls = run.operations.filter { !$0.key.hasPrefix("member ") && $0.key != "SEQUENCE" }
         let requests = [calls.values.reduce(0, +), try #require(run.peer?["requestCount"])]
-        let kibibytes = [run.sentBytes, run.drawnBytes].map { Double($0) / 1024 }
+        // Read-ahead follows the measured rate, so a faster stage can prefetch blocks that a slower
+        // one left out. Only the sums over the stages are independent of time.
+        let stages = runs[...index].filter { $0.mode == run.mode }
+        let kibibytes = [stages.map(\.sentBytes), stages.map(\.drawnBytes)].map {
+          Double($0.reduce(0, +)) / 1024
+        }
         try Self.check("\(run.mode), \(run.stage)", requests + kibibytes)
       }
     }
