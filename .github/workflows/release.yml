@@ -1,4 +1,4 @@
-# Builds and tests the artefacts. For a tag, it also drafts a release. See docs/guides/releasing.md.
+# Builds and tests the artefacts. For a tag, it also publishes a release. See docs/guides/releasing.md.
 name: Release
 
 on:
@@ -28,7 +28,7 @@ jobs:
             runner: ubuntu-24.04-arm
             tests: Tests/Deployment/test_package.py
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 360
     container:
       # A newer distribution would raise the glibc version that the programs need.
       image: swift:6.3.1-bookworm
@@ -63,13 +63,16 @@ jobs:
           if-no-files-found: error
 
   release:
-    name: Draft the release
+    name: Publish the release
     if: github.ref_type == 'tag'
     needs: build
     runs-on: ubuntu-24.04
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v4
       - name: Merge and verify the checksums
         run: |
@@ -79,11 +82,16 @@ jobs:
           sort --unique {amd64,arm64}/SHA256SUMS >dist/SHA256SUMS
           cd dist
           sha256sum --check SHA256SUMS
+      - name: Take the notes from the changelog
+        run: |
+          docs=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs
+          awk -v version="${GITHUB_REF_NAME#v}" '/^## / { found = $2 == version; next } found' \
+            docs/CHANGELOG.md | sed -E "s|\]\(([^):]+)\)|]($docs/\1)|g" >notes.md
+          test -s notes.md
       - name: Upload
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag \
-            --title "p2pnfs ${GITHUB_REF_NAME#v}" \
-            --notes "See docs/guides/install.md and docs/CHANGELOG.md."
+          gh release create "$GITHUB_REF_NAME" dist/* --verify-tag \
+            --title "p2pnfs ${GITHUB_REF_NAME#v}" --notes-file notes.md
