@@ -410,7 +410,8 @@ public struct Exchange: Sendable {
   }
 
   /// Moves slow members, including this one, to the end of their chain. Only the last member has
-  /// bandwidth to spare for them.
+  /// bandwidth to spare for them. A member that only its parent reports tries another parent,
+  /// which shows whose link is slow.
   private mutating func bypassSlowMembers(now: Instant) {
     neighborhood.setSlowDownloaders(Set(uploads.speeds.slow.keys))
     let slow = awaitedMembers.filter {
@@ -425,6 +426,16 @@ public struct Exchange: Sendable {
     let isSlow =
       neighborhood.isSeenToBeSlow(neighborhood.local)
       && Neighborhood.downloaderSlowness >= settings.hysteresis
+    for member in awaitedMembers.sorted()
+    where neighborhood.isSlowPath(from: member, to: neighborhood.local) {
+      let before = now - settings.hedgeAfter - slack
+      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable && $0.since < before }
+      ) {
+        // The parent is excluded only as a last resort, because that can lead to the MDS.
+        let isStuck = isSlow && fetches[chunk]?.attempts ?? 0 >= 2
+        retry(chunk, excluding: isStuck ? member : nil, now: now)
+      }
+    }
     defer { wasSlow = isSlow }
     guard isSlow, !wasSlow else { return }
     for chunk in chunks(where: \.isMovable) {
@@ -644,7 +655,13 @@ public struct Exchange: Sendable {
   /// The number of uploads of cached blocks that are queued or in progress.
   public var queuedCount: Int { uploads.count }
   /// The totals of back-to-back uploads within this rack, used to estimate the link's capacity.
-  public var steadySending: SteadySending { uploads.steady }
+  public var steadySending: SteadySending {
+    var steady = uploads.steady
+    steady.slowUplink = uploads.speeds.slowUplink {
+      neighborhood.downloaders.isReported($0, byOtherThan: neighborhood.local)
+    }
+    return steady
+  }
 
   /// Returns the seconds needed to drain the upload queue at `bytesPerSecond`, or at the configured
   /// rate limit if that is lower.

@@ -25,6 +25,10 @@ struct DownloaderSpeeds: Sendable {
   private var runs: [MemberID: Run] = [:]
   /// When each slow member was last observed to be slow.
   private(set) var slow: [MemberID: Instant] = [:]
+  /// The bytes sent to all members in this period, and the rate of the last period that had any.
+  private var total = (bytes: 0, since: Instant.zero, rate: 0.0)
+  /// When the uploads to all members together were last fast.
+  private var fastAt = Instant.zero
 
   /// The link's estimated capacity, or 0 if unknown. In a chain each member has one downloader, so
   /// the incoming rate is the only comparison. But if several members seem slow against it, this
@@ -36,12 +40,21 @@ struct DownloaderSpeeds: Sendable {
   /// The member that was most recently observed to be slow.
   var slowest: MemberID? { slow.max { ($0.value, $0.key) < ($1.value, $1.key) }?.key }
 
+  /// Returns the upload rate if this member's own uplink is the likely reason why several members
+  /// seem slow.
+  /// - Parameter isConfirmed: whether another uploader has also found a member to be slow.
+  func slowUplink(isConfirmed: (MemberID) -> Bool) -> Double? {
+    let count = slow.count { $0.value > fastAt && !isConfirmed($0.key) }
+    return count >= 2 && total.rate > 0 ? total.rate : nil
+  }
+
   mutating func began(_ bytes: Int, to member: MemberID, now: Instant) {
     runs[member, default: Run(since: now)].activeCount += 1
     runs[member]?.blockBytes = bytes
   }
 
   mutating func ended(_ bytes: Int, to member: MemberID) {
+    total.bytes += bytes
     runs[member]?.sentBytes += bytes
     runs[member]?.activeCount -= 1
     if runs[member]?.activeCount == 0 { runs[member] = nil }
@@ -50,6 +63,11 @@ struct DownloaderSpeeds: Sendable {
   /// Judges the members with uploads in progress.
   /// - Parameter sharerCount: the number of members whose uploads are making progress.
   mutating func check(among sharerCount: Int, now: Instant) {
+    if now - total.since >= Timing.ratePeriod {
+      let rate = Double(total.bytes) / (now - total.since).inSeconds
+      if rate * Self.factor > max(incoming.bytesPerSecond, outgoing.bytesPerSecond) { fastAt = now }
+      total = (0, now, rate > 0 ? rate : total.rate)
+    }
     let capacity = bytesPerSecond
     for (member, var run) in runs {
       run.sharerCount = max(run.sharerCount, sharerCount)

@@ -66,7 +66,7 @@ public struct Neighborhood: Sendable {
   /// The highest recent download rate of any member.
   private var mostReceived = 0.0
   private var reportsSinceMedian = 0
-  private var downloaders = SlowDownloaders()
+  private(set) var downloaders = SlowDownloaders()
   private var trackerIDs = BoundedCache<Chunk, [MemberID]>(capacity: 4096)
   /// The cached weights of members whose weight is below 1; nil if they must be recomputed.
   private var reducedWeights: [MemberID: Double]?
@@ -298,6 +298,12 @@ public struct Neighborhood: Sendable {
 
   /// Returns whether a member has been observed to download many times more slowly than others.
   func isSeenToBeSlow(_ id: MemberID) -> Bool { members[id].map(downloadsSlowly) ?? false }
+
+  /// Returns whether uploads from one member to another are slow, and no other uploader has
+  /// confirmed that the downloader is the cause.
+  func isSlowPath(from uploader: MemberID, to member: MemberID) -> Bool {
+    downloaders.isSoleWitness(uploader, against: member)
+  }
 
   func isServing(_ id: MemberID) -> Bool { members[id]?.isServing == true }
 

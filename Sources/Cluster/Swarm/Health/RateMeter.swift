@@ -57,7 +57,7 @@ public struct RateMeter: Sendable {
   ) -> (egress: Double, capacity: Double, received: Double) {
     takeSent(steady)
     takeReceived(Mark(received: receivedBytes, at: now), blockScale: blockScale)
-    let capacity = bestSent > 0 ? max(bestSent, bestReceived) : 0
+    let capacity = steady.slowUplink ?? (bestSent > 0 ? max(bestSent, bestReceived) : 0)
     let received = (recentRates.map(\.rate).max() ?? 0).powerOfTwoBelow
     defer { last = (sentBytes, now) }
     guard let last, now > last.at else { return (0, capacity, received) }
@@ -105,6 +105,8 @@ public struct RateMeter: Sendable {
 public struct SteadySending: Hashable, Sendable {
   public var bytes = 0
   public var seconds = 0.0
+  /// The upload rate in bytes per second, if the link is far slower in that direction.
+  var slowUplink: Double?
 
   public init() {}
 }

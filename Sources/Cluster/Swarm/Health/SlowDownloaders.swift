@@ -24,6 +24,15 @@ struct SlowDownloaders: Sendable {
     return update()
   }
 
+  /// Returns whether only `uploader` reports a member. The slow link may then be the uploader's.
+  func isSoleWitness(_ uploader: MemberID, against member: MemberID) -> Bool {
+    reports[uploader] == member && !isReported(member, byOtherThan: uploader)
+  }
+
+  func isReported(_ member: MemberID, byOtherThan uploader: MemberID) -> Bool {
+    reports.contains { $0.value == member && $0.key != uploader && $0.key != member }
+  }
+
   private mutating func update() -> Bool {
     let latest = seen.union(reports.values)
     defer { slow = latest }

@@ -40,7 +40,9 @@ struct ParentPolicy {
   }
 
   func choose() -> Choice {
-    if let parent = members[requester]?.parent, members[parent].map(qualifies) == true {
+    if let parent = members[requester]?.parent, members[parent].map(qualifies) == true,
+      !neighborhood.isSlowPath(from: parent, to: requester)
+    {
       return .parent(parent, .chain)
     }
     // An unrecorded requester cannot extend a chain, so all of them would get the same parent.
@@ -52,7 +54,7 @@ struct ParentPolicy {
     }
     let all = members.entries.filter(qualifies)
     // A chunk that is already in the requester's rack does not enter it again.
-    let near = all.filter { isNear($0.member) && neighborhood.canFeed($0.member) }
+    let near = all.filter { isNear($0.member) && canFeed($0.member) }
     // A requester without a chain feeds no member here, so it shares the last stream.
     if isRecorded, let feed = chain.map(\.feed) ?? members.freeFeeds.last,
       let feeder = members.chain(of: feed.section),
@@ -86,6 +88,10 @@ struct ParentPolicy {
     !neighborhood.areInOtherRacks(member, requester)
   }
 
+  private func canFeed(_ member: MemberID) -> Bool {
+    neighborhood.canFeed(member) && !neighborhood.isSlowPath(from: member, to: requester)
+  }
+
   private func isAvailable(_ entry: ChunkMembers.Entry) -> Bool {
     entry.member != requester && entry.strikes < ChunkMembers.Entry.strikeLimit
       && !query.request.excluded.contains(entry.member)
@@ -102,7 +108,7 @@ struct ParentPolicy {
   private func isLink(_ member: MemberID) -> Bool {
     guard let entry = members[member], let askedAt = entry.askedAt else { return false }
     return (now - askedAt < Timing.waitLimit || neighborhood.isSlow(requester))
-      && qualifies(entry) && neighborhood.canFeed(member)
+      && qualifies(entry) && canFeed(member)
   }
 
   /// Returns the member that uploads this chunk of a stream. If the last member of a chain already
@@ -111,7 +117,7 @@ struct ParentPolicy {
     let chain = members.chain(of: feed.section)?.members ?? []
     guard let last = chain.last(where: isLink) else { return nil }
     let isBusy = members[last]?.children.contains {
-      members[$0].map(isAvailable) == true && !neighborhood.isSlow($0)
+      members[$0].map(isAvailable) == true && !neighborhood.isSeenToBeSlow($0)
     }
     if feed.length == 1, isBusy != true { return last }
     let length = feed.length == 1 ? settings.turnLength : feed.length

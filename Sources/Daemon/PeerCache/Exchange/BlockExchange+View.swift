@@ -99,7 +99,7 @@ extension BlockExchange: ClusterView {
     }
     let local = MemberLoad(
       capacityBytesPerSecond: UInt64(rates.capacity),
-      receivedBytesPerSecond: UInt64(rates.received))
+      receivedBytesPerSecond: UInt64(rates.received), slowDownloader: slow)
     state.withLock { $0.exchange.neighborhood.setLoad(local, of: $0.exchange.neighborhood.local) }
     let link = rates.capacity > 0 ? rates.capacity : 12_500_000
     let forClients = backlog.withLock { backlog in

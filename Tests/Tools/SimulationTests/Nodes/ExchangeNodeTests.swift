@@ -168,6 +168,24 @@ import Testing
     #expect(slowed <= even * 1.05, "\(slowed) s, \(even) s without")
   }
 
+  /// Peer 6 has one child, the last of the chain. Peer 7 has many behind it, and 4 is the seeder.
+  @Test(
+    "a peer with a tenth of the usual uplink is bypassed",
+    arguments: [(6, 6, 9.0), (7, 0, 11.0), (4, 6, 17.0)])
+  func slowUplink(peer: Int, second: Int, limit: Double) throws {
+    let text = """
+      topology: {peers: 8, link: {up: 100Mbit, down: 100Mbit}, jitter: {rack: 1ms}}
+      gossip: lan
+      files: {generate: {count: 4, min_size: 16MiB}}
+      readers: {read_ahead: 16MiB, in_flight: 64}
+      arrival: {at: 5s, pattern: stagger, over: 20ms}
+      faults: [{at: \(second)s, what: rate, whom: peer-\(peer), up: 10Mbit, down: 100Mbit}]
+      """
+    let (_, counters) = Workload(try scenario(text), seed: 1).runWithExchange()
+    // The storm takes 6 simulated seconds without the fault, and 54 at the rate of that uplink.
+    #expect(try #require(StormReport(counters).makespanSeconds) < limit)
+  }
+
   @Test(
     "a slow peer with a head start delays the others only until it is detected",
     arguments: [Instant.zero, .seconds(4)])

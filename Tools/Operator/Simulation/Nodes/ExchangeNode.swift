@@ -324,7 +324,8 @@ public struct ExchangeNode: SimulatedNode {
       blockScale: exchange?.blockScale ?? 1, now: context.now)
     setLoad(
       MemberLoad(
-        capacityBytesPerSecond: UInt64(capacity), receivedBytesPerSecond: UInt64(received)),
+        capacityBytesPerSecond: UInt64(capacity), receivedBytesPerSecond: UInt64(received),
+        slowDownloader: exchange?.slowDownloader),
       of: Self.id(of: node))
     return MemberLoad(
       egressBytesPerSecond: UInt64(egress), capacityBytesPerSecond: UInt64(capacity),
