@@ -285,6 +285,9 @@ public struct Supervisor {
     // In a container, this process inherits the socket closer of a child that has died.
     while case let pid = waitpid(getpid() == 1 ? -1 : child.pid, &status, WNOHANG), pid > 0 {
       guard pid == child.pid, !child.isAbandoned else { continue }
+      // The socket closer holds the child's ports, cache lock and end of this pipe until it exits.
+      var pipe = pollfd(fd: child.heartbeat.descriptor, events: 0, revents: 0)
+      while pipe.fd >= 0, poll(&pipe, 1, 3 * checkMilliseconds) < 0, errno == EINTR {}
       let signal = status & 0x7f
       events.append(.ended(signal == 0 ? .code((status >> 8) & 0xff) : .signal(signal)))
     }
