@@ -120,7 +120,8 @@ def test_join_asks_for_the_key_without_showing_it(server, node):
     output = on_terminal(node, join, [key])
     assert "serving, with a cache of 1GiB in /nvme/p2pnfs" in output and key not in output
     assert node.output(f"stat -c %U:%a {KEY}") == "p2pnfs:600"
-    assert node.output("ps -o comm= -u p2pnfs").split() == ["p2pnfsd"] * 2
+    processes = node.output("ps -o comm= -u p2pnfs").split()
+    assert sorted(processes) == ["p2pnfs-closer", "p2pnfsd", "p2pnfsd"]
 
 
 @pytest.mark.parametrize("role", ["mds", "peer"])

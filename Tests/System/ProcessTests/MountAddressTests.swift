@@ -288,7 +288,9 @@ extension ProcessTests {
       }
       """
 
-    @Test("a peer restarts although some lookups hang", arguments: ["0.0.0.0", "0.0.0.0.test"])
+    @Test(
+      "a peer restarts although some lookups hang", .needs("gcc"),
+      arguments: ["0.0.0.0", "0.0.0.0.test"])
     func hangingLookups(gossip: String) async throws {
       let (cluster, address, client) = try await Self.startMounted { cluster in
         let library = cluster.directory + "/names"
@@ -304,7 +306,9 @@ extension ProcessTests {
       try await Self.resume(client, at: address, cluster)
     }
 
-    @Test("a mount continues if its peer dies while the cache disk hangs", .needsOtherUsers)
+    @Test(
+      "a mount continues if its peer dies while the cache disk hangs", .needsOtherUsers,
+      .enabled(if: access("/dev/loop-control", W_OK) == 0, "needs loop devices"))
     func hungDisk() async throws {
       let (cluster, address, first) = try await Self.startMounted()
       try await cluster.peer.stop()
