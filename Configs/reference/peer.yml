@@ -1,5 +1,5 @@
 # A peer caches the blocks that are read through it and serves them to clients and other peers.
-# Start it with:              p2pnfsd --config peer.yml
+# Start it with:              RUNTIME_DIRECTORY=/run/p2pnfs p2pnfsd --config peer.yml
 # Check a configuration with: p2pnfs config check FILE
 #
 # This file lists every key. Keys marked "Required" must be set; the others have the stated default.
