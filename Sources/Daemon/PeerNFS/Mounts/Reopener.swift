@@ -119,10 +119,14 @@ final class Reopener: Sendable {
     let batch = store.withTable { table in keys.compactMap { table.send($0) } }
     guard !batch.isEmpty else { return finish([], [], in: export, waiters) }
     let entries = batch.map { sent in
+      // A pin has only the time of its first OPEN.
+      let now = MonotonicClock.now()
+      let age: Duration = sent.open?.localCount == 1 ? now - (sent.pin?.since ?? now) : .zero
+      let milliseconds = UInt32(clamping: Int(age / .milliseconds(1)))
       let version = sent.pin.map {
         PROXY_REOPEN4args.Version(
           change: $0.file.change, size: UInt32($0.data.readableBytes),
-          digest: xxh3Hash64($0.data, seed: 0))
+          digest: xxh3Hash64($0.data, seed: 0), ageMilliseconds: milliseconds)
       }
       return PROXY_REOPEN4args.Entry(
         sent.key, opener: sent.open?.opener.credential, pinned: version)

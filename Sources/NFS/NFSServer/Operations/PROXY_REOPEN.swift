@@ -1,3 +1,4 @@
+import Glibc
 import NFSSessions
 import NFSv4
 import NIOCore
@@ -64,8 +65,16 @@ extension MetadataOperations {
     guard let pinned = entry.pinned,
       let file = try? permissions.fileForIO(object, stateid, .read, context).file
     else { return result }
-    result.change = (try? fileSystem.version(of: file).change) ?? .max
+    let version = try? fileSystem.version(of: file)
+    result.change = version?.change ?? .max
     guard result.change != pinned.change else { return result }
+    // A pin gives one whole version to a program whose open came after an unnoticed change. A later
+    // change must show, as it does without peers. A filer's timestamps come from another clock.
+    if let version, fileSystem.revalidateTime(of: object) == nil,
+      Self.age(of: version) < .milliseconds(pinned.ageMilliseconds)
+    {
+      return result
+    }
     let byteCount = Int(min(UInt64(pinned.size), PROXY_REOPEN.fileLimitBytes))
     var start = ByteBuffer()
     start.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) {
@@ -73,6 +82,14 @@ extension MetadataOperations {
     }
     if xxh3Hash64(start, seed: 0) != pinned.digest { result.verdict = .overwritten }
     return result
+  }
+
+  private static func age(of version: ContentVersion) -> Duration {
+    var now = timespec()
+    clock_gettime(CLOCK_REALTIME, &now)
+    let seconds = Duration.seconds(version.changedAt >> 30)
+    let nanoseconds = Duration.nanoseconds(version.changedAt % (1 << 30))
+    return Duration(now) - seconds - nanoseconds
   }
 
   /// - Parameter object: the file, if its export has admitted the client.

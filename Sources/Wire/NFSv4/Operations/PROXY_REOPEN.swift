@@ -20,7 +20,7 @@ public enum PROXY_REOPEN: NfsOperation {
   public static let seqid = UInt32.max
 }
 
-///     struct pinned4 { changeid4 change; uint32_t size; uint64_t xxh3; };
+///     struct pinned4 { changeid4 change; uint32_t size; uint64_t xxh3; uint32_t age; };
 ///     struct reopen4 {
 ///         clientid4 clientid; opaque owner<NFS4_OPAQUE_LIMIT>; nfs_fh4 file;
 ///         opaque_auth *opener; pinned4 *pinned;
@@ -57,11 +57,14 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
     public var change: Changeid4
     public var size: UInt32
     public var digest: UInt64
+    /// The file has been open for at least this long.
+    public var ageMilliseconds: UInt32
 
-    public init(change: Changeid4, size: UInt32, digest: UInt64) {
+    public init(change: Changeid4, size: UInt32, digest: UInt64, ageMilliseconds: UInt32 = 0) {
       self.change = change
       self.size = size
       self.digest = digest
+      self.ageMilliseconds = ageMilliseconds
     }
   }
 
@@ -89,7 +92,8 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
       Entry(
         try Key(from: &d), opener: try d.optional(OpaqueAuth.init(from:)),
         pinned: try d.optional { d throws(XDRError) in
-          Version(change: try d.uint64(), size: try d.uint32(), digest: try d.uint64())
+          try Version(
+            change: d.uint64(), size: d.uint32(), digest: d.uint64(), ageMilliseconds: d.uint32())
         })
     }
   }
@@ -102,6 +106,7 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
         encoder.uint64(version.change)
         encoder.uint32(version.size)
         encoder.uint64(version.digest)
+        encoder.uint32(version.ageMilliseconds)
       }
     }
   }
@@ -112,9 +117,9 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
 public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
   /// What the MDS states about an entry.
   public enum Verdict: UInt32, Sendable {
-    /// The file is closed, or it is open and starts with the pinned bytes.
+    /// The file is closed, or it is open and needs no pin.
     case done
-    /// The file is open, but the pinned bytes have been overwritten.
+    /// The file is open, but the pinned bytes were overwritten, perhaps before the peer opened it.
     case overwritten
     /// The file no longer exists.
     case gone
