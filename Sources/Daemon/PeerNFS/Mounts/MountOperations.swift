@@ -1,5 +1,6 @@
 import ClusterWire
 import Coherence
+import Glibc
 import NFSSessions
 import NFSv4
 import NIOCore
@@ -113,6 +114,10 @@ final class MountOperations: Sendable {
     case .OP_CLOSE:
       try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, &context)
       Stateid4.invalid.encode(to: &encoder)
+    case .OP_SETATTR:
+      let wanted = try run.arguments(SETATTR.self).objAttributes
+      try setTimes(wanted, &context)
+      wanted.attrmask.encode(to: &encoder)
     case .OP_SEEK:
       let arguments = try run.arguments(SEEK.self)
       guard let data = try pinnedData(&context) else { throw .relay(.operation) }
@@ -209,6 +214,24 @@ final class MountOperations: Sendable {
       return nil
     }
     throw .park(.reopening(open.key))
+  }
+
+  /// Sets the times of an open file that is gone from the server, for an opener who could write it.
+  private func setTimes(_ wanted: Fattr4, _ context: inout Call.Context) throws(Detour) {
+    let times = Bitmap4(attributes: [FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET])
+    guard wanted.attrmask.isSubset(of: times), let values = try? FileAttributes(decoding: wanted),
+      let (open, pin) = try pinned(&context), open.verdict == .gone
+    else { throw .relay(.operation) }
+    guard open.opener == context.caller, pin.access.contains(.MODIFY) else {
+      throw .fail(.NFS4ERR_ACCESS)
+    }
+    func resolve(_ wanted: Settime4) -> Nfstime4 {
+      if case .clientTime(let value) = wanted { return value }
+      return Nfstime4(seconds: Int64(time(nil)), nseconds: 0)
+    }
+    let accessed = values.timeAccessSet.map(resolve)
+    let modified = values.timeModifySet.map(resolve)
+    store.withTable { $0.setTimes(of: open.key, accessed: accessed, modified: modified) }
   }
 
   /// Returns the caller's ACCESS bits for the current file.

@@ -63,7 +63,7 @@ struct Pin: Sendable {
   /// readers.
   static let overwrittenLifetime = Duration.seconds(60)
 
-  let file: ListedFile
+  var file: ListedFile
   let data: ByteBuffer
   /// The opener's rights.
   let access: Access4
@@ -305,6 +305,14 @@ struct MountTable: Sendable {
   // MARK: Pins
 
   private func pin(_ key: Key) -> Pin? { pins[key.handle]?[key] }
+
+  /// Sets the times of a file that exists only in a client's pins. Nil leaves a time as it is.
+  mutating func setTimes(of open: Key, accessed: Nfstime4?, modified: Nfstime4?) {
+    for (key, var pin) in pins[open.handle] ?? [:] where key.clientid == open.clientid {
+      pin.file = pin.file.unlinked(accessed: accessed, modified: modified) ?? pin.file
+      apply(.pin(key, pin))
+    }
+  }
 
   /// Whether the same client reads the current version of a file, into the same page cache. It
   /// visits all opens, which only an overwritten pin needs.

@@ -144,10 +144,12 @@ package final class ListedFile: Sendable {
     return entry
   }
 
-  /// Returns the file as it is after its last name was removed.
-  package func unlinked() -> ListedFile? {
+  /// Returns the file as it is after its last name was removed, with any new times.
+  package func unlinked(accessed: Nfstime4? = nil, modified: Nfstime4? = nil) -> ListedFile? {
     guard var decoded = try? FileAttributes(decoding: attributes) else { return nil }
     decoded.numlinks = 0
+    if let accessed { decoded.timeAccess = accessed }
+    if let modified { decoded.timeModify = modified }
     var entry = entry
     entry.attributes = Fattr4(decoded)
     return ListedFile(entry, permissions, in: source)
