@@ -194,6 +194,7 @@ public final class PosixFile: Sendable {
   let racedWithRemoval: Bool
   /// A kernel lease that blocks local writers until it is released.
   let lease: WriterWatch.Lease?
+  private let onRelease: (@Sendable () -> Void)?
   private let opener: FileOpener
 
   /// - Parameters:
@@ -202,9 +203,10 @@ public final class PosixFile: Sendable {
   init(
     _ descriptor: Descriptor, _ object: PosixObject, _ backing: PosixObject.File,
     access: FileAccess, writer: CallerIdentity?, extending other: PosixFile? = nil,
-    lease: WriterWatch.Lease? = nil, opener: FileOpener
+    lease: WriterWatch.Lease? = nil, opener: FileOpener, onRelease: (@Sendable () -> Void)? = nil
   ) {
     self.lease = lease
+    self.onRelease = onRelease
     self.object = object
     self.backing = backing
     self.access = access.union(other?.access ?? [])
@@ -217,6 +219,7 @@ public final class PosixFile: Sendable {
   }
 
   deinit {
+    onRelease?()
     opener.close(
       descriptor, of: object, access: access,
       isUncommitted: isUncommitted.load(ordering: .acquiring))

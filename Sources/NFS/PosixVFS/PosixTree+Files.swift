@@ -185,9 +185,12 @@ extension PosixTree: LocalWriterDetection {
       let onBreak = localWriters.onLeaseBreak,
       let lease = WriterWatch.lease(on: reading, of: file.object.handle, onBreak)
     else { return nil }
+    let now = HostClock.coarse
+    let start = UInt64(clamping: now.seconds) << 30 | UInt64(now.nanoseconds)
     return PosixFile(
       backing.descriptor, file.object, backing, access: [], writer: nil, lease: lease,
-      opener: opener)
+      opener: opener
+    ) { [names = changes.names] in names.delegationsEnded(of: backing, since: start) }
   }
 
   public func trackLocalWriter(of file: PosixFile) {

@@ -102,6 +102,32 @@ extension WorkingClients {
       await control.guest.powerOff()
     }
 
+    @Test("a client does not keep the name of a delegated file that is renamed on the server")
+    func delegated() async throws {
+      // A peer leaves the open of a large file to the MDS.
+      let setUp = "for d in held1 held2; do mkdir $d; truncate -s 2M $d/old; done"
+      for suffix in Self.suffixes { try await onServer(suffix, ["sh", "-ec", setUp]) }
+      try await Task.sleep(for: Cluster.settlingTime)
+      let guest = try await client()
+      let reader = try guest.start(
+        """
+        set -e; echo 2 > /proc/sys/vm/drop_caches; cd \(mountPoint); m=\(mountPoint)-mds
+        exec 3< held1/old 4< held2/old 5< $m/held1/old 6< $m/held2/old; touch /tmp/held
+        for attempt in $(seq 400); do
+          stat --cached=never held1 held2 $m/held1 $m/held2 > /dev/null; stale=
+          for d in held1 held2 $m/held1 $m/held2; do [ ! -e $d/old ] || stale="$stale $d"; done
+          [ -n "$stale" ] || break
+          sleep 0.1
+        done
+        echo $stale
+        """)
+      try await guest.wait(for: "/tmp/held")
+      let change = "mv held1/old held1/new; sleep 0.3; rm held2/old"
+      for suffix in Self.suffixes { try await onServer(suffix, ["sh", "-ec", change]) }
+      let stale = try await reader.check(within: .seconds(180))
+      #expect(stale == "\n")
+    }
+
     /// Renames `old` in each directory as soon as the client has made its change there.
     private static let racer = """
       import ctypes, os, struct, sys

@@ -43,7 +43,8 @@ final class ChangeTracker: Sendable {
 
   /// The same without a check for pending events.
   private func lastKnownChange(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
-    mount.generation.changeAttribute(changeTime(status, mount), of: status)
+    names.recordReport(of: status, mount)
+    return mount.generation.changeAttribute(changeTime(status, mount), of: status)
   }
 
   /// The change attribute without the generation.
@@ -80,6 +81,7 @@ final class ChangeTracker: Sendable {
       reported = latest
     }
     names.check(status, mount)
+    names.recordReport(of: status, mount)
     return (status, reported)
   }
 

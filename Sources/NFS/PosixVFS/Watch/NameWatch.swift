@@ -93,6 +93,9 @@ final class NameWatch: Sendable {
   /// between its timestamp and its event. A longer time needs more watches.
   static let idleSeconds: Int64 = 10
 
+  /// How long after a change the recall of a delegation can still be in progress.
+  private static let recallSeconds: Int64 = 200
+
   /// No file system of `FileSystemType.reportsAllNames` has or caches a name of this length.
   private static let impossibleName = String(repeating: "x", count: 1024)
 
@@ -101,6 +104,8 @@ final class NameWatch: Sendable {
   /// Lets a server whose clients only read skip the lock.
   private let isEmpty = Atomic(true)
   private let problems: ProblemTracker
+  /// The ctimes of the recently changed directories whose change attribute has been reported.
+  private let reported = Mutex(BoundedCache<InodeKey, Changeid4>(capacity: 4096))
 
   /// - Parameter limit: the maximum number of watches. The least recently used one is replaced.
   init(limit: Int, problems: ProblemTracker) {
@@ -109,6 +114,7 @@ final class NameWatch: Sendable {
   }
 
   var count: Int { state.withLock { $0.entries.count } }
+  var reportedCount: Int { reported.withLock { $0.count } }
 
   /// Announces a change. Call it before reading the change attribute that precedes the change.
   /// - Returns: nil if the change cannot be atomic. Its events then count as foreign.
@@ -212,8 +218,46 @@ final class NameWatch: Sendable {
     }
   }
 
+  /// Records that a client may get the change attribute for `status`.
+  func recordReport(of status: FileStatus, _ mount: FileSystemMount) {
+    guard status.isDirectory, mount.generation.directories != nil,
+      status.change >= HostClock.change(secondsAgo: Self.recallSeconds)
+    else { return }
+    let key = InodeKey(status)
+    reported.withLock { $0[key] = max($0[key] ?? 0, status.change) }
+  }
+
+  /// Makes clients look up the names that a file may have lost while it was delegated.
+  ///
+  /// A kernel lease does not hold back a local rename or removal. Until the recall, Linux takes the
+  /// file's name as confirmed by each new change attribute of its directory, and then keeps it
+  /// until the next change. That directory is unknown, but has changed together with the file.
+  /// - Parameter start: when the first delegation was granted.
+  func delegationsEnded(of file: PosixObject.File, since start: Changeid4) {
+    guard reportedCount > 0, let versions = file.mount.generation.directories,
+      let status = try? Linux.status(of: file.descriptor), status.change >= start
+    else { return }
+    // The file may have changed once more before the recall.
+    let earliest = max(start, status.change &- 10 << 30)
+    let outdated = reported.withLock { reported in
+      let outdated = reported.filter { $0.key.device == status.device && $0.value >= earliest }
+      for (key, _) in outdated { reported[key] = nil }
+      return outdated
+    }
+    state.withLock { state in
+      for (key, ctime) in outdated {
+        versions.update { $0.end(inode: key.inode, ctime: ctime) }
+        if let token = state.tokens[key] {
+          state.entries.update(token) { $0.recordForeignChange() }
+        }
+      }
+    }
+  }
+
   /// Empties the kernel's queue and releases the idle watches. Call it about once a second.
   func expire(uptime: Int64 = HostClock.uptime) {
+    let oldest = HostClock.change(secondsAgo: Self.recallSeconds)
+    reported.withLock { $0.removeAll { $0.value < oldest } }
     guard !isEmpty.load(ordering: .sequentiallyConsistent) else { return }
     state.withLock { state in
       readEvents(&state)

@@ -250,6 +250,7 @@ public final class SilentChanges: Sendable {
     [
       TableSize("file_watches", closes.count),
       TableSize("name_watches", names.count),
+      TableSize("changed_directories", names.reportedCount),
       TableSize("ended_versions", generations.endedVersionCount),
     ]
   }
