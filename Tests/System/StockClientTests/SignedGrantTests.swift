@@ -48,6 +48,14 @@ extension StockClients {
       #expect(signed >= 100)
       #expect(try await count("proxy_opens") - opens <= signed / 10)
 
+      // Linux reads for a mount of the other minor version in the session that it already has.
+      try await cluster.base.mount(on: guest, at: "/mnt/older", options: "vers=4.1")
+      let served = try await peer.served {
+        try await guest.check("cd /mnt/older/other; md5sum private public")
+      }
+      #expect(served >= 4_000_000)
+      try await guest.unmount("/mnt/older")
+
       // A change of the mode makes a new version, for which the permissions are checked again.
       try await guest.check("chmod 600 \(mountPoint)/other/public")
       let refused = try await guest.run(

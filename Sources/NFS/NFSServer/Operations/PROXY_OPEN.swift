@@ -1,3 +1,4 @@
+import NFSSessions
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -16,9 +17,7 @@ extension MetadataOperations {
     else { throw .NFS4ERR_PERM }
     try admission.admitDataServer(server, context)
     guard arguments.access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_INVAL }
-    // The client_owner4 includes the transport used at the data server: see `qualified(by:)`.
-    guard let client = sessions.withTable({ $0.client(owner: arguments.client) }),
-      client.relay?.member ?? member == member
+    guard let client = readingClient(arguments), client.relay?.member ?? member == member
     else { throw .NFS4ERR_BAD_STATEID }
     let reader = client.clientid
     layoutMonitor.recordArrival(
@@ -87,6 +86,25 @@ extension MetadataOperations {
       fh: file, clientid: reader, proxyStateid: grant.stateid, change: version.change,
       size: version.size, lease: isRemote ? Self.remoteGrantSeconds : .max,
       delegation: delegation.stateid)
+  }
+
+  /// Returns the client that a data server asks about. Its client_owner4 includes the transport
+  /// used there: see `qualified(by:)`.
+  ///
+  /// Linux has a client ID for each minor version, but can send the READs of both in the session
+  /// that it created first. The two owners differ only in that digit, and have the same verifier.
+  private func readingClient(_ arguments: PROXY_OPEN4args) -> ClientRecord? {
+    let prefix = "Linux NFSv4.".utf8
+    var owner = arguments.client
+    if owner.ownerid.starts(with: prefix), owner.ownerid.count > prefix.count {
+      owner.ownerid[prefix.count] ^= UInt8(ascii: "1") ^ UInt8(ascii: "2")
+      if let twin = sessions.withTable({ [owner] in $0.client(owner: owner) }),
+        withState({ $0.test(arguments.stateid, clientid: twin.clientid) }) != .NFS4ERR_BAD_STATEID
+      {
+        return twin
+      }
+    }
+    return sessions.withTable { $0.client(owner: arguments.client) }
   }
 
   /// How long a grant on a remote file lasts. Nothing polls such a file, so a client that keeps it
