@@ -207,7 +207,8 @@ extension MetadataOperations {
       let file = try? routing.handle(routed: PROXY_OPEN4args(from: &decoder).fh)
       return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
     case .OP_PROXY_REOPEN:
-      let file = try? PROXY_REOPEN4args(from: &decoder).entries.first?.key.handle
+      let arguments = try? PROXY_REOPEN4args(from: &decoder)
+      let file = arguments?.entries.first?.key.handle ?? arguments?.reads.first
       return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
     case .OP_CLONE, .OP_LINK, .OP_RENAME:
       // Two exports get a queue of their own, because either of them may hang.

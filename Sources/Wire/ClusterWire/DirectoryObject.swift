@@ -71,6 +71,8 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public static let cacheable = Flags(rawValue: 1 << 2)
     /// The file system supports extended attributes, and the object has none that clients can see.
     public static let noExtendedAttributes = Flags(rawValue: 1 << 3)
+    /// The export records access times, so peers tell the MDS when they serve the file's data.
+    public static let reportsReads = Flags(rawValue: 1 << 4)
 
     public init(rawValue: UInt32) { self.rawValue = rawValue }
   }

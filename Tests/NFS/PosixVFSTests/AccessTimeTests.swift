@@ -31,16 +31,6 @@ import Testing
     #expect(try tree.version(of: file).change == change)
   }
 
-  @Test("relatime on an export whose metadata peers serve is reported")
-  func incomplete() throws {
-    let fixture = try TreeFixture(on: .tmpfs)
-    var export = ExportDefinition(path: fixture.export, pseudo: "/e", squash: .none)
-    export.updatesAccessTimes = true
-    export.servesMetadata = true
-    #expect(
-      try fixture.tree([export]).monitor.checkFileSystems().map(\.kind) == ["atime_incomplete"])
-  }
-
   @Test("relatime on a mount that records no access times is reported")
   func unrecorded() throws {
     let fixture = try TreeFixture(on: .tmpfs)

@@ -410,6 +410,7 @@ package struct DirectoryScanner {
     result.entry.target = details.target
     if details.hasNoExtendedAttributes { result.entry.flags.insert(.noExtendedAttributes) }
     if isCacheable(object, details) { result.entry.flags.insert(.cacheable) }
+    if inspector.updatesAccessTimes { result.entry.flags.insert(.reportsReads) }
     if details.age < horizon, isDescribed || object.type == .NF4DIR || attributes.numlinks != 1 {
       result.entry.flags.insert(.relisted)
     }

@@ -487,6 +487,9 @@ final class MountOperations: Sendable {
       guard file.type == .NF4REG else { throw .relay(.operation) }
       // Each READ is checked, because another user of the node reads with the opener's stateid.
       _ = try requireData(of: file, context)
+      if file.flags.contains(.reportsReads), !lease.reopener.recordRead(of: file) {
+        throw .relay(.operation)
+      }
       return .directory(
         ReadSource(
           contents: reader.contents(of: file, loaded: context.loaded?.object),

@@ -429,6 +429,7 @@ package final class MountServer: Sendable {
   package func expire(now: Instant) {
     sessions.expire()
     operations.expire(now: now)
+    lease.reopener.expire(now: now)
     store.maintain(now: now)
     var seen = state.withLock { state in
       state.exchanged.expire(unusedFor: .seconds(300), now: now)
@@ -471,6 +472,7 @@ package final class MountServer: Sendable {
     return lease.withCache { $0.tableSizes } + [
       TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
       TableSize("mount_pins", pins), TableSize("mount_unsettled", unsettled),
+      TableSize("mount_reads", lease.reopener.readCount),
       TableSize("mount_addresses", gate.count),
       TableSize("mount_unavailable_files", operations.unavailableCount),
       TableSize("mount_relayed_exports", counters.relayed.withLock { $0.count }),

@@ -4,7 +4,7 @@ import NFSv4
 import NIOCore
 import Support
 
-/// Tells the MDS of the OPENs and CLOSEs that the peer has answered, with PROXY_REOPEN.
+/// Tells the MDS of the OPENs, CLOSEs and READs that the peer has answered, with PROXY_REOPEN.
 ///
 /// Each export has at most one request under way. That keeps the calls on a file in order, and a
 /// stalled export takes only one slot of the peer's session.
@@ -26,6 +26,10 @@ final class Reopener: Sendable {
     var waiters: [Slot: Waiter] = [:]
     var busyExports: Set<UInt32> = []
     var isScheduled = false
+    /// The files whose access times the MDS has yet to update, by export.
+    var reads: [UInt32: Set<NfsFh4>] = [:]
+    /// The versions that have recently been added to `reads`.
+    var reported = BoundedCache<FileID, Changeid4>(capacity: 65_536)
   }
 
   /// How often the unsettled calls are checked while there are any.
@@ -37,7 +41,12 @@ final class Reopener: Sendable {
   private static let timeout = TimeAmount.hours(1)
   /// The bytes of a request that its entries may use, and the size of one without its names.
   private static let requestBytes = 60 << 10
-  private static let entryBytes = 144
+  private static let entryBytes = 148
+  /// The maximum number of unreported reads in an export.
+  private static let readLimit = 4096
+  /// How long further reads of a file are not reported. A longer time saves the MDS work, and lets
+  /// an access time fall further behind.
+  private static let readMemory = Duration.seconds(3600)
 
   private let store: MountStore
   private let session: ClientSession
@@ -66,11 +75,36 @@ final class Reopener: Sendable {
     send()
   }
 
+  /// Records a read, so that the MDS updates the file's access time.
+  /// - Returns: false if too many reads are unreported. The MDS must then be asked for this one.
+  func recordRead(of file: ListedFile) -> Bool {
+    defer { schedule() }
+    return state.withLock { state in
+      guard state.reported[file.id] != file.change else { return true }
+      guard state.reads[file.handle.exportID]?.count ?? 0 < Self.readLimit else { return false }
+      state.reads[file.handle.exportID, default: []].insert(file.handle)
+      state.reported[file.id] = file.change
+      return true
+    }
+  }
+
+  var readCount: Int { state.withLock { $0.reported.count } }
+
+  /// Call it about once a second.
+  func expire(now: Instant) {
+    let hasReads = state.withLock { state in
+      state.reported.expire(unusedFor: Self.readMemory, now: now)
+      return !state.reads.isEmpty
+    }
+    if hasReads { schedule() }
+  }
+
   /// Makes sure that the table's unsettled calls are sent when they are due.
   func schedule() {
     guard !state.withLock({ exchange(&$0.isScheduled, with: true) }) else { return }
     loop.scheduleTask(in: Self.interval) { [weak self] in
       self?.state.withLock { $0.isScheduled = false }
+      self?.sendReads()
       self?.send()
     }
   }
@@ -140,6 +174,29 @@ final class Reopener: Sendable {
       finish(batch, results, in: export, waiters)
     }
     session.submit(request)
+  }
+
+  /// Reports the reads of each export that has no request under way.
+  private func sendReads() {
+    guard session.connection != nil else { return }
+    for (export, files) in state.withLock({ $0.reads })
+    where state.withLock({ $0.busyExports.insert(export).inserted }) {
+      let reads = Array(files.prefix(PROXY_REOPEN.entryLimit))
+      let request = ClientSession.Request(isRepeatable: true, timeout: Self.timeout) {
+        $0.append(PROXY_REOPEN.self, PROXY_REOPEN4args(entries: [], reads: reads))
+      } completion: { [self] reply in
+        let decoded = reply.decode { all throws(CompoundError) in try all.next(PROXY_REOPEN.self) }
+        let isDone = (try? decoded.get()) != nil
+        state.withLock { state in
+          state.busyExports.remove(export)
+          if isDone { state.reads[export]?.subtract(reads) }
+          if state.reads[export]?.isEmpty == true { state.reads[export] = nil }
+        }
+        send()
+        if isDone, files.count > reads.count { sendReads() }
+      }
+      session.submit(request)
+    }
   }
 
   private func finish(

@@ -8,12 +8,19 @@ import VFS
 
 extension MetadataOperations {
   /// PROXY_REOPEN. Opens and closes files for the clients that a peer relays, with the checks and
-  /// limits of their own calls.
+  /// limits of their own calls. It also updates the access times of the files that they have read.
   func proxyReopen(
     _ arguments: PROXY_REOPEN4args, _ context: Context
   ) throws(Nfsstat4) -> PROXY_REOPEN4resok {
     guard let member = cluster.member(on: context.ticket.connection)?.id else {
       throw .NFS4ERR_PERM
+    }
+    for handle in arguments.reads {
+      guard let object = try? fileSystem.objectUnchecked(handle), object.type == .NF4REG,
+        servePolicy.mayBeServed(object, byPeerAt: context.caller.address),
+        let file = try? fileSystem.openUnchecked(object)
+      else { continue }
+      try? updateAccessTime(of: file, context)
     }
     let results = arguments.entries.map { entry -> PROXY_REOPEN4resok.Result in
       let clientid = entry.key.clientid

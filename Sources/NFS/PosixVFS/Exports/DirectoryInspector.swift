@@ -67,6 +67,9 @@ public struct DirectoryInspector {
   /// Whether clients may write to the directory's export.
   public var isWritable: Bool { file.export.isWritable }
 
+  /// Whether the directory's export has `atime: relatime`.
+  public var updatesAccessTimes: Bool { file.export.updatesAccessTimes }
+
   /// The file ID of the directory.
   public var fileid: UInt64 { file.mount.fileid(status) }
 

@@ -32,9 +32,6 @@ public final class ExportMonitor: Sendable {
     var problems: [Problem] = []
     for export in registry.exports {
       let definition = export.definition
-      if definition.updatesAccessTimes, definition.servesMetadata {
-        problems.append(Problem(.atimeIncomplete, subject: definition.path))
-      }
       for mount in export.knownMounts {
         let subject = mount.id == 0 ? definition.path : mount.mountPoint ?? definition.path
         var kinds = mount.overlayProblems
@@ -140,10 +137,6 @@ extension Problem.Kind {
   static let overlayCopyUpStale = Problem.Kind(
     .exportMountOptions,
     summary: "on this kernel an overlay needs index=on,nfs_export=on for stable filehandles")
-  static let atimeIncomplete = Problem.Kind(
-    "atime_incomplete",
-    summary: "an export has 'atime: relatime', but reads through a peer's mount update no atime",
-    remedy: "remove 'serve.metadata' if files are purged by atime, and 'atime: relatime' otherwise")
   static let atimeNotRecorded = Problem.Kind(
     .exportMountOptions,
     summary: "'atime: relatime' needs a mount with rw,relatime, and ReadWritePaths= in the unit")

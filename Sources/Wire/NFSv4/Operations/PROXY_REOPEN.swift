@@ -25,7 +25,7 @@ public enum PROXY_REOPEN: NfsOperation {
 ///         clientid4 clientid; opaque owner<NFS4_OPAQUE_LIMIT>; nfs_fh4 file;
 ///         opaque_auth *opener; pinned4 *pinned;
 ///     };
-///     struct PROXY_REOPEN4args { reopen4 pra_entries<256>; };
+///     struct PROXY_REOPEN4args { reopen4 pra_entries<256>; nfs_fh4 pra_reads<256>; };
 public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
   /// Identifies the open of one file by one open-owner.
   public struct Key: XDRCodable, Hashable, Sendable {
@@ -84,8 +84,13 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
   }
 
   public var entries: [Entry]
+  /// Files that the peer's mounts have read, for an export that records access times.
+  public var reads: [NfsFh4]
 
-  public init(entries: [Entry]) { self.entries = entries }
+  public init(entries: [Entry], reads: [NfsFh4] = []) {
+    self.entries = entries
+    self.reads = reads
+  }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     entries = try decoder.array(limit: PROXY_REOPEN.entryLimit) { d throws(XDRError) in
@@ -95,6 +100,9 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
           try Version(
             change: d.uint64(), size: d.uint32(), digest: d.uint64(), ageMilliseconds: d.uint32())
         })
+    }
+    reads = try decoder.array(limit: PROXY_REOPEN.entryLimit) { d throws(XDRError) in
+      try NfsFh4(from: &d).detached()
     }
   }
 
@@ -109,6 +117,7 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
         encoder.uint32(version.ageMilliseconds)
       }
     }
+    encoder.array(reads) { $0.encode(to: &$1) }
   }
 }
 
