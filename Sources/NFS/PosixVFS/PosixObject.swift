@@ -187,6 +187,8 @@ public final class PosixFile: Sendable {
   let isUncommitted = Atomic<Bool>(false)
   /// The uptime in seconds at which a read last tried to update the atime.
   let accessRecordedAt = Atomic<Int64>(-1)
+  /// Set while it holds a lock-owner's locks at a filer.
+  let lockCheck = Mutex<RemoteLocks.Fate?>(nil)
   /// The identity used for writes; nil for the server's own.
   let writer: CallerIdentity?
   /// Whether it was opened while its last link was being removed, so that it will not survive a

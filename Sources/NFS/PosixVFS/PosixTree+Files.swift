@@ -58,6 +58,8 @@ extension PosixTree: FileReading {
     guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))
+    // Linux would return cached pages, which another reader may have fetched after the loss.
+    if remoteLocks.check(file) == .lost { throw .NFS4ERR_IO }
     opener.dropOutdatedPages(of: file)
     let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
     do throws(Errno) {
@@ -173,6 +175,8 @@ extension PosixTree: LocalWriterDetection {
   }
 
   public func isBeingWritten(_ file: PosixFile) -> Bool {
+    // Peers do not check locks, so reads must come here while a client relies on a lost one.
+    if file.object.isRemote, remoteLocks.check(file.object.handle) == .lost { return true }
     // A remote file system reveals its writers only through its own delegations, if at all.
     guard file.backing.mount.showsWriters, let reading = file.reading else { return false }
     return !options.isTrial && WriterWatch.isBeingWritten(reading)

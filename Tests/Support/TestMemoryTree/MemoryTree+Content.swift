@@ -79,7 +79,7 @@ extension MemoryTree {
   package func confirmReclaim(on file: OpenFile, isLocked: Bool) -> Bool { isLocked }
   package func awaitsReclaims(_ file: NfsFh4) -> Bool { false }
   package func separatesOwners(of file: OpenFile) -> Bool { false }
-  package func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile? { nil }
+  package func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile? { file }
 
   package func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder {
     let owner = nextLocks.withLock { next in

@@ -23,6 +23,10 @@ extension WaitingClients {
       os.rmdir('/tmp/go')
       """
 
+    /// The filer drops the state of the MDS's host, as it does after the end of its lease.
+    private static let revocation =
+      "cd /proc/fs/nfsd/clients; echo expire > $(dirname $(grep -l 'Linux NFS.* mds' */info))/ctl"
+
     /// Lets each node hold a range of the files during `event`, and returns what their writes give.
     /// The second node is paused until the first has had time to reclaim its locks and write.
     private func writes(
@@ -45,6 +49,43 @@ extension WaitingClients {
       var outputs: Set<String> = []
       for job in jobs { outputs.insert(try await job.output(within: .seconds(180)).output) }
       return outputs
+    }
+
+    @Test("a loss is told to a reader, after a later restart, and to the holder of a lock file")
+    func quietHolders() async throws {
+      try await Network.temporary { network in
+        let shares = [true, false].map { FilerTestBed.Share(.v4, mountsPeers: $0) }
+        let bed = try await FilerTestBed(on: network, shares: shares)
+        try await bed.populate(files: "echo old | tee read written kept; : > empty")
+        try await bed.start()
+        func hold(_ lock: String, then use: String) async throws -> [() async throws -> String] {
+          var holders: [() async throws -> String] = []
+          for share in shares { holders.append(try await bed.hold(lock, then: use, in: share)) }
+          return holders
+        }
+        let write = "echo x | dd conv=fsync status=none >&3"
+        let readers = try await hold("exec 3< read; flock -s 3", then: "dd iflag=direct <&3")
+        var writers = try await hold("exec 3<> written; flock 3", then: write)
+        try await bed.filer.guest.check(Self.revocation)
+        for share in shares {
+          try await bed.run(
+            "for f in read written; do (flock 1; echo new) 1<> $f; done", on: bed.login, in: share)
+        }
+        writers += try await hold("exec 3<> empty; flock 3", then: write)
+        let keepers = try await hold("exec 3<> kept; flock 3; " + write, then: write)
+        // Other programs bring the new version into the caches once it has settled.
+        for _ in 0..<2 {
+          try await Task.sleep(for: .seconds(5))
+          for share in shares { #expect(try await bed.seen("cat read", in: share) == "new\n") }
+        }
+        for reader in readers { #expect(try await reader().contains("Input/output error")) }
+        try await bed.restartMDS(signal: SIGTERM) {}
+        for share in shares {
+          #expect(try await bed.seen("flock -n 3 3<> empty; echo $?", in: share) == "1\n")
+        }
+        for writer in writers { #expect(try await writer().contains("Input/output error")) }
+        for keeper in keepers { #expect(try await keeper() == "") }
+      }
     }
 
     @Test(
@@ -80,10 +121,7 @@ extension WaitingClients {
 
         guard version == .v4 else { return }
         let results = try await writes(to: changed, bed) {
-          // The filer drops the state of the MDS's host, as it does after the end of its lease.
-          try await bed.filer.guest.check(
-            "cd /proc/fs/nfsd/clients; "
-              + "echo expire > $(dirname $(grep -l 'Linux NFS.* mds' */info))/ctl")
+          try await bed.filer.guest.check(Self.revocation)
           try await intrude()
         }
         #expect(results == ["EIO EIO "])

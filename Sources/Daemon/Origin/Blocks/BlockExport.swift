@@ -281,6 +281,8 @@ package final class BlockExport: Sendable {
       try tree.revalidate(object, maxAge: .zero)
       guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
     }
+    // At a filer, that means that the version was written under a lock which a client relies on.
+    if tree.revalidateTime(of: object) != nil, tree.isBeingWritten(file) { throw .gone }
   }
 
   /// An open file with its size and block size.

@@ -95,9 +95,9 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
       let lock = withState({ try? $0.locks.find(stateid, clientid: context.clientid, file: file) })
     else { return open }
     guard context.mayBlock else { throw .wouldBlock }
-    return serverState.rangeLocks.locks(of: lock.holder, on: file).flatMap {
-      locking.lockedFile(of: $0, for: open)
-    } ?? open
+    guard let holder = serverState.rangeLocks.locks(of: lock.holder, on: file) else { return open }
+    guard let locked = locking.lockedFile(of: holder, for: open) else { throw .NFS4ERR_IO }
+    return locked
   }
 
   /// Returns the state through which a client may use a file. A special stateid is checked against

@@ -78,7 +78,10 @@ struct RangeLocker: ByteRangeLocking {
       }
       // The file has been replaced, or its mode refuses what the client's open already has.
       if let shared = mode == O_RDWR ? file.writing : file.reading {
-        return PosixRangeLocks(shared, file: file, remote: remote, host: host)
+        let holder = PosixFile(
+          shared, file.object, file.backing, access: [], writer: file.writer, extending: file,
+          opener: opener)
+        return PosixRangeLocks(shared, file: holder, remote: remote, host: host)
       }
     }
     throw .NFS4ERR_ACCESS
@@ -102,11 +105,12 @@ struct RangeLocker: ByteRangeLocking {
 
   /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
   func lockedFile(of holder: any RangeLockHolder, for file: PosixFile) -> PosixFile? {
+    guard let locked = (holder as? PosixRangeLocks)?.file else { return file }
     // A process can use the opens of several users, and the filer must see the right one.
-    guard let locked = (holder as? PosixRangeLocks)?.file,
-      locked.access.isSuperset(of: file.access), locked.writer?.uid == file.writer?.uid
-    else { return nil }
-    return locked
+    guard locked.access.isSuperset(of: file.access), locked.writer?.uid == file.writer?.uid else {
+      return remote.check(locked) == .lost ? nil : file
+    }
+    return locked.lockCheck.withLock { $0 == .lost } ? nil : locked
   }
 }
 

@@ -11,9 +11,12 @@ import Telemetry
 /// Those locks end with the process, and other hosts do not wait for its grace period. The version
 /// of each file is therefore stored, and a lock can be reclaimed only on that version. A missing or
 /// outdated record can only cause a refusal, so no request waits for the store.
+///
+/// An NFSv4 filer can also revoke them. A version is therefore stored, given to peers or read under
+/// a lock only after the filer has confirmed that the lock has outlasted the change.
 public final class RemoteLocks: Sendable {
   /// The ctime and the size. The time is from another host's clock, and is never ordered.
-  private struct Version: Codable, Equatable {
+  struct Version: Codable, Equatable {
     let seconds: Int64
     let nanoseconds: UInt32
     let size: UInt64
@@ -23,6 +26,15 @@ public final class RemoteLocks: Sendable {
       nanoseconds = status.ctime.nanoseconds
       size = status.size
     }
+  }
+
+  /// What is known about the locks of one description.
+  enum Fate: Equatable {
+    /// They were valid after the file had got this version.
+    case held(Version?)
+    /// The description cannot read this version, so the filer cannot be asked.
+    case unknown(Version?)
+    case lost
   }
 
   /// Versions by the bytes of their files' handles.
@@ -57,6 +69,8 @@ public final class RemoteLocks: Sendable {
   }
 
   func add(_ holder: PosixFile) {
+    let version = Self.lastSeenVersion(of: holder)
+    holder.lockCheck.withLock { $0 = .held(version) }
     files.withLock { $0[holder.object.handle, default: []].append(holder) }
   }
 
@@ -68,6 +82,36 @@ public final class RemoteLocks: Sendable {
       if files[handle]?.isEmpty == true { files[handle] = nil }
     }
   }
+
+  private static func lastSeenVersion(of file: PosixFile) -> Version? {
+    try? Version(Linux.status(of: file.descriptor, asLastSeen: true))
+  }
+
+  /// Asks the filer about a description's locks if its file has changed since the last time.
+  /// - Returns: nil if it holds none.
+  func check(_ holder: PosixFile) -> Fate? {
+    let last = holder.lockCheck.withLock { $0 }
+    guard last != nil, last != .lost, holder.backing.mount.info?.type == "nfs4" else { return last }
+    let version = Self.lastSeenVersion(of: holder)
+    if last == .held(version) || last == .unknown(version) { return last }
+    var result = Fate.held(version)
+    let byte = UnsafeMutableRawBufferPointer.allocate(byteCount: 1, alignment: 1)
+    defer { byte.deallocate() }
+    do throws(Errno) {
+      // Linux reveals a revocation only by failing I/O. No disk error can fail a read at the end.
+      _ = try holder.backing.bypassingCache(of: holder.descriptor) { () throws(Errno) in
+        try Linux.read(holder.descriptor, at: Int64(clamping: version?.size ?? 0), into: byte)
+      }
+    } catch {
+      result = error.code == EIO ? .lost : .unknown(version)
+    }
+    if result == .lost { reportLoss(on: holder, "the filer has revoked the lock") }
+    holder.lockCheck.withLock { if $0 != .lost { $0 = result } }
+    return result
+  }
+
+  /// Checks a file's oldest locks. A filer that has revoked later ones has revoked these too.
+  func check(_ file: NfsFh4) -> Fate? { files.withLock { $0[file]?.first }.flatMap { check($0) } }
 
   func awaitsReclaims(_ file: NfsFh4) -> Bool { record(of: file) != nil }
 
@@ -82,19 +126,32 @@ public final class RemoteLocks: Sendable {
       reason = "another program holds the lock"
     } else if !covers(file) {
       return true
-    } else if let recorded = record(of: file.object.handle) {
-      if recorded == (try? Version(Linux.revalidate(file.descriptor))) { return true }
-      reason = "the file has changed"
     } else {
-      reason = "the file's version was not recorded"
+      let recorded = record(of: file.object.handle)
+      let current = try? Version(Linux.revalidate(file.descriptor))
+      // A lock file guards other files, so its version proves nothing. A refusal would let the next
+      // client in while the holder continues, so the lock is granted and only its I/O fails.
+      if current?.size == 0, recorded == nil || recorded == current {
+        for holder in files.withLock({ $0[file.object.handle] ?? [] }) {
+          holder.lockCheck.withLock { $0 = .lost }
+        }
+        reportLoss(on: file, "another machine may have held this lock file during the restart")
+        return true
+      }
+      if recorded != nil, recorded == current { return true }
+      reason = recorded == nil ? "the file's version was not recorded" : "the file has changed"
     }
-    let subject = "\(file.backing.export.definition.pseudo), inode \(file.backing.identity.inode)"
-    problems.report(Problem(.lockLost, subject: subject, detail: reason))
+    reportLoss(on: file, reason)
     return false
   }
 
+  private func reportLoss(on file: PosixFile, _ reason: String) {
+    let subject = "\(file.backing.export.definition.pseudo), inode \(file.backing.identity.inode)"
+    problems.report(Problem(.lockLost, subject: subject, detail: reason))
+  }
+
   /// Stores the versions that this host's kernel has cached, in the background. It sends nothing to
-  /// a filer. Call it about once a second.
+  /// a filer for an unchanged file. Call it about once a second.
   /// - Parameter mayReclaim: whether a client may still reclaim a lock of the previous run.
   public func save(mayReclaim: Bool) {
     guard !isSaving.exchange(true, ordering: .acquiringAndReleasing) else { return }
@@ -143,6 +200,9 @@ public final class RemoteLocks: Sendable {
   }
 
   private func write(_ current: Versions, mayReclaim: Bool) {
+    let current = current.filter {
+      if case .held = check(NfsFh4(ByteBuffer(bytes: $0.key))) { true } else { false }
+    }
     // A client that has yet to reclaim knows only the old version, also after another restart.
     let versions = reclaimable.withLock { reclaimable in
       if !mayReclaim { reclaimable = [:] }
@@ -167,7 +227,7 @@ public final class RemoteLocks: Sendable {
 
 extension Problem.Kind {
   static let lockLost = Problem.Kind(
-    "lock_lost", summary: "a client has lost a lock in a restart of the MDS",
+    "lock_lost", summary: "a client has lost a lock in a restart of the MDS or at a filer",
     remedy: "its program gets EIO: check the file, and start the program again")
   static let locksUnrecorded = Problem.Kind(
     .stateNotSaved,

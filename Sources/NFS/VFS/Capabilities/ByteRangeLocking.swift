@@ -27,7 +27,7 @@ public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
   func separatesOwners(of file: OpenFile) -> Bool
 
   /// Returns the file to use instead of `file` for I/O under a holder's locks, so that the I/O
-  /// fails if the file system has revoked them; nil if there is none. Never blocks.
+  /// fails if the file system has revoked them; nil if they are already known to be lost.
   func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile?
 }
 
