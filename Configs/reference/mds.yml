@@ -144,6 +144,10 @@ failover:
   # How long after the leader's last renewal a standby takes over, in seconds: 3 to 60. With a
   # shorter lease, a brief stall of etcd or of the leader causes a needless failover. Default 5.
   # lease_seconds: 5
+  # Whether locks apply only between p2pnfs clients. They then survive the failure of the leader's
+  # host, but do not exclude the other clients of a shared file system. Set it only if all programs
+  # that lock a file use it through p2pnfs, and on all servers alike. Default false.
+  # local_locks: false
 
 # "files" directs reads to peers with pNFS file layouts, and requires gossip.key_file. With "none",
 # clients read everything from this server and peers cannot register. Default files; without a key

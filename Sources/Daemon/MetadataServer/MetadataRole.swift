@@ -77,6 +77,7 @@ public struct MetadataRole: Service {
     var options = PosixTree.Options()
     options.problems = problems
     options.isTrial = settings.isTrial
+    options.hasLocalLocks = settings.failover?.hasLocalLocks ?? false
     options.keytab = settings.kerberos.keytab
     let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
     options.descriptors = descriptors
@@ -218,6 +219,7 @@ public struct MetadataRole: Service {
       service.maintenance.flush()
       service.clientConnections.flush()
       documents.flush(cluster)
+      tree.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
     }
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger

@@ -21,11 +21,15 @@ public struct FailoverSettings: Hashable, Sendable {
   public var keyFile: String?
   /// The leader's lease in etcd in seconds, 5 by default, 3 to 60.
   public var leaseSeconds: Int
+  /// Whether locks are kept from a shared file system (key `local_locks`); false by default.
+  public var hasLocalLocks: Bool
 
   /// The prefix of all keys of this cluster: `/p2pnfs/NAME/`.
   public var keyPrefix: String { "/p2pnfs/\(cluster)/" }
 
-  static let keys = ["cluster", "endpoints", "ca_file", "cert_file", "key_file", "lease_seconds"]
+  static let keys = [
+    "cluster", "endpoints", "ca_file", "cert_file", "key_file", "lease_seconds", "local_locks",
+  ]
 
   init(_ section: Section) {
     let name = Kind.text("").which("a name of up to 64 letters, digits, '.', '_' and '-'") { text in
@@ -40,6 +44,7 @@ public struct FailoverSettings: Hashable, Sendable {
       endpoints = []
     }
     leaseSeconds = section.optional("lease_seconds", .seconds(3...60)) ?? 5
+    hasLocalLocks = section.optional("local_locks", .boolean) ?? false
     let path = Kind.absolutePath("the absolute path of a PEM file")
     let usesTLS = endpoints.contains { $0.usesTLS }
     caFile = usesTLS ? section.required("ca_file", path) : section.optional("ca_file", path)

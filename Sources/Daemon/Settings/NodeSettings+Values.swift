@@ -42,6 +42,7 @@ extension MetadataServerSettings {
       values["failover.cert_file"] = failover.certificateFile
       values["failover.key_file"] = failover.keyFile
       values["failover.lease_seconds"] = "\(failover.leaseSeconds)"
+      values["failover.local_locks"] = "\(failover.hasLocalLocks)"
     }
     for (index, export) in exports.enumerated() {
       let key = "exports[\(index)]"

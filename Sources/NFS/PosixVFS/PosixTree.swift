@@ -43,6 +43,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     /// Whether another server exports the same files. No kernel lease is then taken, not even to
     /// test for writers, because nfsd makes an NFSv3 writer that meets one wait for five seconds.
     public var isTrial = false
+    /// Whether locks are kept from file systems that several hosts share.
+    public var hasLocalLocks = false
     /// The process's descriptor budget.
     public var descriptors = DescriptorBudget(limit: .max)
     /// Returns the wall-clock time in seconds and nanoseconds since 1970.
@@ -240,7 +242,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     xattrs = ExtendedAttributeStore(
       host: host, permissions: permissions, changes: changes, storage: storage)
     locker = RangeLocker(
-      host: host, opener: opener, hasFailover: store.isShared, remote: remoteLocks)
+      host: host, opener: opener, hasLocalLocks: options.hasLocalLocks, remote: remoteLocks)
     registry.start()
   }
 

@@ -1,5 +1,6 @@
 import Foundation
 import Lab
+import TestHistory
 import Testing
 
 extension WaitingClients {
@@ -19,13 +20,16 @@ extension WaitingClients {
         try await guest.check("ln -s \(guest.install("p2pnfsd")) /tmp/p2pnfsd")
       }
 
-      func configure(export: String, state: String, etcd: EtcdCluster? = nil) async throws {
+      func configure(
+        export: String, state: String, etcd: EtcdCluster? = nil, hasLocalLocks: Bool = false
+      ) async throws {
         let exports = ["/", "/again"].map {
           Export(path: export, pseudo: $0, isWritable: true, squash: .none)
         }
         var configuration = MDSConfiguration(exports: exports, stateDirectory: state)
         configuration.leaseSeconds = 20
         if let etcd { configuration.merge(etcd.failoverSection()) }
+        if hasLocalLocks { configuration.merge("failover: {local_locks: true}") }
         var text = try configuration.yaml()
         let files: [String] = etcd.map { [$0.caFile, $0.certFile, $0.keyFile] } ?? []
         for (index, file) in files.enumerated() {
@@ -128,10 +132,17 @@ extension WaitingClients {
     @Test(
       "a client keeps its files, lock and cache when leadership moves between mounts of a filer")
     func filer() async throws {
-      try await Network.temporary { network in try await failOverFiler(network) }
+      try await Network.temporary { try await failOverFiler($0, hasLocalLocks: true) }
     }
 
-    private func failOverFiler(_ network: Network) async throws {
+    @Test(
+      "by default, a lock excludes the filer's other clients, and its loss with a host is told",
+      .enabled(if: TestLength.isLong))
+    func forwardedLocks() async throws {
+      try await Network.temporary { try await failOverFiler($0, hasLocalLocks: false) }
+    }
+
+    private func failOverFiler(_ network: Network, hasLocalLocks: Bool) async throws {
       let node = try await network.node("bed")
       let service = try network.reserveAddress()
       let etcd = try await EtcdCluster.start(on: [node])
@@ -149,7 +160,8 @@ extension WaitingClients {
       try await b.guest.check("busybox mount -t tmpfs none /mnt")
       for server in [a, b] {
         try await server.guest.mount(filer.address, options: "vers=4.2,actimeo=600")
-        try await server.configure(export: "/mnt/nfs/data", state: "/tmp/state", etcd: etcd)
+        try await server.configure(
+          export: "/mnt/nfs/data", state: "/tmp/state", etcd: etcd, hasLocalLocks: hasLocalLocks)
       }
       let first = try a.start()
       try await a.lead()
@@ -174,6 +186,8 @@ extension WaitingClients {
       try await useHeldFiles(client, count: 2)
       #expect(try await readsFromCache(client))
       try await a.wait(forRole: "standby")
+      let direct = try await a.guest.run("flock --nonblock 3 3<>/mnt/nfs/data/locked")
+      try #require(direct.status == (hasLocalLocks ? 0 : 1))
       // Fill the standby's kernel caches with what is about to become stale.
       try await a.guest.check(look.replacing("/mnt/nfs", with: "/mnt/nfs/data"))
       try await client.check("cd /mnt/nfs && echo newer > changed && touch created && rm deleted")
@@ -181,6 +195,12 @@ extension WaitingClients {
       // The filer keeps the state of this machine for the rest of the test.
       b.guest.kill()
       try await a.lead()
+      guard hasLocalLocks else {
+        let reply = try await client.check(
+          "echo > /tmp/request; cat /tmp/reply", within: .seconds(120))
+        #expect(reply.contains("Input/output error"))
+        return
+      }
       try await useHeldFiles(client, count: 3)
       #expect(try await readsFromCache(client))
       try await client.dropCaches()

@@ -2,7 +2,7 @@ import CLinux
 import Support
 import Synchronization
 
-/// Empty in-memory files that are locked instead of the files of a shared file system.
+/// Empty in-memory files that `failover.local_locks` locks instead of a shared file system's.
 ///
 /// A filer would keep the locks of a failed host, and so prevent clients from reclaiming them at
 /// the next leader. Kernel locks are still needed, because only they conflict between the different

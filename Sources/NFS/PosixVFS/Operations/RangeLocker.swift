@@ -13,8 +13,8 @@ import VFS
 struct RangeLocker: ByteRangeLocking {
   let host: HostFiles
   let opener: FileOpener
-  /// Whether another MDS may take over.
-  let hasFailover: Bool
+  /// Whether `proxies` are locked instead of the files of a shared file system.
+  let hasLocalLocks: Bool
   let remote: RemoteLocks
   let proxies = LockProxies()
 
@@ -23,7 +23,7 @@ struct RangeLocker: ByteRangeLocking {
 
   /// Returns what is locked instead of a file; nil if the file itself is locked.
   private func lockProxy(for file: PosixFile) throws(Nfsstat4) -> LockProxies.Reference? {
-    guard hasFailover, file.backing.mount.info?.isSharedBetweenHosts == true else { return nil }
+    guard hasLocalLocks, file.backing.mount.info?.isSharedBetweenHosts == true else { return nil }
     do throws(Errno) {
       return try proxies.reference(to: file.backing)
     } catch {
@@ -36,7 +36,7 @@ struct RangeLocker: ByteRangeLocking {
       let opened = try host.reopen(proxy.descriptor, flags: O_RDWR | O_CLOEXEC, as: nil)
       return PosixRangeLocks(opened, file: nil, proxy: proxy)
     }
-    if remote.covers(file) { return try makeRemoteHolder(on: file) }
+    if separatesOwners(of: file) { return try makeRemoteHolder(on: file) }
     // A write lock needs a writable descriptor, which counts as a writer and so keeps the file from
     // peers.
     let isWatched = WriterWatch.isWatched(file.object.handle)
@@ -96,12 +96,12 @@ struct RangeLocker: ByteRangeLocking {
   }
 
   func confirmReclaim(on file: PosixFile, isLocked: Bool) -> Bool {
-    remote.confirmReclaim(on: file, isLocked: isLocked)
+    isLocked && !separatesOwners(of: file) || remote.confirmReclaim(on: file, isLocked: isLocked)
   }
 
   func awaitsReclaims(_ file: NfsFh4) -> Bool { remote.awaitsReclaims(file) }
 
-  func separatesOwners(of file: PosixFile) -> Bool { remote.covers(file) }
+  func separatesOwners(of file: PosixFile) -> Bool { file.object.isRemote && !hasLocalLocks }
 
   /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
   func lockedFile(of holder: any RangeLockHolder, for file: PosixFile) -> PosixFile? {

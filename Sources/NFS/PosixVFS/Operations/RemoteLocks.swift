@@ -42,7 +42,7 @@ public final class RemoteLocks: Sendable {
 
   private static let document = "locked-files"
   /// The document is rewritten as a whole, and takes about 200 bytes for each file.
-  private static let fileLimit = 16_384
+  private var fileLimit: Int { store.isShared ? 2048 : 16_384 }
 
   /// The descriptions that hold each file's locks, with one entry for each lock-owner.
   private let files = Mutex<[NfsFh4: [PosixFile]]>([:])
@@ -56,16 +56,11 @@ public final class RemoteLocks: Sendable {
   private let problems: ProblemTracker
 
   init(store: any StateStore, problems: ProblemTracker) throws(PosixTreeError) {
-    let stored = store.isShared ? nil : try store.readJSON(Versions.self, from: Self.document)
+    let stored = try store.readJSON(Versions.self, from: Self.document)
     reclaimable = Mutex(stored ?? [:])
     rounds = Mutex((seen: stored ?? [:], stored: stored ?? [:]))
     self.store = store
     self.problems = problems
-  }
-
-  /// Whether the locks of a file belong here. With failover, `LockProxies` has them instead.
-  func covers(_ file: PosixFile) -> Bool {
-    file.object.isRemote && !store.isShared
   }
 
   func add(_ holder: PosixFile) {
@@ -124,8 +119,6 @@ public final class RemoteLocks: Sendable {
     let reason: String
     if !isLocked {
       reason = "another program holds the lock"
-    } else if !covers(file) {
-      return true
     } else {
       let recorded = record(of: file.object.handle)
       let current = try? Version(Linux.revalidate(file.descriptor))
@@ -181,6 +174,7 @@ public final class RemoteLocks: Sendable {
       }
       // Keep the locks until the filer's clock has ticked. It may count in whole seconds.
       usleep(current.values.contains { $0.nanoseconds == 0 } ? 1_000_000 : 10_000)
+      rounds.withLock { $0.seen = current }
       write(current, mayReclaim: mayReclaim)
     }
     if done.wait(timeout: .now() + .seconds(5)) == .timedOut {
@@ -191,9 +185,9 @@ public final class RemoteLocks: Sendable {
   private func versions(
     of files: [NfsFh4: Descriptor], _ status: (Descriptor) throws -> FileStatus
   ) -> Versions {
-    if files.count > Self.fileLimit { reportUnrecorded("more than \(Self.fileLimit) files") }
+    if files.count > fileLimit { reportUnrecorded("more than \(fileLimit) files") }
     var versions = Versions()
-    for (handle, descriptor) in files.prefix(Self.fileLimit) {
+    for (handle, descriptor) in files.prefix(fileLimit) {
       versions[Array(handle.bytes.readableBytesView)] = try? Version(status(descriptor))
     }
     return versions
