@@ -252,6 +252,18 @@ extension WaitingClients {
       }
     }
 
+    @Test("a shared lock can follow a lock through a write-only open", arguments: ["644", "444"])
+    func writeOnlyLock(mode: String) async throws {
+      let script = """
+        f=locked\(mode); : > $f; exec 3>> $f; chmod \(mode) $f; python3 -Sc 'import sys
+        from fcntl import *
+        lockf(3, LOCK_EX, 1); lockf(open(sys.argv[1]), LOCK_SH | LOCK_NB, 2)' $f
+        """
+      for share in filerShares() where share.mountsPeers {
+        #expect(try await bed.seen(script, in: share) == "", "\(share)")
+      }
+    }
+
     @Test("a name that the client has not cached can be created as soon as it is removed")
     func nameAsLock() async throws {
       for share in filerShares() where share.mountsPeers {

@@ -176,6 +176,9 @@ final class PosixRangeLocks: RangeLockHolder {
       } catch {
         switch error.code {
         case EAGAIN, EACCES: break
+        // The file's mode has left only a write-only description, which Linux gives no shared lock.
+        // A second description could not convert the locks of this one atomically.
+        case EBADF where !isExclusive: return try lock(range, isExclusive: true)
         case EBADF: throw .NFS4ERR_OPENMODE
         case ENOLCK: throw lacksAccess(isExclusive: isExclusive) ? .NFS4ERR_ACCESS : .NFS4ERR_DELAY
         case EOVERFLOW, EINVAL: throw .NFS4ERR_BAD_RANGE
