@@ -199,6 +199,9 @@ public final class PosixFile: Sendable {
   private let onRelease: (@Sendable () -> Void)?
   private let opener: FileOpener
 
+  /// Whether `reading` is only an `O_PATH` descriptor, so that ``ProgramReader`` must read it.
+  var isExecuteOnly: Bool { reading === backing.descriptor }
+
   /// - Parameters:
   ///   - descriptor: open for all of `access`.
   ///   - extending: an existing open of the same file with less access.

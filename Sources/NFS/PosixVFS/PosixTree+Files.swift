@@ -62,6 +62,9 @@ extension PosixTree: FileReading {
     if remoteLocks.check(file) == .lost { throw .NFS4ERR_IO }
     opener.dropOutdatedPages(of: file)
     let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
+    if file.isExecuteOnly, let programs = file.backing.mount.programs, let user = file.writer {
+      return try programs.read(reading, at: offset, into: part, as: user)
+    }
     do throws(Errno) {
       if opener.mayReadCachedPages(of: file) {
         return try Linux.read(reading, at: start, into: part)
@@ -80,6 +83,7 @@ extension PosixTree: FileReading {
   public func readCached(
     _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
+    if file.isExecuteOnly { return nil }
     guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))
@@ -115,8 +119,8 @@ extension PosixTree: FileReading {
       switch error.code {
       // No data follows the offset.
       case ENXIO: return (true, size)
-      // On a file system without holes, everything is data.
-      case EINVAL, EOPNOTSUPP:
+      // On a file system without holes, and in an execute-only file, everything is data.
+      case EINVAL, EOPNOTSUPP, EBADF:
         return what == .NFS4_CONTENT_HOLE ? (true, size) : (false, offset)
       default: throw Nfsstat4(error)
       }

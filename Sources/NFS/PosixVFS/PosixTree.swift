@@ -333,6 +333,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
     for acls in filerACLs { acls.expire() }
+    for mount in registry.exports.flatMap(\.knownMounts) { mount.programs?.expire() }
     names.expire(now: now)
     visibility.expire(now: now)
   }

@@ -14,6 +14,7 @@ private struct SharedFiler: SuiteTrait, TestScoping {
     : > locks/lock
     chmod o= group group/file
     case $share in *-peer | *-layouts)
+      install -D -m 711 /bin/dash programs/sh
       head -c 6M /dev/urandom > large/closed
       head -c 6M /dev/urandom > large/next
       head -c 24M /dev/urandom > large/open
@@ -261,6 +262,14 @@ extension WaitingClients {
         """
       for share in filerShares() where share.mountsPeers {
         #expect(try await bed.seen(script, in: share) == "", "\(share)")
+      }
+    }
+
+    @Test("an execute-only program can be started but not read")
+    func executeOnly() async throws {
+      for share in filerShares() {
+        let seen = try await bed.seen("programs/sh -c 'echo runs'; cat programs/sh", in: share)
+        #expect(seen == "runs\ncat: programs/sh: Permission denied\n", "\(share)")
       }
     }
 

@@ -36,6 +36,8 @@ package final class FileSystemMount: Sendable {
   let remote: RemoteMount?
   /// Reads ACLs from the filer; nil if the kernel's copies are reliable.
   let filerACLs: FilerACLs?
+  /// Nil unless it is an NFS mount.
+  let programs: ProgramReader?
   /// The maximum number of hard links per file.
   let linkLimit: UInt32
   /// Whether it supports POSIX ACLs.
@@ -73,6 +75,7 @@ package final class FileSystemMount: Sendable {
     isLocal = probe.type.isLocal
     let isRemote = (probe.info?.isChangedElsewhere ?? !isLocal) && !probe.type.isImage
     remote = isRemote ? RemoteMount(probe.info, root: status) : nil
+    programs = probe.type == .nfs ? probe.info.map(ProgramReader.init) : nil
     filerACLs = FilerACLs(probe.info, remote, root: root)
     kernelID = status.mnt_id
     device = status.device

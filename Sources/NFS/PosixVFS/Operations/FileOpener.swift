@@ -76,7 +76,15 @@ final class FileOpener: Sendable {
           throw error
         }
       }
+    }
+    do throws(Nfsstat4) {
       return try open(object, file, access, as: nil, for: identity, extending: other)
+    } catch {
+      // The filer squashes root.
+      guard error == .NFS4ERR_ACCESS, !access.contains(.write), other == nil,
+        file.mount.programs?.connect() == true
+      else { throw error }
+      return PosixFile(file.descriptor, object, file, access: .read, writer: identity, opener: self)
     }
   }
 

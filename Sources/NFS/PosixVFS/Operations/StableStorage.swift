@@ -57,7 +57,7 @@ final class StableStorage: Sendable {
       // Some special file systems do not support fsync and have nothing to lose.
       case EINVAL: return
       // No flush was attempted, or the file no longer exists.
-      case EAGAIN, ESTALE: break
+      case EAGAIN, EBADF, ESTALE: break
       default: recordLoss(in: descriptor)
       }
       throw Nfsstat4(error)

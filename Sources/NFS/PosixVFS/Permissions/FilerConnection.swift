@@ -17,6 +17,8 @@ struct FilerConnection: Sendable {
 
   private static let timeoutSeconds = 5
   private static let replyLimitBytes = 128 << 10
+  /// The size of NFSv3's `fattr3`.
+  private static let attributeBytes = 84
   private static let root = AuthsysParms(uid: 0, gid: 0)
 
   private let socket: Descriptor
@@ -72,18 +74,45 @@ struct FilerConnection: Sendable {
   mutating func recallDelegation(of file: Descriptor, as user: CallerIdentity) throws {
     let handle = try Self.handle(of: file)
     for _ in 0..<30 {
-      var results = try compound(as: Self.credential(of: user)) {
-        $0.append(PUTFH.self, PUTFH4args(object: handle))
-        $0.append(READ.self, READ4args(stateid: .anonymous, offset: 0, count: 1))
+      switch try read(handle, at: 0, 1, as: user) {
+      case .success: return
+      case .failure(.NFS4ERR_DELAY): usleep(100_000)
+      case .failure(let status): throw status
       }
+    }
+  }
+
+  /// Sends one READ without an open, and returns the data or the filer's error.
+  mutating func read(_ handle: NfsFh4, at offset: UInt64, _ count: Int, as user: CallerIdentity)
+    throws -> Result<ByteBuffer, Nfsstat4>
+  {
+    let user = Self.credential(of: user)
+    guard minorversion != nil else {
+      // RFC 1813 §3.3.6. NFSv4 has kept the numbers of its errors.
+      var encoder = XDREncoder()
+      handle.encode(to: &encoder)
+      encoder.uint64(offset)
+      encoder.count(count)
+      var reply = XDRDecoder(
+        try call(program: NFS4.program, version: 3, proc: 6, encoder.finishContiguous(), as: user))
+      let status = try reply.uint32()
+      guard status == 0 else {
+        return .failure(Nfsstat4(rawValue: .init(clamping: status)) ?? .NFS4ERR_IO)
+      }
+      if try reply.bool() { _ = try reply.fixedOpaque(Self.attributeBytes) }
+      _ = try (count: reply.uint32(), isEnd: reply.bool())
+      return .success(try reply.opaque(limit: count))
+    }
+    var results = try compound(as: user) {
+      $0.append(PUTFH.self, PUTFH4args(object: handle))
+      $0.append(READ.self, READ4args(stateid: .anonymous, offset: offset, count: UInt32(count)))
+    }
+    do {
       _ = try results.next(PUTFH.self)
-      do {
-        _ = try results.next(READ.self)
-        return
-      } catch {
-        guard case .status(.NFS4ERR_DELAY, _) = error else { throw error }
-        usleep(100_000)
-      }
+      return .success(try results.next(READ.self).data.first ?? ByteBuffer())
+    } catch {
+      guard case .status(let status, _) = error else { throw error }
+      return .failure(status)
     }
   }
 
@@ -120,7 +149,6 @@ struct FilerConnection: Sendable {
     -> FilerACLs.Values
   {
     let bothListsWithCounts: UInt32 = 0xf
-    let attributeBytes = 84
     var encoder = XDREncoder()
     handle.encode(to: &encoder)
     encoder.uint32(bothListsWithCounts)
@@ -128,7 +156,7 @@ struct FilerConnection: Sendable {
       try call(program: 100_227, version: 3, encoder.finishContiguous(), as: user))
     let status = try reply.uint32()
     guard status == 0 else { throw Refusal(status: status) }
-    if try reply.bool() { _ = try reply.fixedOpaque(attributeBytes) }
+    if try reply.bool() { _ = try reply.fixedOpaque(Self.attributeBytes) }
     guard try reply.uint32() & 1 != 0 else { throw ClientError.malformed("GETACL without an ACL") }
     var values = FilerACLs.Values()
     for name in [PosixACL.accessName, PosixACL.defaultName] {
@@ -166,15 +194,17 @@ struct FilerConnection: Sendable {
     return results
   }
 
-  /// Calls procedure 1, which is the number of both COMPOUND and GETACL.
+  /// Calls a procedure. Number 1 is both COMPOUND and GETACL.
   private mutating func call(
-    program: UInt32, version: UInt32, _ arguments: ByteBuffer, as user: AuthsysParms
+    program: UInt32, version: UInt32, proc: UInt32 = 1, _ arguments: ByteBuffer,
+    as user: AuthsysParms
   ) throws -> ByteBuffer {
     xid &+= 1
     var encoder = XDREncoder()
     encoder.uint32(0)
     RPCCall(
-      xid: xid, prog: program, vers: version, proc: 1, cred: user.credential, arguments: arguments
+      xid: xid, prog: program, vers: version, proc: proc, cred: user.credential,
+      arguments: arguments
     ).encode(to: &encoder)
     var request = encoder.finishContiguous()
     request.setInteger(recordMark(recordBytes: request.readableBytes - 4), at: request.readerIndex)

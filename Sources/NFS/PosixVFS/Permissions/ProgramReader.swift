@@ -1,0 +1,63 @@
+import NFSv4
+import NIOCore
+import Support
+import Synchronization
+
+/// Reads the programs of an NFS mount that a user may execute but not read.
+///
+/// A filer allows that (RFC 8881 §18.22.4), but Linux opens such a file only for execve(2). Each
+/// READ therefore goes to the filer directly, as that user, and nothing is cached.
+final class ProgramReader: Sendable {
+  private let info: MountInfo
+  /// It is locked during a call.
+  private let link = Mutex<(connection: FilerConnection, usedAt: Instant)?>(nil)
+
+  init(_ info: MountInfo) { self.info = info }
+
+  /// Fills a buffer unless the file ends first, and returns the number of bytes.
+  /// - Throws: NFS4ERR_DELAY while the filer is unavailable.
+  func read(
+    _ file: Descriptor, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer,
+    as user: CallerIdentity
+  ) throws(Nfsstat4) -> Int {
+    var done = 0
+    do {
+      let handle = try FilerConnection.handle(of: file)
+      while done < buffer.count {
+        let wanted = min(buffer.count - done, 64 << 10)
+        let bytes = try link.withLock { [done] link in
+          var connection = try link.take()?.connection ?? FilerConnection(to: info)
+          let result = try connection.read(handle, at: offset + UInt64(done), wanted, as: user)
+          link = (connection, MonotonicClock.now())
+          return try result.get()
+        }
+        if bytes.readableBytes == 0 { break }
+        UnsafeMutableRawBufferPointer(rebasing: buffer[done...])
+          .copyBytes(from: bytes.readableBytesView.prefix(wanted))
+        done += min(wanted, bytes.readableBytes)
+      }
+    } catch {
+      switch error as? Nfsstat4 {
+      case nil, .NFS4ERR_DELAY, .NFS4ERR_GRACE: throw .NFS4ERR_DELAY
+      case .NFS4ERR_ACCESS, .NFS4ERR_PERM: throw .NFS4ERR_ACCESS
+      case .NFS4ERR_STALE: throw .NFS4ERR_STALE
+      default: throw .NFS4ERR_IO
+      }
+    }
+    return done
+  }
+
+  /// Whether the filer accepts a connection of the server's own.
+  func connect() -> Bool {
+    link.withLock { link in
+      if link == nil { link = try? (FilerConnection(to: info), MonotonicClock.now()) }
+      return link != nil
+    }
+  }
+
+  /// Closes an unused connection. Never blocks.
+  func expire() {
+    let limit = MonotonicClock.now() - .seconds(30)
+    link.withLockIfAvailable { if let used = $0?.usedAt, used < limit { $0 = nil } }
+  }
+}
