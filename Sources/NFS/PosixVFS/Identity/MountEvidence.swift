@@ -163,7 +163,12 @@ struct MountProbe {
         let status = try? Linux.status(of: work), status.btime.nanoseconds != 0
       else { return nil }
       return "\(status.device) \(status.ino) \(status.btime.change)"
-    case .squashfs, .iso9660, .cramfs, .romfs, .ceph, .other:
+    case .ceph:
+      // The monitors give each superblock's client a new ID. Linux shows it since 5.11.
+      return try? ["ceph.cluster_fsid", "ceph.client_id"].map {
+        String(decoding: try Linux.extendedAttribute(Array($0.utf8), of: root), as: UTF8.self)
+      }.joined(separator: " ")
+    case .squashfs, .iso9660, .cramfs, .romfs, .other:
       return attachmentOfThisMount
     }
   }
