@@ -68,9 +68,10 @@ package final class NodeAuthority: IdentitySource {
     var saved: Saved
     var rotation: GossipKeyRotation
     var excluded: Set<MemberID>
-    /// The replaced nodes that peers have been told to refuse. Additions wait for the next tick and
+    /// The replaced nodes that peers have been told to refuse. Additions wait for `replacedDue` and
     /// keep the gossip key, because a whole cluster may be reimaged at once.
     var replaced: Set<MemberID>
+    var replacedDue = NIODeadline.distantPast
     /// The version in TRUST replies. It starts at a random value, so that a version from before a
     /// restart is not mistaken for the current one.
     var version = UInt64.random(in: 1...(1 << 62))
@@ -534,7 +535,14 @@ package final class NodeAuthority: IdentitySource {
     let isNews = state.withLock { state in
       let previous = (state.rotation, state.replaced)
       state.rotation = state.rotation.step(towards: state.saved.gossipKey)
-      state.replaced = Set((state.saved.table.replaced ?? [:]).keys)
+      if instant >= state.replacedDue {
+        state.replaced = Set((state.saved.table.replaced ?? [:]).keys)
+      }
+      if state.replaced != previous.1 {
+        // Every peer gets the whole list. This pause limits that traffic to 8 MB/s on average.
+        let entries = state.replaced.count * state.presence.count
+        state.replacedDue = instant + .microseconds(Int64(entries))
+      }
       return (state.rotation, state.replaced) != previous
     }
     if isNews { publish() }
