@@ -56,7 +56,8 @@ public struct NodeCertificate: Hashable, Sendable {
   /// its serial number, as OpenSSL prints it.
   var clientIDs: [MemberID] {
     let serial = x509.serialNumber.bytes.drop { $0 == 0 }
-    var names = [serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()]
+    let pairs: [String] = serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+    var names: [String] = [pairs.joined(), pairs.joined(separator: ":")]
     for attribute in x509.subject.joined() where attribute.type == .RDNAttributeType.commonName {
       names.append(String(attribute.value) ?? "")
     }

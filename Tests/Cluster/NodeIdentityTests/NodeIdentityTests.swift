@@ -107,7 +107,8 @@ import Testing
     let local = pki.credentials(role: .mds)
     let client = pki.client(name: "Host")
     let serial = try #require(client.certificate).x509.serialNumber.bytes.drop { $0 == 0 }
-    for name in ["host", "p2pnfs client Host", serial.map { String(format: "%02X", $0) }.joined()] {
+    let hex = serial.map { String(format: "%02X", $0) }
+    for name in ["host", "p2pnfs client Host", hex.joined(), hex.joined(separator: ":")] {
       local.setRevoked([MemberIdentity.derivedID(name: MemberIdentity.clientName(name))])
       #expect(try await verdict(client, .acceptClient, at: local) == "revoked")
       #expect(try await verdict(pki.client(), .acceptClient, at: local) == "client")
