@@ -56,6 +56,7 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     package var isSettled = true
     package var isBeingWritten = false
     package var isServed = true
+    package var isPrivate = false
     package var isWorldReadable = false
     /// The error with which every query of the file's version fails.
     package var versionFailure: Nfsstat4?
@@ -446,7 +447,9 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   package func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
     [.sys]
   }
-  package func isServedPrivately(_ object: Object) -> Bool { false }
+  package func isServedPrivately(_ object: Object) -> Bool {
+    (try? node(object.id).isPrivate) ?? false
+  }
 
   package func mayBeServedByPeers(_ object: Object) -> Bool {
     (try? node(object.id).isServed) ?? false

@@ -127,21 +127,31 @@ extension ProcessTests {
           }
         }
       }
-      let sockets = try await clients()
-      try #require(sockets.count == 2)
-      #expect(
-        try await cluster.mds.command("tls", "revoke", "a").contains(cluster.stranger.address))
-      for socket in sockets {
+      func waitForClose(_ socket: Int32) async throws {
         var bytes = [UInt8](repeating: 0, count: 4096)
         try await waitUntil("it is closed") { recv(socket, &bytes, 4096, Int32(MSG_DONTWAIT)) == 0 }
         close(socket)
       }
+      let sockets = try await clients()
+      try #require(sockets.count == 2)
+      #expect(
+        try await cluster.mds.command("tls", "revoke", "a").contains(cluster.stranger.address))
+      for socket in sockets { try await waitForClose(socket) }
       #expect(try await clients().isEmpty)
       _ = try await RogueMember.join(cluster)
       try await cluster.mds.start()
       #expect(try await clients().isEmpty)
       try await peers("forget", "client:a", in: cluster)
       try await waitUntil("it is lifted") { try await clients().map { close($0) }.count == 2 }
+
+      // The removal of its CA closes a client's connections too.
+      let later = try await clients()
+      try #require(later.count == 2)
+      let other = cluster.directory + "/client-ca.crt"
+      try cluster.write(TestPKI.shared.authority.certificate.pem, to: other)
+      try await cluster.mds.apply { $0.merge("tls.client_ca_file: \(other)") }
+      try await cluster.peer.apply { $0.merge("tls.client_ca_file: \(other)") }
+      for socket in later { try await waitForClose(socket) }
     }
 
     @Test("peers refuse the certificate of a replaced node, until it joins again")
@@ -232,7 +242,7 @@ extension ProcessTests {
       try await cluster.mds.start { $0.stateDirectory = cluster.directory + "/other" }
       for (damaged, complaint) in [
         (String(text.dropLast(100)), "identity_corrupt"), ("other host" + text, "new state_dir"),
-        (text.replacing("KEY", with: "?"), "new state_dir"),
+        (text.replacing("PRIVATE KEY", with: "?"), "new state_dir"),
       ] {
         try PrivateFile.write(damaged, to: cache + "/identity")
         #expect(try await cluster.peer.run(until: complaint).text.contains(complaint))

@@ -59,6 +59,19 @@ import Testing
     #expect(server.operations.withState { $0.grants.count } == 0)
   }
 
+  @Test("a peer's delegation on a private file is recalled if its export's rules change")
+  func privateFile() {
+    server.tree.change(files[1]) { $0.isPrivate = true }
+    server.operations.revoker.rulesChanged(in: [])
+    #expect(server.directives().isEmpty)
+    server.operations.revoker.rulesChanged(in: [files[1].exportID])
+    let recalled = server.acknowledge().compactMap { directive -> NfsFh4? in
+      if case .recallDelegation(let held) = directive { return held.file }
+      return nil
+    }
+    #expect(recalled == [files[1].handle])
+  }
+
   @Test("a client that loses access to an export loses its layouts; others keep theirs")
   func shutOut() throws {
     let other = try TestClient(server, "other", address: [10, 0, 0, 2], back: false)
