@@ -43,6 +43,19 @@ extension TreeFixture {
     #expect(unrelated == ["export/ab"])
   }
 
+  @Test("a filer is recognized by its address under another name")
+  func filerAlias() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    let export = fixture.definitions("export")[0]
+    let root = try Linux.open(path: export.path, flags: Linux.pathFlag)
+    var first = try PortableRoot(root, of: export, options: PosixTree.Options())
+    var second = first
+    second.fileSystem = "nfs4 from alias"
+    #expect(!first.overlaps(second))
+    (first.filer, second.filer) = ("192.0.2.1", "192.0.2.1")
+    #expect(first.overlaps(second))
+  }
+
   @Test(
     "a directory has the same place however its file system is mounted",
     arguments: [
