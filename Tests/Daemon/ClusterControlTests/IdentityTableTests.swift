@@ -43,6 +43,17 @@ import Testing
     #expect(registry.table.replaced == [:])
   }
 
+  @Test("a displaced node's certificate is refused until it joins again")
+  func displacedNode() {
+    var registry = Registry()
+    registry.join(1)
+    registry.join(2, as: "other")
+    registry.table.displaceAbsentNode(limit: 1) { $0.rawValue == 1 }
+    #expect(registry.table.replaced == [1: 100])
+    #expect(registry.join(1) == "node")
+    #expect(registry.table.replaced == [:])
+  }
+
   @Test("the list of replaced nodes is bounded, and ends with their certificates")
   func replacedNodes() {
     var registry = Registry()

@@ -97,10 +97,7 @@ struct IdentityTable: Codable, Sendable {
           case .doubtful: throw .unavailable
           // A node that has lost the cluster key must stay excluded until its certificate expires.
           case .absent where held.isExcluded: records[holder]?.isForgotten = true
-          case .absent:
-            records[holder] = nil
-            if replaced == nil { replaced = [:] }
-            replaced?[holder] = held.expiresAt
+          case .absent: replace(holder)
           }
         }
         displaceAbsentNode { presence($0, false) == .absent }
@@ -116,13 +113,21 @@ struct IdentityTable: Codable, Sendable {
   }
 
   /// Removes the absent node whose certificate is oldest, if there are too many.
-  mutating func displaceAbsentNode(isAbsent: (MemberID) -> Bool) {
-    guard records.count > Self.absentLimit else { return }
+  mutating func displaceAbsentNode(limit: Int = absentLimit, isAbsent: (MemberID) -> Bool) {
+    guard records.count > limit else { return }
     let absent = records.filter { !$0.value.isExcluded && isAbsent($0.key) }
-    guard absent.count >= Self.absentLimit,
+    guard absent.count >= limit,
       let oldest = absent.min(by: { $0.value.expiresAt < $1.value.expiresAt })?.key
     else { return }
-    records[oldest] = nil
+    // A site's node never joins, so nothing would end the refusal when it returns.
+    if records[oldest]?.kind == .site { records[oldest] = nil } else { replace(oldest) }
+  }
+
+  /// Removes a node's record. Its certificate is refused until the node joins again.
+  private mutating func replace(_ id: MemberID) {
+    guard let record = records.removeValue(forKey: id) else { return }
+    if replaced == nil { replaced = [:] }
+    replaced?[id] = record.expiresAt
   }
 
   private func newRecord(
