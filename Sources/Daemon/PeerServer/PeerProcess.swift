@@ -220,7 +220,8 @@ struct PeerProcess {
       onDropped: { [grants] in grants.drop(localClients: $0.map(\.clientid)) })
     return MountServer(
       member: member, sessions: sessions, client: client, reader: reader,
-      directory: settings.cache.path, threads: threads, problems: problems, logger: logger)
+      directory: settings.cache.path, threads: threads, problems: problems, logger: logger,
+      allowsMounts: allowsMounts)
   }
 
   private func listenOnConfiguredPort(_ server: DataServer) async throws -> MountPort.Listening {

@@ -15,7 +15,7 @@ package enum RuntimeDirectory {
   /// Nil if the service manager provides no such directory.
   package static let path = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) }
 
-  /// Whether clients may be referred to this peer. Without the directory, their locks would depend
+  /// Whether clients may mount this peer. Without the directory, their locks would depend
   /// on `cache.path`, and a restart on its disk and the name service. Test clusters accept that.
   package static let allowsMounts = path != nil || getenv("P2PNFSD_MOUNTS_IN_CACHE") != nil
 

@@ -232,6 +232,12 @@ extension ProcessTests {
       try await eventually("the peer lists the problem") {
         try await Self.problems(of: peer).contains("runtime_directory_missing")
       }
+      let address = cluster.peerNode.address
+      let isMounted = try await cluster.peerNode.inside {
+        let connection = try RawConnection(to: address)
+        return (try? RawClient(connection).lookup("env")) != nil
+      }
+      #expect(!isMounted)
     }
 
     @Test("a mount keeps its lock if the cache is erased while the peer is stopped")
