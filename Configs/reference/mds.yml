@@ -82,8 +82,8 @@ exports:
     # only the primary group. Results are cached for a minute, or until SIGHUP. Default false.
     manage_gids: false
     # Whether reading a file updates its access time: noatime, or relatime for sites that purge
-    # files by atime. Reads served by peers count too. The ctime never
-    # changes. The systemd unit needs ReadWritePaths= with the path for relatime. Default noatime.
+    # files by atime. Reads served by peers count too. The ctime never changes. The systemd unit
+    # needs ReadWritePaths= with the path for relatime. Default noatime.
     atime: noatime
     # If the path is on a filer or another network file system: for how long peers answer before they
     # have a directory checked again, 0 to 86400. 0 checks at each open. A long time suits software
