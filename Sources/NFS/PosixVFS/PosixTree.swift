@@ -328,12 +328,17 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     registry.exports.flatMap(\.knownMounts).compactMap(\.filerACLs)
   }
 
+  private var remoteMounts: [RemoteMount] {
+    registry.exports.flatMap(\.knownMounts).compactMap(\.remote)
+  }
+
   /// Releases expired lookups and access checks.
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
     for acls in filerACLs { acls.expire() }
     for mount in registry.exports.flatMap(\.knownMounts) { mount.programs?.expire() }
+    for remote in remoteMounts { remote.expire(now: now) }
     names.expire(now: now)
     visibility.expire(now: now)
   }
@@ -343,6 +348,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
       TableSize("filer_acls", filerACLs.reduce(0) { $0 + $1.count }),
+      TableSize("remote_ctimes", remoteMounts.reduce(0) { $0 + $1.sightingCount }),
       TableSize("kernel_leases", WriterWatch.leaseCount),
       TableSize("known_readers", host.readers.withLock { $0.count }),
       TableSize("name_locks", mutator.nameLocks.deviceCount),

@@ -23,7 +23,8 @@ import Testing
     var clock = RemoteClock()
     func isSettled(_ changed: Int64, after seconds: Int64) -> Bool {
       clock.isSettled(
-        (changed, grain.nanoseconds), now: (10_000 + seconds, 0), uptime: .seconds(seconds))
+        (changed, grain.nanoseconds), of: Int(changed), now: (10_000 + seconds, 0),
+        uptime: .seconds(seconds))
     }
     #expect(isSettled(6_000, after: 0))
     #expect(!isSettled(10_000 + skew, after: 0))
@@ -32,10 +33,31 @@ import Testing
     #expect(isSettled(10_000 + skew, after: grain.wait))
   }
 
+  @Test(
+    "new changes are unsettled after a remote clock was set back",
+    arguments: [60, 7200] as [Int64])
+  func remoteSetBack(step: Int64) {
+    var clock = RemoteClock()
+    func isSettled(_ changed: Int64, of object: Int, after seconds: Int64) -> Bool {
+      clock.isSettled(
+        (changed, 1), of: object, now: (10_000 + seconds, 0), uptime: .seconds(seconds))
+    }
+    #expect(!isSettled(10_000, of: 1, after: 0))
+    #expect(isSettled(10_001, of: 1, after: 10))
+    #expect(!isSettled(10_012 - step, of: 1, after: 13))
+    #expect(isSettled(10_012 - step, of: 1, after: 15))
+    // A file from before the step must not restore the trust in the old bound.
+    #expect(isSettled(10_005, of: 2, after: 20))
+    #expect(!isSettled(10_030 - step, of: 3, after: 30))
+    #expect(isSettled(10_030 - step, of: 3, after: 32))
+  }
+
   @Test("a ctime in the future does not make a new remote change look old")
   func wrongClock() {
     var clock = RemoteClock()
-    let results = [99_000, 10_000].map { clock.isSettled(($0, 1), now: (10_000, 0), uptime: .zero) }
+    let results = [99_000, 10_000].map {
+      clock.isSettled(($0, 1), of: Int($0), now: (10_000, 0), uptime: .zero)
+    }
     #expect(results == [false, false])
   }
 

@@ -27,7 +27,14 @@ final class RemoteMount: Sendable {
   func isSettled(_ status: FileStatus, now: SettlingClock.Time) -> Bool {
     let changed = (status.ctime.seconds, status.ctime.nanoseconds)
     let uptime = MonotonicClock.now()
-    return clock.withLock { $0.isSettled(changed, now: now, uptime: uptime) }
+    let object = InodeKey(status).hashValue
+    return clock.withLock { $0.isSettled(changed, of: object, now: now, uptime: uptime) }
+  }
+
+  var sightingCount: Int { clock.withLock { $0.sightings.count } }
+
+  func expire(now: Instant) {
+    clock.withLock { $0.sightings.expire(unusedFor: .seconds(300), now: now) }
   }
 
   /// A state of an object. One that is not settled can still change, for at most a few seconds.
@@ -58,7 +65,15 @@ final class RemoteMount: Sendable {
 }
 
 /// A lower bound on the clock of another machine: it has passed each ctime that it has reported.
+///
+/// The clock has been set back if an object gets a ctime that the bound had already passed. From
+/// then on, a ctime that it may be showing settles only when the object has kept it a while.
 struct RemoteClock: Sendable {
+  /// The ctimes of recently used objects, with the uptimes at which each was first and last seen.
+  fileprivate var sightings = BoundedCache<Int, (time: Double, first: Double, last: Double)>(
+    capacity: 16_384)
+  /// The possible leads of the clock over the uptime since it was last set back.
+  private var setBack: (leads: ClosedRange<Double>, seenAt: Double)?
   /// How far that clock may be behind this machine's, in seconds. A file that has changed within
   /// this time can be unsettled when it is first seen.
   fileprivate static let skewLimit = 3600.0
@@ -69,16 +84,32 @@ struct RemoteClock: Sendable {
   private var origins = [-Double.infinity, -Double.infinity]
 
   /// Records a ctime, and returns whether the clock has certainly left it behind.
-  mutating func isSettled(_ changed: SettlingClock.Time, now: SettlingClock.Time, uptime: Instant)
-    -> Bool
-  {
+  mutating func isSettled(
+    _ changed: SettlingClock.Time, of object: Int, now: SettlingClock.Time, uptime: Instant
+  ) -> Bool {
     let time = Double(changed.seconds) + Double(changed.nanoseconds) / 1e9
     let age = Double(now.seconds) + Double(now.nanoseconds) / 1e9 - time
-    let elapsed = uptime.sinceOrigin / .seconds(1) * Self.rate
+    let seconds = uptime.sinceOrigin / .seconds(1)
+    let elapsed = seconds * Self.rate
     let index = age < -0.5 ? 1 : 0
     origins[index] = max(origins[index], time - elapsed)
     // Without nanoseconds, the file system may count in steps of up to two seconds.
     let wait = Double(SettlingClock.settlingNanoseconds) / 1e9 + (changed.nanoseconds == 0 ? 2 : 0)
-    return age > Self.skewLimit || origins[index] + elapsed - time >= wait
+    let settledFor = max(age - Self.skewLimit, origins[index] + elapsed - time - wait)
+    var first = seconds
+    if let known = sightings[object] {
+      let gap = max(0, seconds - known.last)
+      if known.time == time {
+        first = known.first
+      } else if settledFor >= gap {
+        setBack = (time - seconds...time - seconds + gap, seconds)
+      }
+    }
+    sightings[object] = (time, first, seconds)
+    if let setBack, seconds - first < wait {
+      let error = wait + abs(seconds - setBack.seenAt) * (1 - Self.rate)
+      if setBack.leads.overlaps(time - seconds - error...time - seconds + error) { return false }
+    }
+    return settledFor >= 0
   }
 }
