@@ -62,6 +62,28 @@ struct LongFilerTests {
     }
   }
 
+  /// Only the newest kernel delegates timestamps, and so hides such an overwrite.
+  @Test("an overwrite under a write delegation is seen")
+  func delegatedOverwrite() async throws {
+    let files = "for name in $(seq 40); do echo old > $name; done; chmod o= 20"
+    try await withBed(filerShares(), files: files) { bed in
+      try await bed.start()
+      // A recall of the MDS's read delegation would keep the filer from granting the writer one.
+      try await bed.filer.guest.check("echo 0 > /proc/sys/fs/leases-enable")
+      for share in bed.shares { try await bed.readFromPeer("cat 10 20 30", in: share) }
+      try await bed.filer.guest.check("echo 1 > /proc/sys/fs/leases-enable")
+      try await bed.filer.mount("fine", on: bed.login, at: "/mnt/all", version: .v4)
+      try await bed.login.check(
+        "for f in /mnt/all/*/[12]0; do echo new | dd of=$f conv=notrunc,nocreat,fsync; done",
+        as: FilerTestBed.user)
+      try await Task.sleep(for: .seconds(5))
+      for share in bed.shares {
+        let seen = try await bed.seen("cat 10 20 30", in: share)
+        #expect(seen == "new\nnew\nold\n", "\(share)")
+      }
+    }
+  }
+
   @Test("writing costs at most 1.5 times a direct mount's requests, and twice its disk flushes")
   func writing() async throws {
     try await withBed(filerShares(), files: "") { bed in

@@ -52,6 +52,8 @@ package final class DirectoryExport: Sendable {
     let isBusy = Atomic(false)
     /// Whether it has ended because no peer uses it.
     let isUnused = Atomic(false)
+    /// Whether no peer has asked for its revalidation yet. Each does before it uses the object.
+    let isNew = Atomic(true)
     /// When its build or its last revalidation began. It is locked during a revalidation.
     let checkedAt: Mutex<Instant>
 
@@ -451,7 +453,10 @@ package final class DirectoryExport: Sendable {
       guard let head, head.mark == snapshot(of: name.directory)?.mark else { throw .changing }
       scanned = try scanner.scanPage(name.part, of: head)
     }
-    if let path = scanner.remotePath { scanned.snapshot.remote = (path, Array(scanned.described)) }
+    if let path = scanner.remotePath {
+      let cacheable = scanned.object.entries.filter { $0.flags.contains(.cacheable) }
+      scanned.snapshot.remote = (path, Array(scanned.described), cacheable.map(\.handle))
+    }
     let body = scanned.object.xdr
     guard body.readableBytes <= DirectoryObject.limitBytes else { throw .unsuitable }
     return (scanned, FramedObject.framing(body))
@@ -674,17 +679,34 @@ package final class DirectoryExport: Sendable {
       let remote = known.snapshot.remote
     else { return .outdated }
     let checkedAt = known.checkedAt.withLock { checkedAt -> Instant? in
-      if arrival - checkedAt <= .milliseconds(arguments.maxAgeMilliseconds) { return checkedAt }
+      let isDue = arrival - checkedAt > .milliseconds(arguments.maxAgeMilliseconds)
       let now = operations.currentTime
+      let isNew = known.isNew.exchange(false, ordering: .relaxed)
+      guard (isDue || isNew) && recallDelegations(in: known) || isDue else { return checkedAt }
       guard validate(known, entries: true) else { return nil }
       checkedAt = now
       return now
     }
-    guard let checkedAt else { return .outdated }
+    guard let checkedAt, current(arguments.directory, part: arguments.part) === known else {
+      return .outdated
+    }
     serveRules.distributed.recordUse(
       of: known.packIDs, inodes: remote.fileids)
     let age = max(0, (arrival - checkedAt) / .milliseconds(1)).rounded(.up)
     return REVALIDATE1res(ageMilliseconds: UInt32(min(age, Double(arguments.maxAgeMilliseconds))))
+  }
+
+  /// Returns whether a filer has delegated a file to a writer while peers may have its contents.
+  /// The writers of other files keep their delegations.
+  private func recallDelegations(in known: Distribution) -> Bool {
+    operations.fileSystem.recallDelegations(in: known.name.directory) {
+      let distributed = serveRules.distributed
+      let packs = zip(known.packIDs, known.snapshot.packs).filter { distributed.entry($0.0) != nil }
+      let packed = Set(packs.flatMap { $0.1.members ?? [] }.map(\.handle))
+      return (known.snapshot.remote?.cacheable ?? []).filter {
+        packed.contains($0) || distributed.entry(FileID(hashing: $0.bytes).high) != nil
+      }
+    }
   }
 
   /// Invalidates the objects of the remote directories above, at and below a path as clients see

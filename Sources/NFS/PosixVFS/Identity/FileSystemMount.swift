@@ -167,6 +167,8 @@ extension FileSystemMount {
       && !info.superblockOptions.contains("ro")
   }
 
+  var isNFSv3: Bool { type == .nfs && info?.superblockOption("vers") == "3" }
+
   /// mountinfo shows the option only if it differs from the module's default.
   var hasOverlayIndex: Bool {
     info?.superblockOption("index").map { $0 == "on" }

@@ -14,12 +14,14 @@ final class RemoteMount: Sendable {
   /// Whether some user may search a directory but not list it. The kernel cannot find the
   /// directories below it by their handles, so their paths must be stored.
   let needsPaths = Atomic(false)
+  let delegations: FilerDelegations?
   private let clock = Mutex(RemoteClock())
   /// It starts at the current time, so that no earlier process has used its values.
   private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
   init(_ info: MountInfo?, root: FileStatus) {
     hasShortCache = info?.attributeCacheSeconds.map { .seconds($0) <= Self.cacheTime } ?? false
+    delegations = FilerDelegations(info)
     _ = isSettled(root, now: HostClock.coarse)
   }
 
@@ -35,6 +37,7 @@ final class RemoteMount: Sendable {
 
   func expire(now: Instant) {
     clock.withLock { $0.sightings.expire(unusedFor: .seconds(300), now: now) }
+    delegations?.expire()
   }
 
   /// A state of an object. One that is not settled can still change, for at most a few seconds.

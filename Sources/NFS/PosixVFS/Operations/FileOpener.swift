@@ -132,6 +132,10 @@ final class FileOpener: Sendable {
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
     guard file.mount.remote != nil else { return opened }
+    // On NFSv4, the open itself has recalled a writer's delegation.
+    if file.mount.isNFSv3, access.contains(.read) {
+      file.mount.remote?.delegations?.recall([file], as: user)
+    }
     dropOutdatedPages(of: opened, isOpening: true)
     if access.contains(.read), let opener {
       host.recordReader(opener, of: descriptor, on: file.mount)
@@ -148,12 +152,13 @@ final class FileOpener: Sendable {
     guard let remote = file.backing.mount.remote,
       let status = try? host.lastSeenStatus(of: file.descriptor)
     else { return }
+    let ends = Int64(truncatingIfNeeded: file.backing.mount.generation.ended.count(of: status))
     let current = (
-      changed: status.changed, isSettled: remote.isSettled(status, now: HostClock.coarse)
+      changed: status.changed &+ ends, isSettled: remote.isSettled(status, now: HostClock.coarse)
     )
     // Other readers of this file must wait until the pages are gone.
     file.backing.pagesVersion.withLock { known in
-      if (known ?? current) != current || isOpening && !current.isSettled {
+      if known.map({ $0 != current }) ?? (ends != 0) || isOpening && !current.isSettled {
         Linux.dropPages(of: file.descriptor)
       }
       known = current
@@ -221,6 +226,10 @@ final class FileOpener: Sendable {
 
   private func openForReading(_ file: PosixObject.File) throws(Nfsstat4) -> Descriptor {
     let opened = try host.reopenAsReader(file, flags: O_RDONLY | Self.openFlags)
+    // On NFSv3, only a READ that reaches the filer recalls a writer's delegation.
+    if file.mount.isNFSv3, file.mount.remote?.delegations?.isActive == true {
+      Linux.dropPages(of: opened)
+    }
     setFlags(of: opened)
     return opened
   }

@@ -25,9 +25,12 @@ struct FilerConnection: Sendable {
   /// Nil for NFSv3.
   private let minorversion: UInt32?
   private var sequence: SEQUENCE4args?
+  /// The maximum number of operations in a request.
+  private var operationLimit = 3
   private var xid = UInt32.random(in: 0...UInt32.max)
 
-  init(to mount: MountInfo) throws {
+  /// - Parameter wanted: the version of NFSv4 to use instead of the mount's version.
+  init(to mount: MountInfo, minorversion wanted: UInt32? = nil) throws {
     // Never send in the clear what the mount protects.
     guard mount.superblockOption("sec") == "sys",
       mount.superblockOption("xprtsec") ?? "none" == "none"
@@ -43,19 +46,23 @@ struct FilerConnection: Sendable {
           setsockopt(socket, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
         }
       })
-    minorversion = mount.superblockOption("vers").flatMap { UInt32($0.dropFirst("4.".count)) }
+    minorversion =
+      wanted ?? mount.superblockOption("vers").flatMap { UInt32($0.dropFirst("4.".count)) }
     guard let minorversion, minorversion > 0 else { return }
     let name = "p2pnfs ACL reader \(UInt64.random(in: 0...UInt64.max))"
     var session = SessionParameters(
       owner: ClientOwner4(verifier: 0, ownerid: Array(name.utf8)), minorversion: minorversion)
     session.sessionFlags = []
     session.foreChannel.maxrequests = 1
+    session.foreChannel.maxoperations = UInt32(NFS4.compoundOperationLimit)
     var results = try compound(as: Self.root) { $0.append(EXCHANGE_ID.self, session.exchangeId) }
     let client = try results.next(EXCHANGE_ID.self)
     let arguments = session.createSession(client.clientid, sequence: client.sequenceid)
     results = try compound(as: Self.root) { $0.append(CREATE_SESSION.self, arguments) }
+    let created = try results.next(CREATE_SESSION.self)
+    operationLimit = Int(created.foreChanAttrs.maxoperations)
     sequence = SEQUENCE4args(
-      sessionid: try results.next(CREATE_SESSION.self).sessionid, sequenceid: 0, slotid: 0,
+      sessionid: created.sessionid, sequenceid: 0, slotid: 0,
       highestSlotid: 0, cachethis: false)
   }
 
@@ -114,6 +121,39 @@ struct FilerConnection: Sendable {
       guard case .status(let status, _) = error else { throw error }
       return .failure(status)
     }
+  }
+
+  /// Starts to recall the write delegations of files. Those gone or unreadable are skipped.
+  /// - Parameter found: receives the index of each file that has a write delegation.
+  mutating func recallDelegations(
+    of handles: [NfsFh4], as user: CallerIdentity, found: (Int) -> Void
+  ) throws {
+    var rest = handles[...]
+    while !rest.isEmpty {
+      let batch = rest.prefix(max(1, (operationLimit - 1) / 2))
+      let results = try compound(as: Self.credential(of: user)) {
+        for handle in batch {
+          $0.append(PUTFH.self, PUTFH4args(object: handle))
+          $0.append(READ.self, READ4args(stateid: .anonymous, offset: 0, count: 0))
+        }
+      }
+      // The results end with the first operation that has failed.
+      rest = rest.dropFirst(min(batch.count, max(1, results.count / 2)))
+      if results.status == .NFS4ERR_DELAY { found(rest.startIndex - 1) }
+    }
+  }
+
+  /// Whether the filer can delegate the timestamps of an object's file system (RFC 9754 §5).
+  mutating func delegatesTimestamps(of object: Descriptor) throws -> Bool {
+    let handle = try Self.handle(of: object)
+    let mask = Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS])
+    var results = try compound(as: Self.root) {
+      $0.append(PUTFH.self, PUTFH4args(object: handle))
+      $0.append(GETATTR.self, GETATTR4args(attrRequest: mask))
+    }
+    _ = try results.next(PUTFH.self)
+    return try Bitmap4(xdr: results.next(GETATTR.self).objAttributes.attrVals)
+      .contains(bit: FATTR4.TIME_DELEG_MODIFY)
   }
 
   private static func credential(of user: CallerIdentity) -> AuthsysParms {

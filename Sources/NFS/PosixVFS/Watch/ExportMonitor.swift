@@ -49,6 +49,9 @@ public final class ExportMonitor: Sendable {
         if let reason = mount.filerACLs?.failure, !definition.checksEachFile {
           problems.append(Problem(.filerACLsUnreadable, subject: subject, detail: reason))
         }
+        if let reason = mount.remote?.delegations?.failure {
+          problems.append(Problem(.filerWritersUndetectable, subject: subject, detail: reason))
+        }
         if let image = mount.generation.checkImage() {
           fileSystemGenerations.recordOverwritten(mount.generation)
           problems.append(Problem(.imageOverwritten, subject: subject, detail: image))
