@@ -8,7 +8,12 @@ extension PosixTree: FileReading {
   public func open(
     _ object: PosixObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
   ) throws(Nfsstat4) -> PosixFile {
-    try opener.open(object, access: access, ownerOverride: ownerOverride, for: caller)
+    let file = try opener.open(object, access: access, ownerOverride: ownerOverride, for: caller)
+    // A shared descriptor recalls no write delegation of nfsd, which can hide an overwrite.
+    if options.isTrial, file.backing.mount.isLocal {
+      _ = try host.reopenAsReader(file.backing, flags: O_RDONLY | FileOpener.openFlags)
+    }
+    return file
   }
 
   public func openUnchecked(_ object: PosixObject) throws(Nfsstat4) -> PosixFile {

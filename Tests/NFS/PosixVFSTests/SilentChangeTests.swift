@@ -128,6 +128,23 @@ import Testing
     }
   }
 
+  @Test("in a trial, each open reaches the kernel, which recalls the write delegations of nfsd")
+  func trialOpens() throws {
+    let fixture = try TreeFixture(on: .local)
+    try fixture.file("export/f", "old")
+    var options = PosixTree.Options()
+    options.isTrial = true
+    let tree = try fixture.tree(nil, options)
+    let first = try tree.openUnchecked(tree.walk("f"))
+    let events = inotify_init1(O_NONBLOCK | O_CLOEXEC)
+    defer { close(events) }
+    inotify_add_watch(events, fixture.path("export/f"), UInt32(IN_OPEN))
+    let second = try tree.open(first.object, for: rootCaller)
+    #expect(second.descriptor === first.descriptor)
+    var event = [UInt8](repeating: 0, count: 64)
+    #expect(read(events, &event, event.count) > 0)
+  }
+
   @Test("a restart of a trial ends the versions that it has shared")
   func restartedTrial() throws {
     let fixture = try TreeFixture(on: .local)
