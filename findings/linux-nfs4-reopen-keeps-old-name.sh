@@ -5,9 +5,12 @@
 # Expected: with actimeo=0, stat(2) of the old name fails once the client has seen the directory
 # change. Linux 6.1 behaves that way.
 # Observed: it succeeds for the file that was opened again. The server grants no delegations.
+# With delegations, an ordinary open just after the rename has the same effect.
 #
 # Output:
 #   result: listed held.new reopened.new, found reopened
+#   result: listed opened.new and found opened
+#   result: after touch, found nothing
 #
 # The kernel runs as a process and mounts its own NFS server. This needs Debian 12 on x86-64.
 set -euo pipefail
@@ -60,6 +63,17 @@ listed=$(echo *)
 cat /proc/self/fd/4
 sleep 5
 echo "result: listed $listed, found" $(stat -c %n held reopened 2>/dev/null)
+cd /; exec 3<&- 4<&-; $B umount /mnt
+echo 1 > /proc/sys/fs/leases-enable
+touch /srv/opened
+$B mount -i -t nfs4 -o vers=4.2,addr=127.0.0.1,clientaddr=127.0.0.1,actimeo=3 127.0.0.1:/ /mnt
+cd /mnt; sleep 4; stat opened > /dev/null
+mv /srv/opened /srv/opened.new
+cat opened
+sleep 10
+echo "result: listed" opened* "and found" $(stat -c %n opened 2>/dev/null)
+touch /srv/opened.new /srv; sleep 5
+echo "result: after touch, found" $(stat -c %n opened 2>/dev/null || echo nothing)
 $B poweroff -f
 GUEST
 chmod +x init
@@ -68,3 +82,4 @@ timeout 120 setsid -w root/usr/bin/linux.uml mem=128M root=/dev/root rootfstype=
   </dev/null 2>&1 | tr -d '\r' > console || true
 grep result: console || cat console
 grep -q 'result: listed held.new reopened.new, found reopened$' console
+grep -q 'result: listed opened.new and found opened$' console
