@@ -5,7 +5,8 @@
 # Expected: after write, fsync and close, another client with actimeo=0 sees a new ctime, because the
 # server asks the writer with CB_GETATTR (RFC 9754, section 5).
 # Observed: if the size is the same, stat(2) shows the old ctime until an open recalls the delegation.
-# After a hole is punched on ext4, the ctime does not move even then.
+# After a hole is punched on ext4, or if the writer does not own the file, the ctime does not move
+# even then.
 # An NFSv4.1 writer's delegation has no timestamps, and its overwrite is seen at once.
 #
 # Output:
@@ -13,6 +14,7 @@
 #   result: 4.2 append: delegations 1, ctime moved, read oldnew, ctime moved
 #   result: 4.1 overwrite: delegations 1, ctime moved, read new, ctime moved
 #   result: 4.2 punch: delegations 1, ctime same, read 00d, ctime same
+#   result: 4.2 stranger: delegations 1, ctime same, read new, ctime same
 #
 # The kernel runs as a process and mounts its own NFS server. This needs Debian 12 on x86-64,
 # with e2fsprogs.
@@ -70,11 +72,14 @@ ctime() { [ "$(stat -c %z $seen)" = "$before" ] && echo ctime same || echo ctime
 trial() {
   file=$3$1; seen=/mnt/$2/$file
   printf old > /srv/$file
+  chmod 666 /srv/$file
   before=$(stat -c %z $seen)
   sleep 1
   if [ $3 = punch ]; then
     # fallocate(1) opens with O_RDWR, which does not show this. 285 is fallocate(2).
     perl -e 'sysopen F, shift, 1 or die; syscall(285, fileno F, 3, 0, 2) == 0 or die' /mnt/$1/$file
+  elif [ $3 = stranger ]; then
+    printf new | setpriv --reuid 1000 dd of=/mnt/$1/$file conv=notrunc,nocreat,fsync status=none
   else
     printf new | dd of=/mnt/$1/$file bs=3 seek=$4 conv=notrunc,nocreat,fsync status=none
   fi
@@ -86,6 +91,7 @@ trial 4.2 4.1 overwrite 0
 trial 4.2 4.1 append 1
 trial 4.1 4.2 overwrite 0
 trial 4.2 4.1 punch
+trial 4.2 4.1 stranger
 $B poweroff -f
 GUEST
 chmod +x init
@@ -96,3 +102,4 @@ grep result: console || cat console
 grep -q '4.2 overwrite: delegations 1, ctime same, read new, ctime moved$' console
 [ "$(grep -c 'delegations 1, ctime moved' console)" = 2 ]
 grep -q 'punch: delegations 1, ctime same, read 00d, ctime same$' console
+grep -q 'stranger: delegations 1, ctime same, read new, ctime same$' console

@@ -29,7 +29,7 @@ final class FilerDelegations: Sendable {
   /// Whether `recall` would ask the filer.
   var isActive: Bool { state.withLock { $0.pausedUntil == nil } }
 
-  /// Why a filer that delegates timestamps could not be asked, if that was recent.
+  /// A recent sign that overwrites can be missed.
   var failure: String? { state.withLock { $0.failure } }
 
   /// Starts the recall of the files' write delegations, and ends the versions of those that have
@@ -50,6 +50,8 @@ final class FilerDelegations: Sendable {
         isFound = true
       }
     }
+    // The next delegation may come and go between two calls.
+    if isFound { state.withLock { $0.failure = "the filer has delegated a cached file" } }
     return isFound
   }
 
@@ -90,7 +92,11 @@ final class FilerDelegations: Sendable {
   func expire() {
     let now = MonotonicClock.now()
     state.withLock { if let end = $0.pausedUntil, end < now { $0 = ($0.isNeeded, nil, nil) } }
-    link.withLockIfAvailable { if let used = $0?.usedAt, used + Self.pause < now { $0 = nil } }
+    link.withLockIfAvailable { link in
+      guard let used = link?.usedAt, used + Self.pause < now else { return }
+      link = nil
+      state.withLock { $0.failure = nil }
+    }
   }
 }
 
@@ -119,6 +125,6 @@ extension PosixTree {
 extension Problem.Kind {
   static let filerWritersUndetectable = Problem.Kind(
     "filer_writers_undetectable",
-    summary: "the MDS cannot recall a filer's write delegations, so nodes may see overwrites late",
-    remedy: "let the MDS connect to the filer with TCP and sec=sys from a port below 1024")
+    summary: "a filer's write delegations can hide overwrites from all caches",
+    remedy: "if the filer runs Linux 7.2, set fs.leases-enable=0 there")
 }
