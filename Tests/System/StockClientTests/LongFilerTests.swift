@@ -48,11 +48,7 @@ struct LongFilerTests {
       for (index, limit) in [1.5, share.mountsPeers ? 0.1 : 0.4].enumerated() {
         let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
         let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
-        withKnownIssue("on NFSv3, each open and each check of a version costs a GETATTR") {
-          #expect(ratio <= limit, "\(node.counts)")
-        } when: {
-          share.version == .v3 && index == (share.mountsPeers ? 0 : 1)
-        }
+        #expect(ratio <= limit, "\(node.counts)")
         #expect(node.outputs == direct.outputs)
         // With layouts, the MDS itself serves the first reader of a small file.
         let fromPeer = try await bed.cluster.peers[index].daemon.readBytes()
@@ -67,6 +63,8 @@ struct LongFilerTests {
   func delegatedOverwrite() async throws {
     let files = "for name in $(seq 40); do echo old > $name; done; chmod o= 20"
     try await withBed(filerShares(), files: files) { bed in
+      // When an open recalls the delegation, the filer moves the ctime only for the file's owner.
+      try await bed.filer.populate("chown 4201 /mnt/fine/*/10 /mnt/fine/v4-layouts/20")
       try await bed.start()
       // A recall of the MDS's read delegation would keep the filer from granting the writer one.
       try await bed.filer.guest.check("echo 0 > /proc/sys/fs/leases-enable")

@@ -152,6 +152,8 @@ extension MetadataOperations {
     let object: FileSystem.Object
     /// The open file, if it was just created.
     var file: FileSystem.OpenFile?
+    /// The existing file, if the lookup has opened it for reading.
+    var reader: FileSystem.OpenFile?
     var attributesSet = Bitmap4()
     var directoryChange = ChangeInfo4(atomic: false, before: 0, after: 0)
     /// Whether the file already existed and must be truncated.
@@ -206,6 +208,11 @@ extension MetadataOperations {
       guard current.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
       if let creation = request.creation {
         return try create(name, in: current, creation, request, &context)
+      }
+      if context.mayBlock, request.access == OPEN4.SHARE_ACCESS_READ,
+        let (object, file) = fileSystem.openToRead(name, in: current, for: context.caller)
+      {
+        return Found(object: object, reader: file)
       }
       return Found(object: try openable(named: try object(named: name, in: current, context)))
     case .delegateCur(let claim):
@@ -381,6 +388,7 @@ extension MetadataOperations {
     let caller = context.caller
     if let file = found.file { return Opened(file: file, covers: request.access) }
     let held = withState { $0.opens.existing(object.handle, owner: owner, in: &$0.index) }
+    if held == nil, let file = found.reader { return Opened(file: file, covers: request.access) }
     var sparesPeers = false
     var isIdle = held?.isIdle == true
     if held?.isWriting != true {

@@ -88,6 +88,34 @@ final class FileOpener: Sendable {
     }
   }
 
+  /// Opens a file at an NFSv3 filer by its name, for which the kernel sends a LOOKUP or a GETATTR.
+  /// Reopening the result of a lookup would always cost a further GETATTR.
+  func openToRead(
+    _ name: [UInt8], in directory: PosixObject, for caller: Caller, names: NameResolver
+  ) throws -> PosixFile? {
+    // The name may lead to a device, which must not be opened.
+    guard case .file(let parent) = directory.backing, parent.mount.isNFSv3,
+      parent.mount.info?.options.contains("nodev") == true, parent.export.admits(caller),
+      case .switching = host.callers
+    else { return nil }
+    try NFS4.checkName(name)
+    let user = try permissions.identity(of: caller, in: parent.export)
+    let opened = try host.callers.attempt(as: user) { () throws(Errno) in
+      try Linux.open(name, in: parent.descriptor, flags: O_RDONLY | O_NOFOLLOW | Self.openFlags)
+    }
+    let object = try names.lookup(name, in: directory, for: caller)
+    let file = try object.regularFile()
+    guard file.mount === parent.mount,
+      try FilerConnection.handle(of: opened) == FilerConnection.handle(of: file.descriptor),
+      // The open may have relied on the rights to an earlier version.
+      try host.isAccessible(opened, on: file.mount, mode: R_OK, to: user)
+    else { return nil }
+    setFlags(of: opened)
+    // Sharing needs the ACL. With it in the kernel's cache, each later node costs only a GETATTR.
+    _ = try? Linux.extendedAttribute(PosixACL.accessName, of: opened)
+    return try open(object, file, .read, as: user, for: user, extending: nil, through: opened)
+  }
+
   /// Whether a filer allows a user I/O for which open(2) gives that user no descriptor: reading an
   /// execute-only program, or an owner's continued use of an open file whose mode forbids it. Any
   /// other refusal is final. No cached result counts here.
@@ -125,15 +153,20 @@ final class FileOpener: Sendable {
   /// that for peers, because it may be unable to open the file itself.
   private func open(
     _ object: PosixObject, _ file: PosixObject.File, _ wanted: FileAccess,
-    as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?
+    as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?,
+    through existing: Descriptor? = nil
   ) throws(Nfsstat4) -> PosixFile {
     let access = wanted.subtracting(.later)
-    let descriptor = try reopen(file, access: access, as: opener)
+    let descriptor =
+      if let existing { existing } else { try reopen(file, access: access, as: opener) }
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
     guard file.mount.remote != nil else { return opened }
-    // On NFSv4, the open itself has recalled a writer's delegation.
-    if file.mount.isNFSv3, access.contains(.read) {
+    // On NFSv4, the open itself has recalled a writer's delegation. On NFSv3, Linux reports the
+    // current time as the mtime of a delegated file.
+    if file.mount.isNFSv3, access.contains(.read),
+      let status = try? host.lastSeenStatus(of: descriptor), status.mtime.change > status.change
+    {
       file.mount.remote?.delegations?.recall([file], as: user)
     }
     dropOutdatedPages(of: opened, isOpening: true)

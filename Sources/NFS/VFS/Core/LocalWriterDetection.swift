@@ -27,6 +27,10 @@ public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   /// For a directory, that includes its names. It does nothing for other objects.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   func revalidate(_ object: Object, maxAge: Duration) throws(Nfsstat4)
+
+  /// Looks up a regular file and opens it for reading, if that costs a filer less in one step.
+  /// - Returns: nil otherwise, and after any failure. The separate steps then report its cause.
+  func openToRead(_ name: [UInt8], in directory: Object, for caller: Caller) -> (Object, OpenFile)?
 }
 
 /// The defaults suit a file system that only the server can access.
@@ -40,4 +44,8 @@ extension LocalWriterDetection {
   public func revalidateTime(of object: Object) -> Duration? { nil }
 
   public func revalidate(_ object: Object, maxAge: Duration) {}
+
+  public func openToRead(_ name: [UInt8], in directory: Object, for caller: Caller)
+    -> (Object, OpenFile)?
+  { nil }
 }

@@ -155,7 +155,7 @@ public final class FilerTestBed: Sendable {
     for share in shares {
       try await filer.mount(
         share.source, on: mds, at: share.path, version: share.version,
-        options: "hard,actimeo=1" + listing)
+        options: "hard,actimeo=1,nodev" + listing)
     }
     try await startDaemon()
   }
