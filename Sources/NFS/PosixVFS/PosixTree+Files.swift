@@ -189,21 +189,6 @@ extension PosixTree: LocalWriterDetection {
     (try? opener.openToRead(name, in: directory, for: caller, names: names)).map { ($0.object, $0) }
   }
 
-  /// Ensures that the attributes of a remote file are no older than the data that was read from it.
-  ///
-  /// The reply to an NFSv3 READ usually has them. If not, the kernel considers the atime outdated,
-  /// so asking for that costs a request only then.
-  package func revalidate(afterReading file: PosixFile) throws(Nfsstat4) {
-    let mount = file.backing.mount
-    if mount.isNFSv3, mount.info?.options.contains("noatime") == false,
-      mount.remote?.hasShortCache == true,
-      Linux.revalidateAccessTime(of: file.descriptor)
-    {
-      return file.backing.export.recordUse()
-    }
-    try revalidate(file.object, maxAge: .zero)
-  }
-
   public func isBeingWritten(_ file: PosixFile) -> Bool {
     // Peers do not check locks, so reads must come here while a client relies on a lost one.
     if file.object.isRemote, remoteLocks.check(file.object.handle) == .lost { return true }

@@ -121,14 +121,14 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     self.problems = problems
     accounts = NameService(problems: problems, keytab: options.keytab)
     if mkdir(stateDirectory, 0o700) != 0, errno != EEXIST {
-      throw Self.stateDirectoryError(stateDirectory, Errno(errno))
+      throw PosixTreeError.stateDirectory(stateDirectory, Errno(errno))
     }
     let stateInode: InodeKey
     do throws(Errno) {
       let opened = try Linux.open(path: stateDirectory, flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC)
       stateInode = InodeKey(try Linux.status(of: opened))
     } catch {
-      throw Self.stateDirectoryError(stateDirectory, error)
+      throw PosixTreeError.stateDirectory(stateDirectory, error)
     }
     let store: any StateStore = store ?? DirectoryStateStore(directory: stateDirectory)
     let handleKey = try FilehandleKey(store: store, stateDirectory: stateDirectory)
@@ -287,22 +287,6 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     return documents
   }
 
-  /// Returns an error that explains why the state directory is unusable and how to fix it.
-  private static func stateDirectoryError(_ path: String, _ error: Errno) -> PosixTreeError {
-    let advice =
-      switch error.code {
-      case ENOENT: "create the directory above it, or set state_dir to another directory"
-      case EACCES, EPERM:
-        "give it to the daemon's user (uid \(geteuid())), mode 0700, or set state_dir to another"
-          + " directory"
-      case EROFS:
-        "mount the file system writable (a systemd unit needs ReadWritePaths= with the path), or"
-          + " set state_dir to another directory"
-      default: "set state_dir to a directory that only the server uses"
-      }
-    return PosixTreeError("state_dir \(path): \(error.text): \(advice)")
-  }
-
   public var capabilities: FileSystemCapabilities<PosixObject, PosixFile> {
     FileSystemCapabilities(
       writing: writer, namespace: mutator, space: writer, copying: writer, xattrs: xattrs,
@@ -328,23 +312,22 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     registry.exports.flatMap(\.knownMounts).compactMap(\.filerACLs)
   }
 
-  private var remoteMounts: [RemoteMount] {
-    registry.exports.flatMap(\.knownMounts).compactMap(\.remote)
-  }
-
   /// Releases expired lookups and access checks.
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
     for acls in filerACLs { acls.expire() }
-    for mount in registry.exports.flatMap(\.knownMounts) { mount.programs?.expire() }
-    for remote in remoteMounts { remote.expire(now: now) }
+    for mount in registry.exports.flatMap(\.knownMounts) {
+      mount.programs?.expire()
+      mount.remote?.expire(now: now)
+    }
     names.expire(now: now)
     visibility.expire(now: now)
   }
 
   /// The number of entries in each long-lived table. docs/design/state.md describes them.
   public var tableSizes: [TableSize] {
+    let remoteMounts = registry.exports.flatMap(\.knownMounts).compactMap(\.remote)
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
       TableSize("filer_acls", filerACLs.reduce(0) { $0 + $1.count }),
@@ -362,5 +345,23 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       locker.proxies.tableSizes, remoteLocks.tableSizes,
     ]
     return Array(parts.joined())
+  }
+}
+
+extension PosixTreeError {
+  /// Returns an error that explains why the state directory is unusable and how to fix it.
+  fileprivate static func stateDirectory(_ path: String, _ error: Errno) -> PosixTreeError {
+    let advice =
+      switch error.code {
+      case ENOENT: "create the directory above it, or set state_dir to another directory"
+      case EACCES, EPERM:
+        "give it to the daemon's user (uid \(geteuid())), mode 0700, or set state_dir to another"
+          + " directory"
+      case EROFS:
+        "mount the file system writable (a systemd unit needs ReadWritePaths= with the path), or"
+          + " set state_dir to another directory"
+      default: "set state_dir to a directory that only the server uses"
+      }
+    return PosixTreeError("state_dir \(path): \(error.text): \(advice)")
   }
 }

@@ -186,7 +186,7 @@ package final class BlockExport: Sendable {
         }
         let whole = Sized(file: file, size: member.size, blockBytes: Int(member.size))
         try read(0, of: whole, into: &plain)
-        try confirm(version, of: file)
+        try confirm(version, of: file, object)
       } catch {
         guard error != .busy else { throw error }
         directories?.suspect(file: member.handle)
@@ -239,7 +239,7 @@ package final class BlockExport: Sendable {
         }
         contents.append(plain)
       }
-      try confirm(version, of: file)
+      try confirm(version, of: file, object)
       return try compressAndSign(
         contents, from: key, of: [handle],
         storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
@@ -274,9 +274,13 @@ package final class BlockExport: Sendable {
   }
 
   /// Checks that a file has not changed while it was read.
-  private func confirm(_ version: ContentVersion, of file: PosixFile) throws(Failure) {
+  private func confirm(_ version: ContentVersion, of file: PosixFile, _ object: PosixObject)
+    throws(Failure)
+  {
     try attempt { () throws(Nfsstat4) in
-      try tree.revalidate(afterReading: file)
+      if !tree.host.hasAttributes(ofLastReadFrom: file) {
+        try tree.revalidate(object, maxAge: .zero)
+      }
       guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
     }
     // At a filer, that means that the version was written under a lock which a client relies on.

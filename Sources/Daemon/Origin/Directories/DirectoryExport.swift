@@ -699,7 +699,7 @@ package final class DirectoryExport: Sendable {
   /// Returns whether a filer has delegated a file to a writer while peers may have its contents.
   /// The writers of other files keep their delegations.
   private func recallDelegations(in known: Distribution) -> Bool {
-    operations.fileSystem.recallDelegations(in: known.name.directory) {
+    FilerDelegations.recall(in: known.name.directory, of: operations.fileSystem) {
       let distributed = serveRules.distributed
       let packs = zip(known.packIDs, known.snapshot.packs).filter { distributed.entry($0.0) != nil }
       let packed = Set(packs.flatMap { $0.1.members ?? [] }.map(\.handle))

@@ -8,7 +8,7 @@ import Telemetry
 /// Linux 7.2 shows an overwrite in no attribute until such a delegation is returned. A direct mount
 /// recalls it by opening or reading the file. Before cached contents are served, the server does
 /// the same with an empty READ, which takes one request for many files.
-final class FilerDelegations: Sendable {
+package final class FilerDelegations: Sendable {
   /// How long an unused connection is kept, and how long a failed one is not replaced.
   private static let pause = Duration.seconds(30)
   /// How long a filer that has no delegated timestamps is not asked again.
@@ -98,21 +98,21 @@ final class FilerDelegations: Sendable {
       state.withLock { $0.failure = nil }
     }
   }
-}
 
-extension PosixTree {
   /// Ends the versions of those files in a directory that may have hidden changes, because a filer
   /// has delegated them to a writer. May block.
   /// - Returns: whether there was such a file.
-  package func recallDelegations(in directory: NfsFh4, of handles: () -> [NfsFh4]) -> Bool {
-    guard case .file(let parent) = try? objectUnchecked(directory).backing,
+  package static func recall(in directory: NfsFh4, of tree: PosixTree, _ handles: () -> [NfsFh4])
+    -> Bool
+  {
+    guard case .file(let parent) = try? tree.objectUnchecked(directory).backing,
       let delegations = parent.mount.remote?.delegations, delegations.isActive
     else { return false }
     let server = CallerMode.currentIdentity()
     var files: [CallerIdentity: [PosixObject.File]] = [:]
     for handle in handles() {
-      guard let file = try? objectUnchecked(handle).regularFile(),
-        let status = try? host.lastSeenStatus(of: file.descriptor)
+      guard let file = try? tree.objectUnchecked(handle).regularFile(),
+        let status = try? tree.host.lastSeenStatus(of: file.descriptor)
       else { continue }
       // No user needs to have read the file yet, and an empty READ reveals nothing.
       let owner = CallerIdentity(uid: status.uid, gid: status.gid, groups: [])
