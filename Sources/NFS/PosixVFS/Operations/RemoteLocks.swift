@@ -123,9 +123,10 @@ public final class RemoteLocks: Sendable {
       let recorded = record(of: file.object.handle)
       let current = try? Version(Linux.revalidate(file.descriptor))
       // A lock file guards other files, so its version proves nothing. A refusal would let the next
-      // client in while the holder continues, so the lock is granted and only its I/O fails.
+      // client in while the holder continues, so the lock is granted and the doubt reported.
       if current?.size == 0, recorded == nil || recorded == current {
-        for holder in files.withLock({ $0[file.object.handle] ?? [] }) {
+        // I/O on the file itself is safe if the file is known to be unchanged.
+        for holder in files.withLock({ $0[file.object.handle] ?? [] }) where recorded == nil {
           holder.lockCheck.withLock { $0 = .lost }
         }
         reportLoss(on: file, "another machine may have held this lock file during the restart")
@@ -222,7 +223,7 @@ public final class RemoteLocks: Sendable {
 extension Problem.Kind {
   static let lockLost = Problem.Kind(
     "lock_lost", summary: "a client has lost a lock in a restart of the MDS or at a filer",
-    remedy: "its program gets EIO: check the file, and start the program again")
+    remedy: "check the files that the lock guards, and restart its program if that gets EIO")
   static let locksUnrecorded = Problem.Kind(
     .stateNotSaved,
     summary: "the MDS cannot record all locked files of a filer, so a restart would end some locks")
