@@ -78,6 +78,7 @@ struct RangeLocker: ByteRangeLocking {
       }
       // The file has been replaced, or its mode refuses what the client's open already has.
       if let shared = mode == O_RDWR ? file.writing : file.reading {
+        if mode == O_RDONLY, file.isExecuteOnly { break }
         let holder = PosixFile(
           shared, file.object, file.backing, access: [], writer: file.writer, extending: file,
           opener: opener)

@@ -20,9 +20,9 @@ final class ProgramReader: Sendable {
     _ file: Descriptor, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer,
     as user: CallerIdentity
   ) throws(Nfsstat4) -> Int {
+    guard let handle = try? FilerConnection.handle(of: file) else { throw .NFS4ERR_ACCESS }
     var done = 0
     do {
-      let handle = try FilerConnection.handle(of: file)
       while done < buffer.count {
         let wanted = min(buffer.count - done, 64 << 10)
         let bytes = try link.withLock { [done] link in
