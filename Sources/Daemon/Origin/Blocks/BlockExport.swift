@@ -283,7 +283,7 @@ package final class BlockExport: Sendable {
       }
       guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
     }
-    // At a filer, that means that the version was written under a lock which a client relies on.
+    // A filer's file counts as being written while a client relies on a lock that it has lost.
     if tree.revalidateTime(of: object) != nil, tree.isBeingWritten(file) { throw .gone }
   }
 
