@@ -308,16 +308,12 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     }
   }
 
-  private var filerACLs: [FilerACLs] {
-    registry.exports.flatMap(\.knownMounts).compactMap(\.filerACLs)
-  }
-
   /// Releases expired lookups and access checks.
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
-    for acls in filerACLs { acls.expire() }
     for mount in registry.exports.flatMap(\.knownMounts) {
+      mount.filerACLs?.expire()
       mount.programs?.expire()
       mount.remote?.expire(now: now)
     }
@@ -327,15 +323,15 @@ public final class PosixTree: VirtualFileSystem, Sendable {
 
   /// The number of entries in each long-lived table. docs/design/state.md describes them.
   public var tableSizes: [TableSize] {
-    let remoteMounts = registry.exports.flatMap(\.knownMounts).compactMap(\.remote)
+    let mounts = registry.exports.flatMap(\.knownMounts)
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
-      TableSize("filer_acls", filerACLs.reduce(0) { $0 + $1.count }),
-      TableSize("remote_ctimes", remoteMounts.reduce(0) { $0 + $1.sightingCount }),
+      TableSize("filer_acls", mounts.compactMap(\.filerACLs).reduce(0) { $0 + $1.count }),
+      TableSize("remote_ctimes", mounts.compactMap(\.remote).reduce(0) { $0 + $1.sightingCount }),
       TableSize("kernel_leases", WriterWatch.leaseCount),
       TableSize("known_readers", host.readers.withLock { $0.count }),
       TableSize("name_locks", mutator.nameLocks.deviceCount),
-      TableSize("mounts", registry.exports.reduce(0) { $0 + $1.knownMounts.count }),
+      TableSize("mounts", mounts.count),
     ]
     let parts: [[TableSize]] = [
       permissions.tableSizes, counts, cache.objects.withLock { $0.tableSizes }, names.tableSizes,
