@@ -96,7 +96,7 @@ final class FileOpener: Sendable {
     // The name may lead to a device, which must not be opened.
     guard case .file(let parent) = directory.backing, parent.mount.isNFSv3,
       parent.mount.info?.options.contains("nodev") == true, parent.export.admits(caller),
-      case .switching = host.callers
+      !parent.export.isWithdrawn, name != RemovedFiles.directoryName, case .switching = host.callers
     else { return nil }
     try NFS4.checkName(name)
     let user = try permissions.identity(of: caller, in: parent.export)
@@ -105,6 +105,7 @@ final class FileOpener: Sendable {
     }
     let object = try names.lookup(name, in: directory, for: caller)
     let file = try object.regularFile()
+    try permissions.checkAllowed(object, caller)
     guard file.mount === parent.mount,
       try FilerConnection.handle(of: opened) == FilerConnection.handle(of: file.descriptor),
       // The open may have relied on the rights to an earlier version.
@@ -113,7 +114,8 @@ final class FileOpener: Sendable {
     setFlags(of: opened)
     // Sharing needs the ACL. With it in the kernel's cache, each later node costs only a GETATTR.
     _ = try? Linux.extendedAttribute(PosixACL.accessName, of: opened)
-    return try open(object, file, .read, as: user, for: user, extending: nil, through: opened)
+    let reader = try open(object, file, .read, as: user, for: user, extending: nil, through: opened)
+    return reader.racedWithRemoval ? nil : reader
   }
 
   /// Whether a filer allows a user I/O for which open(2) gives that user no descriptor: reading an
