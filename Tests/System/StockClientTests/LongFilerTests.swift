@@ -45,7 +45,9 @@ struct LongFilerTests {
       let direct = try await bed.cost(of: job, on: [bed.login], in: share)
       try await bed.login.unmount(share.path)
       try await bed.start()
-      for (index, limit) in [1.5, share.mountsPeers ? 0.1 : 0.4].enumerated() {
+      // On NFSv3, a direct mount needs only three requests for a file, and hashing adds two.
+      let first = share.version == .v3 && share.mountsPeers ? 1.9 : 1.5
+      for (index, limit) in [first, share.mountsPeers ? 0.1 : 0.4].enumerated() {
         let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
         let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
         #expect(ratio <= limit, "\(node.counts)")

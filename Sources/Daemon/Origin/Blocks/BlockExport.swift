@@ -278,9 +278,8 @@ package final class BlockExport: Sendable {
     throws(Failure)
   {
     try attempt { () throws(Nfsstat4) in
-      if !tree.host.hasAttributes(ofLastReadFrom: file) {
-        try tree.revalidate(object, maxAge: .zero)
-      }
+      // A READ's own attributes would not do: a filer may send pages after it has taken them.
+      try tree.revalidate(object, maxAge: .zero)
       guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
     }
     // A filer's file counts as being written while a client relies on a lock that it has lost.

@@ -105,19 +105,6 @@ package final class HostFiles: Sendable {
     file.revalidatedAt.withLock { $0 = now }
   }
 
-  /// Whether the kernel's attributes of a file are known to be no older than the data read from it.
-  ///
-  /// The reply to an NFSv3 READ usually has them. If not, the kernel considers the atime outdated,
-  /// so asking for that costs a request only then.
-  package func hasAttributes(ofLastReadFrom file: PosixFile) -> Bool {
-    let mount = file.backing.mount
-    guard mount.isNFSv3, mount.info?.options.contains("noatime") == false,
-      mount.remote?.hasShortCache == true
-    else { return false }
-    file.backing.export.recordUse()
-    return Linux.revalidateAccessTime(of: file.descriptor)
-  }
-
   /// Asks the kernel whether a user has all of `mode` (`R_OK`, `W_OK`, `X_OK`).
   func isAccessible(
     _ object: Descriptor, on mount: FileSystemMount?, mode: Int32, to user: CallerIdentity

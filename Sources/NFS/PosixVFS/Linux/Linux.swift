@@ -149,13 +149,6 @@ enum Linux {
     return status
   }
 
-  /// Makes NFS fetch a file's attributes if its atime may be outdated. Returns false on failure.
-  static func revalidateAccessTime(of descriptor: borrowing Descriptor) -> Bool {
-    var status = FileStatus()
-    let mask = UInt32(CLINUX_STATX_BASIC_STATS)
-    return clinux_statx(descriptor.number, "", emptyPath, mask, &status) == 0
-  }
-
   /// Drops the clean pages of a file, or the cached listing of a directory on NFS.
   static func dropPages(of descriptor: borrowing Descriptor) {
     _ = posix_fadvise(descriptor.number, 0, 0, POSIX_FADV_DONTNEED)
