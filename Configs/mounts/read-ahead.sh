@@ -1,9 +1,12 @@
 #!/bin/sh
-# read-ahead.sh KIB MDS[:PORT]...
+# read-ahead.sh [--watch] KIB MDS[:PORT]...
 #
 # Sets the NFS client's read-ahead for present and future mounts of these servers and of this node's
 # peer. KIB is a number, 0 to leave new mounts alone, or "keep" for the last value or the default.
 # The mounts are found in the kernel's table, so a server that is down blocks nothing.
+#
+# With --watch, the script keeps running and looks for new mounts itself instead of writing a udev
+# rule. That suits a container, which could run any command on its node if it could write rules.
 set -euf
 umask 022
 # The name must sort after 99-nfs.rules of nfs-utils, which sets the same attribute.
@@ -11,6 +14,8 @@ file=${RULES_DIRECTORY:-/etc/udev/rules.d}/99-p2pnfs-read-ahead.rules
 volumes=/proc/fs/nfsfs/volumes
 previous=$(cat "$file" 2>/dev/null || true)
 
+watch=''
+[ "${1:-}" != --watch ] || { watch=1; shift; }
 kib=${1:-}
 if [ "$kib" = keep ]; then
   kib=$(echo "$previous" | sed -n 's/.*{read_ahead_kb}="\([0-9]*\)"$/\1/p')
@@ -46,6 +51,29 @@ for server in "$@"; do
   for address in $found; do servers="$servers|$address +$(printf %x "${server##*:}")"; done
 done
 
+# apply [KIB]: changes the present mounts, or only those whose read-ahead is KIB.
+apply() {
+  grep -sE "^v4 ($servers) " $volumes | while read -r _ _ _ device _; do
+    setting=${BDI_DIRECTORY:-/sys/class/bdi}/$device/read_ahead_kb
+    # The mount may have ended meanwhile.
+    read -r current <"$setting" || continue
+    [ "$current" != "${1:-$current}" ] || echo "$kib" >"$setting" || true
+  done
+}
+
+if [ -n "$watch" ]; then
+  trap 'exit 0' TERM
+  apply
+  reported=''
+  while sleep 1 & wait $!; do
+    # New mounts have the kernel's default. Any other value is an administrator's choice.
+    errors=$(apply 128 2>&1)
+    [ "${errors:-$reported}" = "$reported" ] || echo "$errors" >&2
+    reported=$errors
+  done
+  exit 1
+fi
+
 rule="SUBSYSTEM==\"bdi\", ACTION==\"add\", PROGRAM=\"/bin/grep -qsE '^v4 ($servers) %k ' $volumes\""
 rule="$rule, ATTR{read_ahead_kb}=\"$kib\""
 [ "$kib" -ne 0 ] || rule="# $rule"
@@ -54,12 +82,9 @@ if [ "$rule" != "$previous" ]; then
   echo "$rule" >"$file.new"
   mv "$file.new" "$file"
   echo "Wrote $file"
-  # Without this command, as in a container, udev notices the file within 3 seconds.
+  # Without this command, udev notices the file within 3 seconds.
   udevadm control --reload 2>/dev/null || true
 fi
 
 [ "$kib" -ne 0 ] || exit 0
-grep -sE "^v4 ($servers) " $volumes | while read -r _ _ _ device _; do
-  # The mount may have ended meanwhile.
-  echo "$kib" >"${BDI_DIRECTORY:-/sys/class/bdi}/$device/read_ahead_kb" || true
-done
+apply

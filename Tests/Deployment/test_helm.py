@@ -113,6 +113,12 @@ def test_only_a_peer_that_serves_mounts_has_a_capability():
         assert peer["securityContext"]["capabilities"].get("add") == added
 
 
+def test_a_peer_mounts_no_directory_from_which_its_node_runs_commands():
+    volumes = render()["DaemonSet", "p2pnfs-peer"]["spec"]["template"]["spec"]["volumes"]
+    paths = {volume["hostPath"]["path"] for volume in volumes if "hostPath" in volume}
+    assert paths == {"/var/cache/p2pnfs", "/run/p2pnfs.default", "/sys/devices/virtual/bdi"}
+
+
 def test_only_the_volumes_of_a_read_only_export_are_mounted_read_only():
     objects = render("--set", "exports.home.claimNamespaces={default}")
     options = {name.split(".")[2]: set(item["spec"]["mountOptions"])

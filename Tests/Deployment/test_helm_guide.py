@@ -89,7 +89,7 @@ def test_a_pod_reads_a_claim_through_the_peer_of_its_node(site):
 
 
 def test_the_mount_has_the_read_ahead_of_the_chart(site):
-    assert site.node.read_ahead("/var/lib/kubelet/pods/*/volumes/*~nfs/*") == 512
+    wait_until(lambda: site.node.read_ahead("/var/lib/kubelet/pods/*/volumes/*~nfs/*") == 512)
 
 
 @pytest.mark.parametrize("heading", ["Upgrade", "Roll back"])

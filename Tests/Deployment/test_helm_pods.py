@@ -77,11 +77,6 @@ def test_the_guide_removes_those_rules(cluster):
     assert "p2pnfs" not in run(node.command(["nft", "list", "tables"])).stdout
 
 
-def test_nodes_get_the_read_ahead_rule(cluster):
-    log = cluster.kubectl("logs daemonset/p2pnfs-peer --container read-ahead")
-    assert log.strip() == "Wrote /run/rules/99-p2pnfs-read-ahead.rules"
-
-
 def test_peers_have_the_locality_of_their_nodes(cluster):
     peers = cluster.follow("Operate the cluster")
     assert re.search("node1 .* a/01 ", peers) and re.search("node2 .* a/02 ", peers)

@@ -115,8 +115,8 @@ peer:
   # Whether each node gets nftables rules that let only root and the peer serve TCP port 2049.
   # Without them, any user of the node can answer its mounts while the peer is being replaced.
   protectMountPort: true
-  # The NFS client's read-ahead for this release's mounts. An init container writes a udev rule to
-  # the node's /run, where it stays until the next boot. 0 omits that container.
+  # The NFS client's read-ahead for this release's mounts. A container sets it within a second of
+  # each mount, and files that were opened before then keep 128 KiB. 0 omits that container.
   readAheadKiB: 512
   startupTaint:
     # Whether a peer removes this taint from its node when it is ready. The chart does not add it.

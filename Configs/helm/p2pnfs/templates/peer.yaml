@@ -102,21 +102,6 @@ spec:
           volumeMounts:
             - {name: scripts, mountPath: /run/scripts, readOnly: true}
         {{- end }}
-        {{- if $peer.readAheadKiB }}
-        - name: read-ahead
-          {{- include "p2pnfs.container" (list . 0) | nindent 10 }}
-          # If the node forbids this, as SELinux may, the error is logged and the peer runs anyway.
-          command: [sh, -c, 'sh /run/scripts/read-ahead.sh {{ $peer.readAheadKiB }} "$MDS_IP" || true']
-          env:
-            - {name: MDS_IP, value: {{ quote $mdsAddress }}}
-            - {name: RULES_DIRECTORY, value: /run/rules}
-            - {name: BDI_DIRECTORY, value: /run/bdi}
-          resources: {{ toJson .Values.scriptResources }}
-          volumeMounts:
-            - {name: scripts, mountPath: /run/scripts, readOnly: true}
-            - {name: udev-rules, mountPath: /run/rules}
-            - {name: bdi, mountPath: /run/bdi}
-        {{- end }}
       containers:
         - name: peer
           {{- include "p2pnfs.container" $privileges | nindent 10 }}
@@ -155,6 +140,17 @@ spec:
             {{- if $krb5Conf }}
             - {name: etc, mountPath: /etc/krb5.conf, subPath: krb5.conf, readOnly: true}
             {{- end }}
+        {{- if $peer.readAheadKiB }}
+        - name: read-ahead
+          {{- include "p2pnfs.container" (list . 0) | nindent 10 }}
+          # If the node forbids this, as SELinux may, the error is logged and the peer runs anyway.
+          command: [sh, /run/scripts/read-ahead.sh, --watch, {{ quote $peer.readAheadKiB }}, {{ quote $mdsAddress }}]
+          env: [{name: BDI_DIRECTORY, value: /run/bdi}]
+          resources: {{ toJson .Values.scriptResources }}
+          volumeMounts:
+            - {name: scripts, mountPath: /run/scripts, readOnly: true}
+            - {name: bdi, mountPath: /run/bdi}
+        {{- end }}
         {{- if $peer.startupTaint.enabled }}
         - name: untaint
           {{- include "p2pnfs.container" (list . 990) | nindent 10 }}
@@ -181,7 +177,6 @@ spec:
         - name: runtime
           hostPath: {path: /run/{{ include "p2pnfs.globalName" . }}, type: DirectoryOrCreate}
         {{- if $peer.readAheadKiB }}
-        - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
         - {name: bdi, hostPath: {path: /sys/devices/virtual/bdi}}
         {{- end }}
         {{- with .Values.kerberos.peerKeytabHostPath }}
