@@ -77,6 +77,17 @@ def peer_nodes(cluster):
     return set(cluster.kubectl(pods + " -o jsonpath='{..matchFields[*].values[*]}'").split())
 
 
+def may_patch(cluster, token, path, metadata, spec):
+    """Returns whether the chart's admission policies let the holder of a token make a change."""
+    command = f"""curl -sS --cacert ca.crt -X PATCH -H 'Authorization: Bearer {token}' \\
+        -H 'Content-Type: application/merge-patch+json' --data @- \\
+        https://{cluster.network.address}:6443/api/v1/{path}?dryRun=All"""
+    patch = json.dumps({"metadata": dict(metadata), "spec": spec})
+    reply = json.loads(cluster.shell(command, input=patch).stdout)
+    assert reply["kind"] != "Status" or re.search("(a peer|an MDS) may", reply["message"]), reply
+    return reply["kind"] != "Status"
+
+
 def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
     helm("lint", "--strict")
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
@@ -209,13 +220,7 @@ def test_a_peer_can_only_remove_the_startup_taint_from_its_own_node(cluster):
     def is_allowed(node, without=(TAINT,), metadata=(), **spec):
         taints = cluster.get(f"node {node}")["spec"]["taints"]
         spec["taints"] = [taint for taint in taints if taint not in without]
-        command = f"""curl -sS --cacert ca.crt -X PATCH -H 'Authorization: Bearer {token}' \\
-            -H 'Content-Type: application/merge-patch+json' --data @- \\
-            https://{cluster.network.address}:6443/api/v1/nodes/{node}?dryRun=All"""
-        patch = json.dumps({"metadata": dict(metadata), "spec": spec})
-        reply = json.loads(cluster.shell(command, input=patch).stdout)
-        assert reply["kind"] == "Node" or "a peer may" in reply["message"], reply
-        return reply["kind"] == "Node"
+        return may_patch(cluster, token, f"nodes/{node}", metadata, spec)
 
     wait_until(lambda: not is_allowed("storage"), "the admission policy")
     # The controller manager changes other taints meanwhile.
@@ -237,10 +242,30 @@ def test_peers_leave_the_nodes_of_an_mds_on_the_host_network(cluster):
     wait_until(lambda: peer_nodes(cluster) == {"gpu", "control"}, "the peers' pods")
 
 
+def test_an_mds_can_only_point_its_service_at_its_own_pod(cluster):
+    # A token ends with its pod, and the upgrade replaces that of the StatefulSet.
+    cluster.kubectl("run leader --image none --overrides "
+                    """'{"spec": {"serviceAccountName": "p2pnfs-mds"}}'""")
+    cluster.install(VALUES, f"--set '{FAILOVER},mds.failover.replicas=1'")
+    token = cluster.kubectl(
+        "create token p2pnfs-mds --bound-object-kind Pod --bound-object-name leader").strip()
+
+    def is_allowed(pod, metadata=(), **spec):
+        spec["selector"] = {"statefulset.kubernetes.io/pod-name": pod}
+        return may_patch(cluster, token, "namespaces/p2pnfs/services/p2pnfs-mds", metadata, spec)
+
+    wait_until(lambda: not is_allowed("other"), "the admission policy")
+    assert is_allowed("leader")
+    assert not is_allowed(None)
+    assert not is_allowed("leader", externalIPs=["192.0.2.1"])
+    assert not is_allowed("leader", type="NodePort")
+    assert not is_allowed("leader", metadata={"annotations": {"a": "b"}})
+
+
 def test_secrets_survive_upgrade_rollback_and_uninstall(cluster):
     tokens = cluster.secret("p2pnfs-tokens")
     cluster.kubectl("""patch secret p2pnfs-key -p '{"stringData": {"key": "rotated"}}'""")
-    cluster.install(VALUES, "--set image.tag=next")
+    cluster.install(VALUES, "--reuse-values --set image.tag=next")
     cluster.shell("helm rollback p2pnfs 1 && helm uninstall p2pnfs")
     assert cluster.secret("p2pnfs-key") == {"key": "rotated"}
     assert cluster.secret("p2pnfs-tokens") == tokens

@@ -95,6 +95,14 @@ securityContext:
 - {name: METRICS_PORT, value: {{ quote . }}}
 {{- end }}
 
+{{/* A CEL expression: an update changes no other field of "spec" or "metadata" than this one. */}}
+{{- define "p2pnfs.changesOnly" -}}
+["spec", "metadata"].all(part,
+[[dyn(object)[part], dyn(oldObject)[part]], [dyn(oldObject)[part], dyn(object)[part]]]
+.all(pair, pair[0].all(key,
+key in [{{ quote . }}, "managedFields"] || key in pair[1] && pair[0][key] == pair[1][key])))
+{{- end }}
+
 {{/* "true" if any client may write to this export, and otherwise empty. */}}
 {{- define "p2pnfs.isWritable" -}}
 {{ if contains `"access":"rw"` (toJson .options) }}true{{ end }}

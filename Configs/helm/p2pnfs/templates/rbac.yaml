@@ -46,10 +46,7 @@ spec:
       expression: >-
         object.spec.?taints.orValue([])
         == oldObject.spec.?taints.orValue([]).filter(t, t.key != {{ quote $taint.key }})
-        && ["spec", "metadata"].all(part,
-        [[dyn(object)[part], dyn(oldObject)[part]], [dyn(oldObject)[part], dyn(object)[part]]]
-        .all(pair, pair[0].all(key,
-        key in ["taints", "managedFields"] || key in pair[1] && pair[0][key] == pair[1][key])))
+        && {{ include "p2pnfs.changesOnly" "taints" | indent 8 | trim }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -72,4 +69,30 @@ kind: RoleBinding
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-mds}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-mds, namespace: {{ quote .Release.Namespace }}}
+---
+# RBAC alone would let the token set externalIPs, and so divert the traffic of other pods.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+{{ include "p2pnfs.globalMetadata" (list . ".mds") }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [services]}
+  matchConditions:
+    - name: mds
+      expression: request.userInfo.username == "system:serviceaccount:{{ .Release.Namespace }}:{{ $name }}-mds"
+  validations:
+    - message: an MDS may only make its Service select its own pod
+      expression: >-
+        request.userInfo.?extra[?"authentication.kubernetes.io/pod-name"].orValue([])
+        == [object.spec.?selector[?"statefulset.kubernetes.io/pod-name"].orValue("")]
+        && {{ include "p2pnfs.changesOnly" "selector" | indent 8 | trim }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+{{ include "p2pnfs.globalMetadata" (list . ".mds") }}
+spec:
+  policyName: {{ $globalName }}.mds
+  validationActions: [Deny]
 {{- end }}
