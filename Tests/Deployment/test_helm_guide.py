@@ -121,6 +121,8 @@ def test_uninstalling_leaves_nothing_on_the_node(site):
     site.follow("Uninstall")
     assert not site.containers()
     assert "v4" not in site.node.output("cat /proc/fs/nfsfs/servers")
+    search = ["grep", "-rlF", site.secret("p2pnfs-key")["key"], "/run/p2pnfs.p2pnfs", "/var/cache"]
+    assert site.node.run(search, check=False).returncode == 1
     # This kernel cannot load the rules. test_helm_pods.py removes them.
     site.node.run("nft() { :; }\n" + example("Clean a node"))
     assert site.node.output("find /etc /run /var/cache -xdev -name '*p2pnfs*'") == ""

@@ -94,6 +94,7 @@ def test_the_key_is_rotated_without_a_restart(cluster):
         cluster.follow("Rotate the cluster key", f"step={step}")
         wait_until(lambda: cluster.kubectl(logs).count("cluster keys reloaded") == 3 * count, step)
     assert former not in cluster.secret("p2pnfs-key")["key"]
+    cluster.kubectl("exec daemonset/p2pnfs-peer -- test -L /run/peer/gossip.key_file")
     cluster.read_through_peers()
     assert cluster.containers() == containers
 

@@ -24,6 +24,10 @@ if [ "$(stat -c %u /var/cache/p2pnfs)" != 990 ] &&
   echo "peer.cacheHostPath may hold the files of another user; name a new directory" >&2
   exit 1
 fi
+# The peer copies the cluster key to this name unless it already reads the same there. A copy would
+# stay on the node after an uninstall, whereas the kubelet removes the Secret with the pod.
+chown 0 /run/peer
+ln -sfn /run/p2pnfs/key /run/peer/gossip.key_file
 # fsGroup does not apply to a hostPath volume.
 chown 990:990 /var/cache/p2pnfs /run/peer
 chmod 700 /var/cache/p2pnfs /run/peer
