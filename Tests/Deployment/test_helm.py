@@ -100,6 +100,8 @@ def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
     ("peer.config.cache.bytes=10Gi", "bytes"),
     ("exports.models.storageClass=a", "set options.access to rw"),
     ("mds.failover.enabled=true", "failover needs etcd"),
+    ("mds.podSecurityContext.fsGroup=1", "fsGroup"),
+    ("peer.updateStrategy.rollingUpdate.maxSurge=1", "maxSurge"),
     ("mds.clusterIP=", "set mds.clusterIP"),
     ("mds.hostNetwork=true", "mds.nodeSelector"),
     ("exports.home.options.sec={sys,krb5p}", "set kerberos.mdsKeytabSecret"),
@@ -122,6 +124,26 @@ def test_only_a_peer_that_serves_mounts_has_a_capability():
         objects = render("--set", f"exports.models.options.serve.metadata={value}")
         peer = objects["DaemonSet", "p2pnfs-peer"]["spec"]["template"]["spec"]["containers"][0]
         assert peer["securityContext"]["capabilities"].get("add") == added
+
+
+def test_labels_security_contexts_and_update_strategies_reach_all_pods():
+    values = {
+        "podLabels": {"team": "a", "app.kubernetes.io/name": "other"},
+        "securityContext": {"capabilities": {"add": []}, "readOnlyRootFilesystem": False},
+        "podSecurityContext": {"seLinuxOptions": {"type": "spc_t"}},
+        "updateStrategy": {"type": "OnDelete"}}
+    objects = render("--set=exports.models.options.serve.metadata=true", *(
+        f"--set-json={role}.{key}={json.dumps(value)}"
+        for role in ("mds", "peer") for key, value in values.items()))
+    for kind, name in ("StatefulSet", "mds"), ("DaemonSet", "peer"), ("DaemonSet", "peer-large"):
+        spec = objects[kind, f"p2pnfs-{name}"]["spec"]
+        assert spec["updateStrategy"] == {"type": "OnDelete"}
+        pod = spec["template"]
+        assert pod["metadata"]["labels"] == spec["selector"]["matchLabels"] | {"team": "a"}
+        assert {"seLinuxOptions", "seccompProfile"} <= pod["spec"]["securityContext"].keys()
+        context = pod["spec"]["containers"][0]["securityContext"]
+        assert context["capabilities"] == {"add": [], "drop": ["ALL"]}
+        assert context["readOnlyRootFilesystem"] is context["allowPrivilegeEscalation"] is False
 
 
 def test_a_peer_mounts_no_directory_from_which_its_node_runs_commands():

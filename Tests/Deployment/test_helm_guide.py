@@ -104,7 +104,8 @@ def test_the_pod_reads_on_while_all_daemons_are_replaced(site, heading):
 
 def test_a_rollback_repairs_an_upgrade_to_a_missing_image(site):
     # Both peers must stop, whichever Kubernetes takes first.
-    site.install({"image": {"tag": "missing"}, "peer": {"maxUnavailable": 2}}, "--reuse-values")
+    peer = {"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}}
+    site.install({"image": {"tag": "missing"}, "peer": peer}, "--reuse-values")
     wait_until(lambda: site.kubectl("get pods").count("ImagePull") == 3, "the failure")
     site.follow("Roll back")
     site.wait_for_reads_through_the_peer()

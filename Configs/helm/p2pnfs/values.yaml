@@ -96,6 +96,13 @@ mds:
   affinity: {}
   priorityClassName: ""
   podAnnotations: {}
+  podLabels: {}
+  # Fields that override the security context of the daemon's container, and that of its pod. The
+  # user and fsGroup cannot be set.
+  securityContext: {}
+  podSecurityContext: {}
+  # With OnDelete, an upgrade replaces no pod until you delete it.
+  updateStrategy: {type: RollingUpdate}
 
 peer:
   # Further keys of peer.yml. Changing one restarts the peers.
@@ -122,8 +129,9 @@ peer:
     # Whether a peer removes this taint from its node when it is ready. The chart does not add it.
     enabled: false
     key: p2pnfs/peer-not-ready
-  # How many peers an upgrade restarts at a time.
-  maxUnavailable: 10%
+  # How many peers an upgrade restarts at a time, or the type OnDelete. There is no maxSurge,
+  # because two peers cannot share a node.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 10%}}
   # The label of large nodes, with about 32 processors and 256 GiB or more. You can name one that
   # they already have, such as node.kubernetes.io/instance-type. All other nodes are small.
   largeNodes: {key: p2pnfs/size, values: [large]}
@@ -148,6 +156,11 @@ peer:
   # The kubelet stops critical pods last, after the pods that read through them.
   priorityClassName: system-node-critical
   podAnnotations: {}
+  podLabels: {}
+  # As for the MDS. With serve.metadata, the container asks for the optional capability
+  # SYS_RESOURCE. If your cluster denies that, set {capabilities: {add: []}}.
+  securityContext: {}
+  podSecurityContext: {seccompProfile: {type: RuntimeDefault}}
 
 # The resources of the containers that run the chart's scripts.
 scriptResources:

@@ -53,22 +53,33 @@ metadata:
     {{- include "p2pnfs.labels" (first .) | nindent 4 }}
 {{- end }}
 
-{{/* A container's image and privileges. Arguments: the root context, a user ID, capabilities. */}}
+{{/*
+A container's image and privileges. Arguments: the root context, a user ID, and optionally a list of
+capabilities and the fields of the security context that the values override.
+*/}}
 {{- define "p2pnfs.container" -}}
-{{- $root := first . -}}
+{{- $root := first . }}
+{{- $context := dict "runAsUser" (index . 1) "runAsGroup" (index . 1) "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+{{- with slice . 2 | first }}{{ $_ := set $context.capabilities "add" . }}{{ end }}
+{{- if eq (len .) 4 }}{{ $context = mergeOverwrite $context (last . | default dict) }}{{ end -}}
 image: "{{ $root.Values.image.repository }}:{{ $root.Values.image.tag | default $root.Chart.AppVersion }}"
 imagePullPolicy: {{ $root.Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  runAsUser: {{ index . 1 }}
-  runAsGroup: {{ index . 1 }}
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
-    {{- with rest (rest .) }}
-    add: {{ toJson . }}
-    {{- end }}
+securityContext: {{ toJson $context }}
+{{- end }}
+
+{{/* A peer that serves mounts uses the capability to lock its code in memory, and for PR_SET_IO_FLUSHER. */}}
+{{- define "p2pnfs.peerContainer" -}}
+{{- $capabilities := list }}
+{{- range .Values.exports }}
+{{- if regexMatch `[".]metadata":true` (toJson .options) }}{{ $capabilities = list "SYS_RESOURCE" }}{{ end }}
+{{- end }}
+{{- include "p2pnfs.container" (list . 990 $capabilities .Values.peer.securityContext) }}
+{{- end }}
+
+{{/* Helm merges the default rollingUpdate into any strategy, but OnDelete must not have one. */}}
+{{- define "p2pnfs.updateStrategy" -}}
+updateStrategy: {{ eq .type "OnDelete" | ternary (pick . "type") . | toJson }}
 {{- end }}
 
 {{/* The scripts and their API token. The daemons' containers mount neither. */}}

@@ -52,6 +52,7 @@ spec:
   replicas: 1
   {{- end }}
   podManagementPolicy: Parallel
+  {{- include "p2pnfs.updateStrategy" $mds.updateStrategy | nindent 2 }}
   serviceName: {{ $name }}-pods
   selector:
     matchLabels:
@@ -59,7 +60,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- $labels | nindent 8 }}
+        {{- merge (fromYaml $labels) $mds.podLabels | toYaml | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: mds
         # The daemon reloads the omitted keys without a restart.
@@ -99,10 +100,10 @@ spec:
                   {{- $labels | nindent 18 }}
         {{- end }}
       # This pod must have no fsGroup, which would change the group of every exported file.
-      securityContext: {seccompProfile: {{ toJson $mds.seccompProfile }}}
+      securityContext: {{ mergeOverwrite (dict "seccompProfile" $mds.seccompProfile) $mds.podSecurityContext | toJson }}
       containers:
         - name: mds
-          {{- include "p2pnfs.container" (list . 0 "DAC_READ_SEARCH" "SETUID" "SETGID" "DAC_OVERRIDE" "FOWNER" "CHOWN" "FSETID" "MKNOD" "LEASE") | nindent 10 }}
+          {{- include "p2pnfs.container" (list . 0 (list "DAC_READ_SEARCH" "SETUID" "SETGID" "DAC_OVERRIDE" "FOWNER" "CHOWN" "FSETID" "MKNOD" "LEASE") $mds.securityContext) | nindent 10 }}
           args: [--config, /etc/p2pnfs/mds.yml, --auto-reload]
           ports:
             - {name: nfs, containerPort: 2049}

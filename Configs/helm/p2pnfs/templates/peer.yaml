@@ -2,13 +2,6 @@
 {{- $peer := .Values.peer }}
 {{- $mdsAddress := printf "$(%s_MDS_SERVICE_HOST)" (upper $name | replace "-" "_") }}
 {{- $krb5Conf := get .Values.kerberos.files "krb5.conf" }}
-{{- /* A peer that serves mounts needs the capability to lock its code in memory, and for PR_SET_IO_FLUSHER. */}}
-{{- $privileges := list . 990 }}
-{{- range .Values.exports }}
-{{- if regexMatch `[".]metadata":true` (toJson .options) }}
-{{- $privileges = list $ 990 "SYS_RESOURCE" }}
-{{- end }}
-{{- end }}
 {{- /* The pods of a DaemonSet all have the same requests, so each size of node needs its own. */}}
 {{- range $sizeName, $size := $peer.sizes }}
 {{- with $ }}
@@ -27,13 +20,11 @@ spec:
   selector:
     matchLabels:
       {{- $labels | nindent 6 }}
-  updateStrategy:
-    type: RollingUpdate
-    rollingUpdate: {maxUnavailable: {{ toJson $peer.maxUnavailable }}}
+  {{- include "p2pnfs.updateStrategy" $peer.updateStrategy | nindent 2 }}
   template:
     metadata:
       labels:
-        {{- $labels | nindent 8 }}
+        {{- merge (fromYaml $labels) $peer.podLabels | toYaml | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: peer
         {{- with $krb5Conf }}
@@ -56,7 +47,7 @@ spec:
       {{- else }}
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
-      securityContext: {fsGroup: 990, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {{ merge (dict "fsGroup" 990) $peer.podSecurityContext | toJson }}
       nodeSelector: {{ toJson $peer.nodeSelector }}
       tolerations:
         - {key: {{ quote $peer.startupTaint.key }}, operator: Exists}
@@ -76,7 +67,7 @@ spec:
               {{- end }}
       initContainers:
         - name: configure
-          {{- include "p2pnfs.container" (list . 0 "CHOWN" "FOWNER") | nindent 10 }}
+          {{- include "p2pnfs.container" (list . 0 (list "CHOWN" "FOWNER")) | nindent 10 }}
           command: [sh, /run/scripts/configure.sh]
           env:
             {{- include "p2pnfs.scriptEnvironment" $peer.ports.metrics | nindent 12 }}
@@ -95,7 +86,7 @@ spec:
             - {name: runtime, mountPath: /run/peer}
         {{- if $peer.protectMountPort }}
         - name: protect-mount-port
-          {{- include "p2pnfs.container" (list . 0 "NET_ADMIN") | nindent 10 }}
+          {{- include "p2pnfs.container" (list . 0 (list "NET_ADMIN")) | nindent 10 }}
           # If the kernel lacks nftables, the peer runs anyway and reports mount_port_unprotected.
           command: [sh, -c, "/usr/sbin/nft -f /run/scripts/mount-port.nft && /usr/sbin/nft -f /run/scripts/spare-port.nft || true"]
           resources: {{ toJson .Values.scriptResources }}
@@ -104,7 +95,7 @@ spec:
         {{- end }}
       containers:
         - name: peer
-          {{- include "p2pnfs.container" $privileges | nindent 10 }}
+          {{- include "p2pnfs.peerContainer" . | nindent 10 }}
           args: [--config, /etc/p2pnfs/peer.yml, --auto-reload]
           env: [{name: RUNTIME_DIRECTORY, value: /run/peer}]
           # A replaced pod must not wait for the node's mounts, which its successor serves. If
