@@ -112,7 +112,7 @@ class ClusterWithPods(Cluster):
         return {"hostPath": {"path": f"{self.directory}/{name}"}}
 
     def containers(self):
-        return set(self.kubectl("get pods -o jsonpath='{..containerID}'").split())
+        return set(self.kubectl("get pods -l '!job-name' -o jsonpath='{..containerID}'").split())
 
     def follow(self, heading, setup=""):
         """Runs the first block of commands under a heading of the guide."""

@@ -23,6 +23,8 @@ exports:
     storageClass: home
 mds: {clusterIP: 10.96.0.9}
 peer: {startupTaint: {enabled: true}}
+# No kubelet would run the Job.
+preflight: {enabled: false}
 networkPolicy: {enabled: true}
 monitoring:
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
@@ -111,6 +113,22 @@ def test_a_wrong_value_is_named(setting, message):
     assert result.returncode != 0 and message in result.stderr
 
 
+@pytest.mark.parametrize("setting, message", [
+    (FAILOVER, ""),
+    ("mds.config.lease_secnds=30", "lease_secnds"),
+    ("mds.config.lease_seconds=0", "lease_seconds"),
+    ("clients={10.0.0.0/33}", "10.0.0.0/33"),
+    ("peer.sizes.large.config.cache.memory_byts=1GiB", "memory_byts"),
+])
+def test_the_preflight_check_names_what_a_daemon_would_refuse(programs, tmp_path, setting, message):
+    job = render("--set", f"preflight.enabled=true,{setting}")["Job", "p2pnfs-preflight"]
+    container = job["spec"]["template"]["spec"]["containers"][-1]
+    environment = {entry["name"]: entry["value"] for entry in container["env"]}
+    environment["PATH"] = f"{programs}:/usr/bin:/bin"
+    result = run(container["command"], env=environment, cwd=tmp_path, check=False)
+    assert result.returncode == (78 if message else 0) and message in result.stderr, result.stderr
+
+
 def test_the_mds_has_the_capabilities_of_its_systemd_unit():
     unit = (REPOSITORY / "Configs/systemd/p2pnfs-mds.service").read_text()
     needed = re.search("^CapabilityBoundingSet=(.*)", unit, re.M)[1].replace("CAP_", "").split()
@@ -175,7 +193,7 @@ def test_a_kerberos_peer_looks_up_its_name_as_its_node_does():
 
 
 def test_with_existing_secrets_the_output_is_reproducible():
-    own = "--set", "existingSecrets.key=a,existingSecrets.tokens=b"
+    own = "--set", "existingSecrets.key=a,existingSecrets.tokens=b,preflight.enabled=true"
     assert render(*own) == render(*own)
 
 

@@ -21,7 +21,7 @@ SIZES = {"small": 2**12, "large": 2**21}
 
 
 class Site(ClusterWithPods):
-    """node1 has the volumes, and therefore the MDS. node2 has an NFS client."""
+    """node1 has the volumes, and therefore the MDS. node2 has an NFS client and the peer."""
 
     def __init__(self, network, programs):
         super().__init__(network, programs)
@@ -29,6 +29,9 @@ class Site(ClusterWithPods):
         self.node = GuestNode(self, 2)
         self.wait_for_nodes(2)
         self.shell("mkdir models state; kubectl taint nodes --all p2pnfs/peer-not-ready-")
+        # node1 denies SYS_RESOURCE, so neither a peer nor the preflight check should run there.
+        self.kubectl("label node node1 node-role.kubernetes.io/control-plane=")
+        self.kubectl("taint node node1 storage:PreferNoSchedule")
         contents = {name: os.urandom(size) for name, size in SIZES.items()}
         self.checksum = hashlib.md5(b"".join(contents.values())).hexdigest() + "  -"
         for name, data in contents.items():
@@ -103,10 +106,8 @@ def test_the_pod_reads_on_while_all_daemons_are_replaced(site, heading):
 
 
 def test_a_rollback_repairs_an_upgrade_to_a_missing_image(site):
-    # Both peers must stop, whichever Kubernetes takes first.
-    peer = {"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}}
-    site.install({"image": {"tag": "missing"}, "peer": peer}, "--reuse-values")
-    wait_until(lambda: site.kubectl("get pods").count("ImagePull") == 3, "the failure")
+    site.install({"image": {"tag": "missing"}}, "--reuse-values --no-hooks")
+    wait_until(lambda: site.kubectl("get pods").count("ImagePull") == 2, "the failure")
     site.follow("Roll back")
     site.wait_for_reads_through_the_peer()
 

@@ -119,6 +119,31 @@ def test_changed_clients_are_applied_without_a_restart(cluster):
     assert cluster.containers() == containers
 
 
+@pytest.mark.parametrize("setting, message", [
+    ("mds.config.lease_secnds=30", "lease_secnds"),
+    # These nodes deny SYS_RESOURCE.
+    ("exports.models.options.serve.metadata=true", "set peer.securityContext.capabilities.add"),
+])
+def test_an_upgrade_that_cannot_work_says_why_and_changes_nothing(cluster, setting, message):
+    def state():
+        generations = cluster.kubectl("get statefulsets,daemonsets -o jsonpath={..generation}")
+        return generations, cluster.containers(), cluster.get("configmap p2pnfs-mds")
+
+    before = state()
+    result = cluster.install(cluster.values, f"--set {setting}", check=False)
+    print(result.stdout, result.stderr)
+    assert result.returncode != 0 and message in cluster.kubectl("logs job/p2pnfs-preflight")
+    assert state() == before
+
+
+def test_peers_serve_without_the_capability_that_their_nodes_deny(cluster):
+    cluster.values["exports"]["models"]["options"] = {"serve": {"metadata": True}}
+    cluster.values["peer"]["securityContext"] = {"capabilities": {"add": []}}
+    cluster.upgrade()
+    cluster.read_through_peers()
+    del cluster.values["exports"]["models"]["options"]
+
+
 def test_a_directory_with_other_files_does_not_become_a_cache(cluster):
     directory = cluster.directory / "export"
     cluster.install(cluster.values, f"--set peer.cacheHostPath={directory}")

@@ -162,6 +162,11 @@ peer:
   securityContext: {}
   podSecurityContext: {seccompProfile: {type: RuntimeDefault}}
 
+# Before Helm installs or upgrades anything, a Job on one node checks the image, the daemons'
+# configurations and the peers' capabilities. It has the tolerations of the MDS.
+preflight:
+  enabled: true
+
 # The resources of the containers that run the chart's scripts.
 scriptResources:
   requests: {cpu: 10m, memory: 16Mi}

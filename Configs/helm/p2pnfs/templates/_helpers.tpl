@@ -168,3 +168,8 @@ admin: {listen: "127.0.0.1:{{ .Values.peer.ports.admin }}"}
 kerberos: {keytab: /run/kerberos/krb5.keytab}
 {{- end }}
 {{- end }}
+
+{{/* The same with the values' keys, as JSON. Arguments: the root context and one of peer.sizes. */}}
+{{- define "p2pnfs.sizedPeerConfig" -}}
+{{ mergeOverwrite (include "p2pnfs.peerConfig" (first .) | fromYaml) ((last .).config | default dict | deepCopy) (deepCopy (first .).Values.peer.config) | toJson }}
+{{- end }}

@@ -77,7 +77,7 @@ spec:
             - {name: ZONE_LABEL, value: {{ quote $peer.zoneLabel }}}
             - {name: RACK_LABEL, value: {{ quote $peer.rackLabel }}}
             - name: CONFIG
-              value: {{ mergeOverwrite (include "p2pnfs.peerConfig" . | fromYaml) ($size.config | default dict) (deepCopy $peer.config) | toJson | quote }}
+              value: {{ include "p2pnfs.sizedPeerConfig" (list . $size) | quote }}
           resources: {{ toJson .Values.scriptResources }}
           volumeMounts:
             {{- include "p2pnfs.scriptMounts" . | nindent 12 }}
