@@ -106,7 +106,7 @@ class ClusterWithPods(Cluster):
         self.shell(f"helm package {CHART}")
 
     def wait_for_nodes(self, count):
-        wait_until(lambda: self.kubectl("get nodes").count(" Ready") == count, "the nodes", 600)
+        wait_until(lambda: self.kubectl("get nodes").count(" Ready") >= count, "the nodes", 600)
 
     def volume(self, name):
         return {"hostPath": {"path": f"{self.directory}/{name}"}}
@@ -161,10 +161,15 @@ class GuestNode(Guest):
     """A node with an NFS client. It uses the runtime that an earlier `Node` has extracted."""
 
     def __init__(self, cluster, number):
+        self._cluster, self._number = cluster, number
         super().__init__(cluster.network, f"node{number}", memory_mib=2048)
+
+    def boot(self):
+        super().boot()
+        cluster, number = self._cluster, self._number
         programs = Path(tool(SERVER, "kubelet")).resolve().parent
         self.run("""
-            mkdir /host; mount -t hostfs -o ro none /host
+            mkdir -p /host; mount -t hostfs -o ro none /host
             ip link add overlay link vec0 type macvlan
             # User-Mode Linux has no nftables for IP, and no clock rate, which the kubelet needs.
             for name in iptables ip6tables; do

@@ -1,6 +1,7 @@
 """The first example of docs/guides/kubernetes.md. Each test continues the one before."""
 
 import hashlib
+import json
 import os
 
 import pytest
@@ -16,6 +17,21 @@ until [ -e /stop ]; do
   sleep 1
 done
 (cat <&3; cat <&4) | md5sum >/held
+"""
+# Appends a line to a file that stays open, and writes and renames a new file, until told to stop.
+WRITER = """
+exec 3>>/out/log
+n=0
+until [ -e /stop ]; do
+  n=$((n + 1))
+  seq $n 2000 | dd of=/out/new bs=64k conv=fsync status=none
+  mv /out/new /out/$n
+  echo $n >&3
+  sleep 0.2
+done
+exec 3>&-
+echo $n
+exec sleep infinity
 """
 SIZES = {"small": 2**12, "large": 2**21}
 
@@ -53,6 +69,13 @@ class Site(ClusterWithPods):
         self.create(manifest("PersistentVolumeClaim", "models", spec=claim))
         self.shell(helm + arguments)
 
+    def wait_for_the_peer(self):
+        ready = f"curl --fail --noproxy '*' http://{self.node.address}:9700/readyz"
+        wait_until(lambda: self.network.run(ready, check=False).returncode == 0, "the peer", 600)
+
+    def start_job(self):
+        self.shell(f": >job.log; kubectl -n default exec reader -- sh -ec '{JOB}' &>>job.log &")
+
     def rounds(self):
         """Checks all that the job has printed, and returns how often it has read the files."""
         lines = (self.directory / "job.log").read_text().splitlines()
@@ -86,7 +109,7 @@ def test_a_pod_reads_a_claim_through_the_peer_of_its_node(site):
     site.kubectl("cordon node1")
     assert "127.80." in site.follow("Use the files in a pod")
     site.kubectl("uncordon node1")
-    site.shell(f""": >job.log; kubectl -n default exec reader -- sh -ec '{JOB}' &>>job.log &""")
+    site.start_job()
     site.wait_for_reads_through_the_peer()
     assert site.node.output("stat -f -c %T /run/p2pnfs.p2pnfs/mounts-*") == "tmpfs"
 
@@ -117,6 +140,62 @@ def test_files_that_were_open_all_the_time_can_be_read(site):
     held = wait_until(lambda: site.kubectl("-n default exec reader -- cat /held", check=False))
     assert held.strip() == site.checksum
     assert site.rounds()
+
+
+def test_a_pod_writes_on_while_its_peer_is_replaced_killed_and_resized(site):
+    site.shell("mkdir -m 777 out")
+    export = {"volume": site.volume("out"), "claimNamespaces": ["default"],
+              "options": {"access": "rw", "serve": {"metadata": True}}}
+    # The node is too small for the requests of a large one.
+    sizes = {"large": {"resources": {"requests": {"cpu": "200m", "memory": "768Mi"}}}}
+    values = {"exports": {"out": export}, "peer": {"sizes": sizes}}
+    site.install(values, "--reuse-values --no-hooks --wait")
+    peers = "exec p2pnfs-mds-0 -- p2pnfs peers"
+    wait_until(lambda: "node2" in site.kubectl(peers, check=False), "the registration")
+    site.wait_for_the_peer()
+    pod = manifest("Pod", "writer", spec={
+        "nodeName": "node2", "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+        "containers": [{"name": "writer", "image": "busybox:stable",
+                        "command": ["sh", "-ec", WRITER],
+                        "volumeMounts": [{"name": "out", "mountPath": "/out"}]}],
+        "volumes": [{"name": "out", "persistentVolumeClaim": {"claimName": "p2pnfs-out"}}]})
+    site.kubectl("-n default create -f -", input=json.dumps(pod))
+    out = site.directory / "out"
+
+    def wait_for_writes():
+        count = len(os.listdir(out))
+        wait_until(lambda: len(os.listdir(out)) > count + 3, "the writer", 600)
+
+    wait_for_writes()
+    assert "127.80." in site.kubectl("-n default exec writer -- df /out")
+    site.kubectl("delete pod -l app.kubernetes.io/component=peer")
+    wait_for_writes()
+    site.node.run("kill -KILL $(pgrep --oldest -x p2pnfsd)")
+    wait_for_writes()
+    site.kubectl("label node node2 p2pnfs/size=large")
+    site.kubectl("wait pod -l p2pnfs/size=small --for delete --timeout 9m")
+    wait_for_writes()
+    status = site.kubectl("exec daemonset/p2pnfs-peer-large -- p2pnfs status --json")
+    assert "mount_writes_may_hang" not in status
+
+    site.kubectl("-n default exec writer -- touch /stop")
+    count = int(wait_until(lambda: site.kubectl("-n default logs writer"), "the last write"))
+    site.kubectl("-n default delete pod writer")
+
+    def lines(first, last):
+        return "".join(f"{number}\n" for number in range(first, last + 1))
+
+    assert (out / "log").read_text() == lines(1, count)
+    assert [n for n in range(1, count + 1) if (out / str(n)).read_text() != lines(n, 2000)] == []
+
+
+def test_after_a_reboot_the_pod_reads_through_the_same_peer(site):
+    site.node.reboot()
+    site.wait_for_the_peer()
+    print(wait_until(lambda: site.kubectl("-n default exec reader -- df /models", check=False)))
+    site.start_job()
+    site.wait_for_reads_through_the_peer()
+    assert site.kubectl("exec p2pnfs-mds-0 -- p2pnfs peers identities").count("node2") == 1
 
 
 def test_uninstalling_leaves_nothing_on_the_node(site):
