@@ -363,11 +363,13 @@ public struct Exchange: Sendable {
     return min(regular, tracker.nextDeadline ?? regular, uploads.nextAllowed(now: now) ?? regular)
   }
 
+  /// Rates say nothing about links while the processors are the bottleneck.
+  private var comparesRates: Bool { slack < Timing.ratePeriod }
+
   /// Runs the timers.
   public mutating func tick(now: Instant) -> [ExchangeDirective] {
     skipped = skipped.filter { $0.value.until > now }
-    // Rates say nothing about links while the processors are the bottleneck.
-    emit(uploads.tick(now: now, comparesRates: slack < Timing.ratePeriod))
+    emit(uploads.tick(now: now, comparesRates: comparesRates))
     deliver(tracker.tick(in: neighborhood, now: now), now: now)
     checkSources(now: now)
     bypassSlowMembers(now: now)
@@ -427,7 +429,7 @@ public struct Exchange: Sendable {
       neighborhood.isSeenToBeSlow(neighborhood.local)
       && Neighborhood.downloaderSlowness >= settings.hysteresis
     for member in awaitedMembers.sorted()
-    where neighborhood.isSlowPath(from: member, to: neighborhood.local) {
+    where comparesRates && neighborhood.isSlowPath(from: member, to: neighborhood.local) {
       let before = now - settings.hedgeAfter - slack
       for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable && $0.since < before }
       ) {
@@ -657,6 +659,7 @@ public struct Exchange: Sendable {
   /// The totals of back-to-back uploads within this rack, used to estimate the link's capacity.
   public var steadySending: SteadySending {
     var steady = uploads.steady
+    guard comparesRates else { return steady }
     steady.slowUplink = uploads.speeds.slowUplink {
       neighborhood.downloaders.isReported($0, byOtherThan: neighborhood.local)
     }

@@ -29,6 +29,8 @@ struct DownloaderSpeeds: Sendable {
   private var total = (bytes: 0, since: Instant.zero, rate: 0.0)
   /// When the uploads to all members together were last fast.
   private var fastAt = Instant.zero
+  /// The slow members that still receive blocks. A stopped one says nothing about this link.
+  private var moving: Set<MemberID> = []
 
   /// The link's estimated capacity, or 0 if unknown. In a chain each member has one downloader, so
   /// the incoming rate is the only comparison. But if several members seem slow against it, this
@@ -44,7 +46,7 @@ struct DownloaderSpeeds: Sendable {
   /// seem slow.
   /// - Parameter isConfirmed: whether another uploader has also found a member to be slow.
   func slowUplink(isConfirmed: (MemberID) -> Bool) -> Double? {
-    let count = slow.count { $0.value > fastAt && !isConfirmed($0.key) }
+    let count = slow.count { $0.value > fastAt && moving.contains($0.key) && !isConfirmed($0.key) }
     return count >= 2 && total.rate > 0 ? total.rate : nil
   }
 
@@ -55,6 +57,7 @@ struct DownloaderSpeeds: Sendable {
 
   mutating func ended(_ bytes: Int, to member: MemberID) {
     total.bytes += bytes
+    if bytes > 0, slow[member] != nil { moving.insert(member) }
     runs[member]?.sentBytes += bytes
     runs[member]?.activeCount -= 1
     if runs[member]?.activeCount == 0 { runs[member] = nil }
@@ -63,6 +66,8 @@ struct DownloaderSpeeds: Sendable {
   /// Judges the members with uploads in progress.
   /// - Parameter sharerCount: the number of members whose uploads are making progress.
   mutating func check(among sharerCount: Int, now: Instant) {
+    // A period that includes idle time would understate the rate.
+    if now - total.since > Timing.ratePeriod * 2 { total = (0, now, total.rate) }
     if now - total.since >= Timing.ratePeriod {
       let rate = Double(total.bytes) / (now - total.since).inSeconds
       if rate * Self.factor > max(incoming.bytesPerSecond, outgoing.bytesPerSecond) { fastAt = now }
@@ -87,5 +92,8 @@ struct DownloaderSpeeds: Sendable {
     }
   }
 
-  mutating func expire(now: Instant) { slow = slow.filter { now - $0.value < Timing.memory } }
+  mutating func expire(now: Instant) {
+    slow = slow.filter { now - $0.value < Timing.memory }
+    moving.formIntersection(slow.keys)
+  }
 }
