@@ -56,6 +56,7 @@ class Cluster:
             --tls-cert-file=tls.crt --tls-private-key-file=tls.key --client-ca-file=ca.crt
             --service-account-issuer={server} --service-account-key-file=tls.crt
             --service-account-signing-key-file=tls.key --authorization-mode=RBAC
+            --default-unreachable-toleration-seconds=3600
             --kubelet-preferred-address-types=InternalIP""")
         ready = f"curl --fail --noproxy '*' --cacert {self.directory}/ca.crt {server}/readyz"
         wait_until(lambda: network.run(ready, check=False).returncode == 0, "the API server")
