@@ -63,8 +63,8 @@ public enum IDMap {
     }
     // A backslash escapes an @, with which the rest could name a user of another domain.
     guard !principal.contains(UInt8(ascii: "\\")) else { return nil }
-    // winbind finds EXAMPLE\alice by the domain's DNS name too. Unlike a mail address, that form
-    // names the domain for certain. A realm without a dot could pass for another's short name.
+    // winbind finds EXAMPLE\alice as EXAMPLE.ORG\alice too, which cannot be mistaken for a mail
+    // address. A realm without a dot could be the short name of another domain.
     let realm = String(decoding: principal[(separator + 1)...], as: UTF8.self)
     if realm.contains("."), let member = try account(named: "\(realm)\\\(short)"), member.uid != 0,
       member.name.lowercased().hasSuffix("\\" + short.lowercased())

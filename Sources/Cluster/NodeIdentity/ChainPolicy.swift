@@ -54,7 +54,7 @@ struct ChainPolicy: VerifierPolicy {
     case .acceptMember where member == nil, .callMember where member == nil:
       throw HandshakeFailure(.foreign, "the certificate of \(leaf.holder) names no cluster member")
     case .acceptClient where member != nil:
-      // Revoking the node would not close the connection of an NFS client.
+      // This is refused, because revoking the node would not close such a connection.
       throw HandshakeFailure(.foreign, "an NFS client used the node certificate of \(leaf.holder)")
     default: return member
     }

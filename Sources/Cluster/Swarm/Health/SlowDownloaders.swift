@@ -24,7 +24,7 @@ struct SlowDownloaders: Sendable {
     return update()
   }
 
-  /// Returns whether only `uploader` reports a member. The slow link may then be the uploader's.
+  /// Returns whether only `uploader` reports a member as slow. Either link may be the cause.
   func isSoleWitness(_ uploader: MemberID, against member: MemberID) -> Bool {
     reports[uploader] == member && !isReported(member, byOtherThan: uploader)
   }

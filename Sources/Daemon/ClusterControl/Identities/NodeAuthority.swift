@@ -464,7 +464,7 @@ package final class NodeAuthority: IdentitySource {
     let keys = isClient ? JoinKeys([]) : self.keys
     let now = self.now
     // A certificate may have no record: a site CA issued it, or state_dir was restored from a
-    // backup. Only the IDs of a site's nodes and of NFS clients can be derived from names.
+    // backup. An ID can be derived from a name only for NFS clients, or with a site CA.
     var stranger: MemberIdentity?
     let given = node.count == 16 ? UInt64(node, radix: 16) : nil
     if action == .revoke,

@@ -32,7 +32,7 @@ public final class RemoteLocks: Sendable {
   enum Fate: Equatable {
     /// They were valid after the file had got this version.
     case held(Version?)
-    /// The description cannot read this version, so the filer cannot be asked.
+    /// The open file description cannot read this version, so the filer cannot be asked.
     case unknown(Version?)
     case lost
   }

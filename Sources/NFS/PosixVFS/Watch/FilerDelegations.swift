@@ -50,7 +50,7 @@ package final class FilerDelegations: Sendable {
         isFound = true
       }
     }
-    // The next delegation may come and go between two calls.
+    // The operator must be told, because the next delegation may end before any call finds it.
     if isFound { state.withLock { $0.failure = "the filer has delegated a cached file" } }
     return isFound
   }
@@ -114,7 +114,7 @@ package final class FilerDelegations: Sendable {
       guard let file = try? tree.objectUnchecked(handle).regularFile(),
         let status = try? tree.host.lastSeenStatus(of: file.descriptor)
       else { continue }
-      // No user needs to have read the file yet, and an empty READ reveals nothing.
+      // The MDS acts as the owner, because it may know no reader. An empty READ reveals nothing.
       let owner = CallerIdentity(uid: status.uid, gid: status.gid, groups: [])
       files[status.mode & 0o004 == 0 ? owner : server, default: []].append(file)
     }

@@ -84,7 +84,7 @@ struct ContextTable<Context: Sendable>: Sendable {
 
     private func victim(for owner: Int) -> UInt128? {
       let largest = handles.values.max { $0.count < $1.count }
-      // Abandoned contexts must not limit a user who works on many hosts to an equal share.
+      // Idle contexts go first, so that a user who works on many hosts can have more than others.
       if (largest?.count ?? 0) <= entries.capacity / 4, let oldest = entries.oldest,
         now - oldest.value.usedAt > .seconds(600)
       {
