@@ -58,6 +58,15 @@ final class RemoteMount: Sendable {
       inode: status.ino, changed: status.changed, isSettled: isSettled(status, now: now))
   }
 
+  /// Returns the change attribute of a settled object, without the generation.
+  ///
+  /// A Linux 7.2 filer can keep the ctime of a file that grows, so the size counts too. Its hash
+  /// adds less than a second, which keeps the settled versions of a file in order.
+  static func settledChange(of status: FileStatus) -> Changeid4 {
+    guard status.type == .NF4REG else { return status.change }
+    return status.change &+ ((status.size &* 0x9e37_79b9_7f4a_7c15) >> 34)
+  }
+
   /// Returns a change attribute that has never been reported, and is higher than any ctime.
   ///
   /// statx(2) hides a filer's own change attribute, and two changes can share a ctime. Until an

@@ -50,7 +50,8 @@ final class ChangeTracker: Sendable {
   /// The change attribute without the generation.
   private func changeTime(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
     guard mount.remote == nil else {
-      return isSettled(status, mount) ? status.change : RemoteMount.transientChange()
+      return isSettled(status, mount)
+        ? RemoteMount.settledChange(of: status) : RemoteMount.transientChange()
     }
     return inFlight.seen(status.change(mount.timeGrain), InodeKey(status))
   }
@@ -232,7 +233,7 @@ final class ChangeTracker: Sendable {
     let (status, change) = try consistentStatus(first, mount, read)
     let hasSettled =
       mount.remote != nil
-      ? change == status.change
+      ? change == RemoteMount.settledChange(of: status)
       : isSettled(status, mount) || mount.isLocal && isFinished(status, file)
     // It is not stored when a version ended, so a reclaimed delegation may predate that.
     let ended = mount.generation.ended
