@@ -84,6 +84,38 @@ struct LongFilerTests {
     }
   }
 
+  /// The newest kernel keeps the ctime in all three cases, because the user is not the owner.
+  @Test("a node's own changes under the MDS's write delegation reach the other nodes")
+  func ownDelegatedChanges() async throws {
+    let shares = filerShares().filter { $0.version == .v4 }
+    let files = "for name in written punched grown; do echo old > $name; done"
+    try await withBed(shares, nodeCount: 2, files: files) { bed in
+      try await bed.start()
+      try await bed.filer.guest.check("echo 0 > /proc/sys/fs/leases-enable")
+      for share in shares { try await bed.readFromPeer("cat written punched grown", in: share) }
+      try await bed.filer.guest.check("echo 1 > /proc/sys/fs/leases-enable")
+      let change = """
+        echo new | dd of=written conv=notrunc,nocreat,fsync
+        echo more >> grown
+        python3 -c 'import ctypes, os
+        file, size = os.open("punched", os.O_WRONLY), ctypes.c_long
+        assert ctypes.CDLL(None).fallocate(file, 3, size(0), size(2)) == 0'
+        """
+      let show = "cat written punched grown | tr '\\0' 0"
+      for share in shares {
+        try await bed.run(change, on: bed.clients[1], in: share)
+        // This recalls the delegations.
+        try await bed.run(show, on: bed.login, in: share)
+      }
+      try await Task.sleep(for: .seconds(5))
+      try await bed.clients[0].dropCaches()
+      for share in shares {
+        let seen = try await bed.seen(show, in: share)
+        #expect(seen == "new\n00d\nold\nmore\n", "\(share)")
+      }
+    }
+  }
+
   @Test("writing costs at most 1.5 times a direct mount's requests, and twice its disk flushes")
   func writing() async throws {
     try await withBed(filerShares(), files: "") { bed in

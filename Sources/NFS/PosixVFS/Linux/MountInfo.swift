@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 
 /// One line of `/proc/self/mountinfo`.
@@ -53,6 +54,35 @@ struct MountInfo: Hashable {
     // mountinfo omits the options while they have their default.
     func seconds(_ name: String) -> Int64 { superblockOption(name).flatMap { Int64($0) } ?? 60 }
     return max(seconds("acregmax"), seconds("acdirmax"))
+  }
+
+  /// Whether an NFS mount uses Kerberos or TLS.
+  var isProtected: Bool {
+    superblockOption("sec") != "sys" || superblockOption("xprtsec") ?? "none" != "none"
+  }
+
+  /// Whether the server of an NFS mount can delegate timestamps to it (RFC 9754 §5).
+  /// - Parameter statistics: the contents of `/proc/self/mountstats`. If they lack the mount, any
+  ///   server of NFSv4.2 is assumed to.
+  func getsDelegatedTimestamps(statistics: [UInt8]) -> Bool {
+    guard superblockOption("vers") == "4.2" else { return false }
+    var isThisMount = false
+    var supported: UInt32?
+    for line in statistics.split(separator: UInt8(ascii: "\n")) {
+      if line.starts(with: "device ".utf8) {
+        // `device filer:/data mounted on /srv/data with fstype nfs4 statvers=1.1`
+        let fields = line.split(separator: UInt8(ascii: " "))
+        isThisMount = fields.count > 4 && fields[4].octalUnescaped == point
+      } else if isThisMount, line.starts(with: "\tnfsv4:".utf8) {
+        // The third word of the server's `supported_attrs`.
+        let fields = String(decoding: line, as: UTF8.self).split(separator: ",")
+        let word = fields.first { $0.hasPrefix("bm2=0x") }
+        supported = word.flatMap { UInt32($0.dropFirst("bm2=0x".count), radix: 16) }
+      }
+    }
+    guard let supported else { return true }
+    let bit: UInt32 = 1 << (FATTR4.TIME_DELEG_MODIFY - 64)
+    return supported & bit != 0
   }
 
   /// The options of an NFS mount that are unsafe or costly under an export, with their effects.

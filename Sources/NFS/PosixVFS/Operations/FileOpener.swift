@@ -163,7 +163,12 @@ final class FileOpener: Sendable {
       if let existing { existing } else { try reopen(file, access: access, as: opener) }
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
-    guard file.mount.remote != nil else { return opened }
+    guard let remote = file.mount.remote else { return opened }
+    if access.contains(.write), remote.delegations?.coversOwnWrites == true,
+      user.uid == 0 || user.uid != (try? host.lastSeenStatus(of: descriptor).uid)
+    {
+      file.hasForeignWriter.store(true, ordering: .releasing)
+    }
     // On NFSv4, the open itself has recalled a writer's delegation. On NFSv3, Linux reports the
     // current time as the mtime of a delegated file.
     if file.mount.isNFSv3, access.contains(.read),

@@ -99,10 +99,12 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
 
   /// Modifies a file's content with the identity of the user who opened it.
   private func changingContent<R>(
-    of file: PosixFile, _ body: () throws(Errno) -> R
+    of file: PosixFile, makesHole: Bool = false, _ body: () throws(Errno) -> R
   ) throws(Nfsstat4) -> R {
     // The export may have become read-only since the file was opened.
     try checkWritable(file.backing)
+    let before = statusThatMayLast(of: file, makesHole: makesHole)
+    defer { if let before { endVersion(before, of: file) } }
     return try changes.changing(file.descriptor, file.backing.mount) { () throws(Nfsstat4) in
       try host.callers.dropPrivilegedBits(of: file.descriptor, writer: file.writer)
       do throws(Errno) {
@@ -115,6 +117,27 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
         throw Nfsstat4(error)
       }
     }.result
+  }
+
+  /// Returns a file's status if caches may have that version and a change may not end it.
+  ///
+  /// Under a write delegation, a Linux 7.2 filer keeps the ctime when a hole is punched, and for
+  /// any write unless the owner got the delegation. This host shows a new ctime after such a write,
+  /// but the old one again once it has returned the delegation.
+  private func statusThatMayLast(of file: PosixFile, makesHole: Bool) -> FileStatus? {
+    let backing = file.backing
+    guard backing.mount.remote?.delegations?.coversOwnWrites == true,
+      makesHole || backing.hasForeignWriter.load(ordering: .acquiring),
+      let status = try? host.lastSeenStatus(of: file.descriptor),
+      changes.isSettled(status, backing.mount)
+    else { return nil }
+    return status
+  }
+
+  /// Ends the version that a file had before a change, unless a new size has ended it.
+  private func endVersion(_ before: FileStatus, of file: PosixFile) {
+    if let now = try? host.lastSeenStatus(of: file.descriptor), now.size != before.size { return }
+    file.backing.mount.generation.ended.update { $0.end(inode: before.ino, ctime: before.change) }
   }
 
   /// - Throws: NFS4ERR_FBIG for a range that does not end below 2^63 bytes.
@@ -177,7 +200,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     let size = try host.status(of: writing).size
     guard offset < size, let start = Int64(exactly: offset) else { return }
     let bytes = min(count, size - offset)
-    try changingContent(of: file) { () throws(Errno) in
+    try changingContent(of: file, makesHole: true) { () throws(Errno) in
       try Linux.deallocate(writing, at: start, count: Int64(clamping: bytes))
     }
   }
@@ -256,6 +279,8 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     guard sourceOffset <= size, length <= size - sourceOffset else { throw .NFS4ERR_INVAL }
     _ = try Self.start(targetOffset, length)
     try checkWritable(target.backing)
+    let before = statusThatMayLast(of: target, makesHole: false)
+    defer { if let before { endVersion(before, of: target) } }
     try changes.changing(target.descriptor, target.backing.mount) { () throws(Nfsstat4) in
       try host.callers.dropPrivilegedBits(of: writing, writer: target.writer)
       do throws(Errno) {

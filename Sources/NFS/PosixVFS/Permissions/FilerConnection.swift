@@ -32,9 +32,7 @@ struct FilerConnection: Sendable {
   /// - Parameter wanted: the version of NFSv4 to use instead of the mount's version.
   init(to mount: MountInfo, minorversion wanted: UInt32? = nil) throws {
     // Never send in the clear what the mount protects.
-    guard mount.superblockOption("sec") == "sys",
-      mount.superblockOption("xprtsec") ?? "none" == "none"
-    else { throw ClientError.unusable("the mount uses Kerberos or TLS") }
+    guard !mount.isProtected else { throw ClientError.unusable("the mount uses Kerberos or TLS") }
     let isTCP = mount.superblockOption("proto")?.hasPrefix("tcp") == true
     let port = mount.superblockOption("port").flatMap { Int($0) } ?? 0
     socket = Descriptor(

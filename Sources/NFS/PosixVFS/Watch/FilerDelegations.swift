@@ -15,6 +15,8 @@ package final class FilerDelegations: Sendable {
   private static let upgradeInterval = Duration.seconds(600)
 
   private let info: MountInfo
+  /// Whether this host's own writes can happen under such a delegation.
+  let coversOwnWrites: Bool
   /// It is locked during a call.
   private let link = Mutex<(connection: FilerConnection, usedAt: Instant)?>(nil)
   private let state = Mutex<(isNeeded: Bool, pausedUntil: Instant?, failure: String?)>(
@@ -24,6 +26,8 @@ package final class FilerDelegations: Sendable {
   init?(_ info: MountInfo?) {
     guard let info, ["nfs", "nfs4"].contains(info.type) else { return nil }
     self.info = info
+    let statistics = (try? WholeFile.read("/proc/self/mountstats")) ?? []
+    coversOwnWrites = info.getsDelegatedTimestamps(statistics: statistics)
   }
 
   /// Whether `recall` would ask the filer.
