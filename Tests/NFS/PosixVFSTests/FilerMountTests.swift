@@ -27,6 +27,16 @@ import Testing
     #expect(info.getsDelegatedTimestamps(statistics: Array(text.utf8)) == expected)
   }
 
+  @Test(
+    "a filer that cannot be asked is assumed to hide overwrites",
+    arguments: [
+      ("vers=3,sec=sys", false), ("vers=4.1,sec=sys,xprtsec=none", false),
+      ("vers=3,sec=krb5", true), ("vers=4.1,sec=sys,xprtsec=tls", true),
+    ])
+  func protected(options: String, isNeeded: Bool) throws {
+    #expect(FilerDelegations(try mount(options))?.isNeeded == isNeeded)
+  }
+
   @Test("a remote file gets a new change attribute if only its size changes")
   func growth() throws {
     var status = try Linux.status(of: Linux.open(path: "/proc/self/exe", flags: O_RDONLY))

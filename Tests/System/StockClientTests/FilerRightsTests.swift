@@ -266,28 +266,16 @@ extension WaitingClients {
 
     @Test("the MDS serves a file whose ACL it cannot read", .enabled(if: TestLength.isLong))
     func unreadableACL() async throws {
-      // The filer refuses ordinary ports.
-      let blocker = try bed.mds.start(
-        """
-        exec python3 -Sc 'import socket, time
-        sockets = {port: socket.socket() for port in range(665, 1024)}
-        for port, each in sockets.items():
-          each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-          try: each.bind(("", port)); each.listen()
-          except OSError: pass
-        time.sleep(900)'
-        """)
-      defer { blocker.kill() }
-      // The MDS closes its unused connections meanwhile.
-      try await Task.sleep(for: .seconds(35))
-      try await atFiler("echo new | tee yes no; acl 4300 4 0 yes; acl 4300 0 4 no")
-      try await Task.sleep(for: Self.staleTime)
-      try await eventually("the problem is reported", within: .seconds(90)) {
-        try await expect("show yes no", as: Self.visitor, "new - ")
-        return try String(
-          contentsOfFile: bed.cluster.network.directory + "/mds.log", encoding: .utf8
-        )
-        .contains("filer_acls_unreadable")
+      try await bed.withoutOwnConnections {
+        try await atFiler("echo new | tee yes no; acl 4300 4 0 yes; acl 4300 0 4 no")
+        try await Task.sleep(for: Self.staleTime)
+        try await eventually("the problem is reported", within: .seconds(90)) {
+          try await expect("show yes no", as: Self.visitor, "new - ")
+          return try String(
+            contentsOfFile: bed.cluster.network.directory + "/mds.log", encoding: .utf8
+          )
+          .contains("filer_acls_unreadable")
+        }
       }
     }
   }

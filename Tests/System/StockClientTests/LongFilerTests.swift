@@ -84,6 +84,26 @@ struct LongFilerTests {
     }
   }
 
+  /// With Kerberos or TLS, the MDS has no connection of its own either.
+  @Test("an overwrite under a write delegation is seen if the MDS can only use its mount")
+  func delegatedOverwriteWithoutConnection() async throws {
+    let share = FilerTestBed.Share(.v4, mountsPeers: true)
+    try await withBed([share], files: "echo old > file") { bed in
+      try await bed.filer.populate("chown 4201 /mnt/\(share.source)/file")
+      try await bed.start()
+      try await bed.filer.guest.check("echo 0 > /proc/sys/fs/leases-enable")
+      try await bed.readFromPeer("cat file", in: share)
+      try await bed.filer.guest.check("echo 1 > /proc/sys/fs/leases-enable")
+      try await bed.withoutOwnConnections {
+        try await bed.run(
+          "echo new | dd of=file conv=notrunc,nocreat,fsync", on: bed.login, in: share)
+        try await Task.sleep(for: .seconds(5))
+        let seen = try await bed.seen("cat file", in: share)
+        #expect(seen == "new\n")
+      }
+    }
+  }
+
   /// The newest kernel keeps the ctime in all three cases, because the user is not the owner.
   @Test("a node's own changes under the MDS's write delegation reach the other nodes")
   func ownDelegatedChanges() async throws {

@@ -174,7 +174,7 @@ final class FileOpener: Sendable {
     if file.mount.isNFSv3, access.contains(.read),
       let status = try? host.lastSeenStatus(of: descriptor), status.mtime.change > status.change
     {
-      file.mount.remote?.delegations?.recall([file], as: user)
+      remote.delegations?.recall([file], as: user, host: host)
     }
     dropOutdatedPages(of: opened, isOpening: true)
     if access.contains(.read), let opener {

@@ -1,3 +1,4 @@
+import Glibc
 import NFSv4
 import Support
 import Synchronization
@@ -7,7 +8,8 @@ import Telemetry
 ///
 /// Linux 7.2 shows an overwrite in no attribute until such a delegation is returned. A direct mount
 /// recalls it by opening or reading the file. Before cached contents are served, the server does
-/// the same with an empty READ, which takes one request for many files.
+/// the same with an empty READ, which takes one request for many files. Without a connection of its
+/// own, as with Kerberos or TLS, it opens or reads each file through the mount.
 package final class FilerDelegations: Sendable {
   /// How long an unused connection is kept, and how long a failed one is not replaced.
   private static let pause = Duration.seconds(30)
@@ -19,8 +21,7 @@ package final class FilerDelegations: Sendable {
   let coversOwnWrites: Bool
   /// It is locked during a call.
   private let link = Mutex<(connection: FilerConnection, usedAt: Instant)?>(nil)
-  private let state = Mutex<(isNeeded: Bool, pausedUntil: Instant?, failure: String?)>(
-    (false, nil, nil))
+  private let state: Mutex<(isNeeded: Bool, pausedUntil: Instant?, failure: String?)>
 
   /// Returns nil unless the mount is an NFS mount.
   init?(_ info: MountInfo?) {
@@ -28,25 +29,37 @@ package final class FilerDelegations: Sendable {
     self.info = info
     let statistics = (try? WholeFile.read("/proc/self/mountstats")) ?? []
     coversOwnWrites = info.getsDelegatedTimestamps(statistics: statistics)
+    // Older kernels and versions of NFS do not learn whether the filer delegates timestamps.
+    let release = Self.kernelRelease.split(separator: ".").prefix(2).compactMap { Int($0) }
+    let isKnown =
+      info.superblockOption("vers") == "4.2" && !release.lexicographicallyPrecedes([6, 12])
+    state = Mutex((coversOwnWrites || info.isProtected && !isKnown, nil, nil))
+  }
+
+  private static var kernelRelease: String {
+    String(decoding: (try? WholeFile.read("/proc/sys/kernel/osrelease")) ?? [], as: UTF8.self)
   }
 
   /// Whether `recall` would ask the filer.
-  var isActive: Bool { state.withLock { $0.pausedUntil == nil } }
+  var isActive: Bool { state.withLock { $0.isNeeded || $0.pausedUntil == nil } }
+
+  /// Whether the filer delegates timestamps, or may do so and cannot be asked.
+  var isNeeded: Bool { state.withLock { $0.isNeeded } }
 
   /// A recent sign that overwrites can be missed.
   var failure: String? { state.withLock { $0.failure } }
 
   /// Starts the recall of the files' write delegations, and ends the versions of those that have
   /// one. The filer delays any read of the next version until the delegation is back.
-  /// - Returns: whether there was such a file.
+  /// - Returns: whether there may have been such a file.
   @discardableResult
-  func recall(_ files: [PosixObject.File], as user: CallerIdentity) -> Bool {
+  func recall(_ files: [PosixObject.File], as user: CallerIdentity, host: HostFiles) -> Bool {
     guard isActive, let mount = files.first?.mount else { return false }
     let known = files.compactMap { file in
       (try? FilerConnection.handle(of: file.descriptor)).map { (handle: $0, file: file) }
     }
     var isFound = false
-    withConnection(to: mount) { connection in
+    let hasAsked = withConnection(to: mount) { connection in
       try connection.recallDelegations(of: known.map(\.handle), as: user) { index in
         guard let status = try? Linux.status(of: known[index].file.descriptor, asLastSeen: true)
         else { return }
@@ -56,14 +69,35 @@ package final class FilerDelegations: Sendable {
     }
     // The operator must be told, because the next delegation may end before any call finds it.
     if isFound { state.withLock { $0.failure = "the filer has delegated a cached file" } }
-    return isFound
+    guard !hasAsked, isNeeded else { return isFound }
+    for file in files { Self.recallThroughMount(file, as: user, host: host) }
+    return true
   }
 
+  /// Waits until a file's write delegation is back. That does not reveal whether there was one.
+  private static func recallThroughMount(
+    _ file: PosixObject.File, as user: CallerIdentity, host: HostFiles
+  ) {
+    let flags = O_RDONLY | FileOpener.openFlags
+    guard
+      let opened = (try? host.reopenAsReader(file, flags: flags))
+        ?? (try? host.reopen(file, flags: flags, as: user)),
+      file.mount.isNFSv3
+    else { return }
+    // NFSv3 has no OPEN.
+    withUnsafeTemporaryAllocation(byteCount: 1, alignment: 1) { byte in
+      _ = try? file.bypassingCache(of: opened) { () throws(Errno) in
+        try Linux.read(opened, at: 0, into: byte)
+      }
+    }
+  }
+
+  /// - Returns: whether `body` has run to its end.
   private func withConnection(
     to mount: FileSystemMount, _ body: (inout FilerConnection) throws -> Void
-  ) {
+  ) -> Bool {
     link.withLock { link in
-      while isActive {
+      while state.withLock({ $0.pausedUntil == nil }) {
         let old = link.take()?.connection
         do {
           // The handles of a Linux server are the same in all versions of NFS.
@@ -72,11 +106,11 @@ package final class FilerDelegations: Sendable {
             let isNeeded = try connection.delegatesTimestamps(of: mount.root)
             let end = isNeeded ? nil : MonotonicClock.now() + Self.upgradeInterval
             state.withLock { $0 = (isNeeded, end, nil) }
-            guard isNeeded else { return }
+            guard isNeeded else { return false }
           }
           try body(&connection)
           link = (connection, MonotonicClock.now())
-          return
+          return true
         } catch {
           // The filer may have restarted since the last call.
           guard old == nil else { continue }
@@ -85,10 +119,11 @@ package final class FilerDelegations: Sendable {
             let isTransient = $0.isNeeded || info.superblockOption("vers") == "4.2"
             $0.pausedUntil =
               MonotonicClock.now() + (isTransient ? Self.pause : Self.upgradeInterval)
-            if $0.isNeeded { $0.failure = "\(error)" }
+            if $0.isNeeded, !info.isProtected { $0.failure = "\(error)" }
           }
         }
       }
+      return false
     }
   }
 
@@ -105,7 +140,7 @@ package final class FilerDelegations: Sendable {
 
   /// Ends the versions of those files in a directory that may have hidden changes, because a filer
   /// has delegated them to a writer. May block.
-  /// - Returns: whether there was such a file.
+  /// - Returns: whether there may have been such a file.
   package static func recall(in directory: NfsFh4, of tree: PosixTree, _ handles: () -> [NfsFh4])
     -> Bool
   {
@@ -122,7 +157,7 @@ package final class FilerDelegations: Sendable {
       let owner = CallerIdentity(uid: status.uid, gid: status.gid, groups: [])
       files[status.mode & 0o004 == 0 ? owner : server, default: []].append(file)
     }
-    return files.map { delegations.recall($1, as: $0) }.contains(true)
+    return files.map { delegations.recall($1, as: $0, host: tree.host) }.contains(true)
   }
 }
 
