@@ -37,6 +37,17 @@ import Testing
     #expect(FilerDelegations(try mount(options))?.isNeeded == isNeeded)
   }
 
+  @Test(
+    "the refusal of an execute-only program is recorded with its reason",
+    arguments: ["vers=3,sec=krb5", "vers=4.2,sec=sys,xprtsec=tls"])
+  func executeOnly(options: String) throws {
+    let programs = ProgramReader(try mount(options))
+    #expect(programs.failure == nil)
+    #expect(!programs.connect())
+    programs.expire()
+    #expect(programs.failure?.contains("Kerberos or TLS") == true)
+  }
+
   @Test("a remote file gets a new change attribute if only its size changes")
   func growth() throws {
     var status = try Linux.status(of: Linux.open(path: "/proc/self/exe", flags: O_RDONLY))

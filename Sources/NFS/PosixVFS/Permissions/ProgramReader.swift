@@ -2,6 +2,7 @@ import NFSv4
 import NIOCore
 import Support
 import Synchronization
+import Telemetry
 
 /// Reads the programs of an NFS mount that a user may execute but not read.
 ///
@@ -11,8 +12,12 @@ final class ProgramReader: Sendable {
   private let info: MountInfo
   /// It is locked during a call.
   private let link = Mutex<(connection: FilerConnection, usedAt: Instant)?>(nil)
+  private let lastFailure = Mutex<(reason: String, end: Instant)?>(nil)
 
   init(_ info: MountInfo) { self.info = info }
+
+  /// Why a program was refused in the last five minutes.
+  var failure: String? { lastFailure.withLock { $0?.reason } }
 
   /// Fills a buffer unless the file ends first, and returns the number of bytes.
   /// - Throws: NFS4ERR_DELAY while the filer is unavailable.
@@ -50,14 +55,30 @@ final class ProgramReader: Sendable {
   /// Whether the filer accepts a connection of the server's own.
   func connect() -> Bool {
     link.withLock { link in
-      if link == nil { link = try? (FilerConnection(to: info), MonotonicClock.now()) }
+      guard link == nil else { return true }
+      do {
+        link = (try FilerConnection(to: info), MonotonicClock.now())
+        lastFailure.withLock { $0 = nil }
+      } catch {
+        lastFailure.withLock { $0 = ("\(error)", MonotonicClock.now() + .seconds(300)) }
+      }
       return link != nil
     }
   }
 
   /// Closes an unused connection. Never blocks.
   func expire() {
-    let limit = MonotonicClock.now() - .seconds(30)
+    let now = MonotonicClock.now()
+    lastFailure.withLock { if let end = $0?.end, end < now { $0 = nil } }
+    let limit = now - .seconds(30)
     link.withLockIfAvailable { if let used = $0?.usedAt, used < limit { $0 = nil } }
   }
+}
+
+extension Problem.Kind {
+  static let filerProgramsUnreadable = Problem.Kind(
+    "filer_programs_unreadable",
+    summary: "an execute-only program could not start, because the MDS cannot read it at the filer",
+    remedy: "let its users read the program, or let the MDS connect to the filer with TCP and "
+      + "sec=sys, without TLS, from a port below 1024")
 }

@@ -49,6 +49,9 @@ public final class ExportMonitor: Sendable {
         if let reason = mount.filerACLs?.failure, !definition.checksEachFile {
           problems.append(Problem(.filerACLsUnreadable, subject: subject, detail: reason))
         }
+        if let reason = mount.programs?.failure {
+          problems.append(Problem(.filerProgramsUnreadable, subject: subject, detail: reason))
+        }
         if let reason = mount.remote?.delegations?.failure {
           problems.append(Problem(.filerWritersUndetectable, subject: subject, detail: reason))
         }
