@@ -131,6 +131,7 @@ state_dir: /var/lib/p2pnfs
 # stores their state. The others wait as standbys. See docs/guides/failover.md. Default: a single server.
 failover:
   # The name that these servers share. Their keys in etcd are under /p2pnfs/NAME/. Required.
+  # Before you start a second cluster in one etcd, run `etcdctl put /p2pnfs/NAME/new yes`.
   # cluster: images
   # The client URLs of all etcd members, 1 to 16. etcd stores the cluster's secrets, so http:// is
   # accepted only for loopback addresses. Required.

@@ -257,22 +257,6 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     try portability.verify(definitions, against: (try? portability.published()) ?? [:])
   }
 
-  /// Returns the path of the first export that shares files with the cluster that has that store.
-  /// Blocks on the store and the file systems.
-  public static func firstExport(
-    of definitions: [ExportDefinition], servedFrom store: any StateStore
-  )
-    -> String?
-  {
-    let served = (try? ExportPortability(store: store, options: Options()).published()) ?? [:]
-    return definitions.first { export in
-      guard let root = try? Linux.open(path: export.path, flags: Linux.pathFlag | O_CLOEXEC),
-        let local = try? PortableRoot(root, of: export, options: Options())
-      else { return false }
-      return served.values.contains(where: local.overlaps)
-    }?.path
-  }
-
   /// Returns, by name, the documents that a tree has left in a state directory. A tree on another
   /// store that contains them accepts the same filehandles.
   /// - Throws: ``StateStoreError`` if a document exists but cannot be read.

@@ -29,43 +29,6 @@ extension TreeFixture {
 
 /// Exports that another MDS takes over. `FilerFailoverTests` covers separate machines.
 @Suite(.needsRoot, .needs(.tmpfs)) struct PortabilityTests {
-  @Test("another cluster is found if it exports a directory above or below, by any path")
-  func overlap() throws {
-    let fixture = try TreeFixture(on: .tmpfs)
-    try fixture.shell(
-      "mkdir -p export/a/b/c export/ab point; ln -s export/a/b link; mount --bind export/a/b point")
-    defer { try? fixture.shell("umount --lazy point") }
-    _ = try fixture.leader(of: "export/a")
-    let unrelated = ["export", "export/a", "export/a/b", "export/ab", "link", "point/c"].filter {
-      PosixTree.firstExport(of: fixture.definitions($0), servedFrom: SharedDirectory(fixture))
-        == nil
-    }
-    #expect(unrelated == ["export/ab"])
-  }
-
-  @Test("a filer is recognized by its address under another name")
-  func filerAlias() throws {
-    let fixture = try TreeFixture(on: .tmpfs)
-    let export = fixture.definitions("export")[0]
-    let root = try Linux.open(path: export.path, flags: Linux.pathFlag)
-    var first = try PortableRoot(root, of: export, options: PosixTree.Options())
-    var second = first
-    second.fileSystem = "nfs4 from alias"
-    #expect(!first.overlaps(second))
-    (first.filer, second.filer) = ("192.0.2.1", "192.0.2.1")
-    #expect(first.overlaps(second))
-  }
-
-  @Test(
-    "a directory has the same place however its file system is mounted",
-    arguments: [
-      "/ /m/b rw - nfs4 [::1]:/a/b", "/ /m rw - ceph u@id.fs=/a", "/a /m rw - gfs2 /dev/x",
-    ])
-  func place(line: String) {
-    let mount = MountInfo(line: "1 0 0:9 \(line) rw".utf8, detailed: 1)
-    #expect(mount?.place(of: "/m/b/c") == ["a", "b", "c"])
-  }
-
   @Test("a single MDS's handles and change attributes stay valid in a shared store")
   func imported() throws {
     let fixture = try TreeFixture(on: .tmpfs)

@@ -315,21 +315,33 @@ extension ServiceTests {
       }
     }
 
-    @Test("a new cluster on the files of another one needs the operator's consent")
+    @Test("every cluster but the first in an etcd needs the operator's consent")
     func mistypedName() async throws {
       try await EtcdFixture.run { bed in
-        let exports = try ["same", "other"].map {
-          ExportDefinition(path: try bed.directory($0), pseudo: "/", clients: [.init()])
-        }
-        _ = try PosixTree(
-          exports: [exports[0]], stateDirectory: bed.directory("a"), store: bed.elect().store,
-          logger: quiet)
         let typo = EtcdStateStore(client: bed.client, prefix: "/u/")
-        try EtcdStorage.checkNewCluster(typo, exports: [exports[1]])
-        let refusal = errorText { try EtcdStorage.checkNewCluster(typo, exports: exports) }
-        #expect(refusal.contains("the cluster t already exports files of \(exports[0].path)"))
+        try bed.apply(.put("/t/new", []))
+        try EtcdStorage.checkNewCluster(typo)
+        let first = try bed.elect().store
+        try EtcdStorage.checkNewCluster(first)
+        let refusal = errorText { try EtcdStorage.checkNewCluster(typo) }
+        #expect(refusal.contains("it has the cluster t;"))
+        #expect(refusal.contains("'etcdctl put /u/new yes'"))
         try bed.apply(.put("/u/new", []))
-        try EtcdStorage.checkNewCluster(typo, exports: exports)
+        try EtcdStorage.checkNewCluster(typo)
+      }
+    }
+
+    @Test("two clusters that were created at once find each other until the younger has consent")
+    func simultaneousClusters() async throws {
+      try await EtcdFixture.run { bed in
+        let stores = [try bed.elect().store, EtcdStateStore(client: bed.client, prefix: "/a/")]
+        try bed.apply(.put("/a/state/" + StateFormat.documentName, []))
+        let found = try stores.compactMap { try EtcdStorage.otherCluster(than: $0) }
+        #expect(found.map(\.name) == ["a", "t"])
+        #expect(found.allSatisfy { $0.consentCommand == "etcdctl put /a/new yes" })
+        try bed.apply(.put("/a/new", []))
+        let remaining = try stores.compactMap { try EtcdStorage.otherCluster(than: $0) }
+        #expect(remaining.isEmpty)
       }
     }
 

@@ -156,7 +156,7 @@ public struct FailoverRole: Service {
       let store = EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix)
       let exports = reloadedSettings.exports.map { ExportDefinition($0) }
       try EtcdStorage.checkStandby(store, stateDirectory: settings.stateDirectory)
-      try EtcdStorage.checkNewCluster(store, exports: exports)
+      try EtcdStorage.checkNewCluster(store)
       try PosixTree.checkPortability(of: exports, store: store)
     }
     // The result expires, because the next check never returns if a mount hangs.
@@ -229,16 +229,16 @@ public struct FailoverRole: Service {
     }
   }
 
-  /// Finds a second cluster on the same files, which two servers can create at the same moment.
+  /// Finds a second cluster without consent, which two servers can create at the same moment.
   private func reportOtherClusters(than store: EtcdStateStore) async {
     while (try? await Task.sleep(for: .seconds(5))) != nil {
       let found = try? await NIOThreadPool.singleton.runIfActive {
-        EtcdStorage.otherCluster(
-          than: store, exporting: reloadedSettings.exports.map { ExportDefinition($0) })
+        try EtcdStorage.otherCluster(than: store)
       }
-      guard let (name, path) = found else { continue }
+      guard let found else { continue }
+      let detail = "if both are intended, run '\(found.consentCommand)'"
       node.tracker.report(
-        Problem(.clusterDuplicated, subject: name, detail: path), for: Problem.recurrence)
+        Problem(.clusterDuplicated, subject: found.name, detail: detail), for: Problem.recurrence)
     }
   }
 
@@ -296,6 +296,6 @@ public struct FailoverRole: Service {
 
 extension Problem.Kind {
   static let clusterDuplicated = Self(
-    "cluster_duplicated", summary: "another cluster in the same etcd exports the same files",
+    "cluster_duplicated", summary: "a second cluster was created in the same etcd without consent",
     remedy: "correct failover.cluster and delete the wrong cluster; see the failover guide")
 }

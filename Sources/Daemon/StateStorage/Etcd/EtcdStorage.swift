@@ -65,47 +65,58 @@ package struct EtcdStorage: Sendable {
     try join(store.prefix, stateDirectory: stateDirectory)
   }
 
-  /// Checks that a cluster that does not exist yet would not export the files of another one, which
-  /// most likely means that its name is mistyped. It blocks.
-  /// - Throws: if it would, but not if etcd is unreachable.
-  package static func checkNewCluster(_ store: EtcdStateStore, exports: [ExportDefinition]) throws {
-    guard isAbsent(store.key(StateFormat.documentName), store),
-      let (name, path) = otherCluster(than: store, exporting: exports)
-    else { return }
+  /// Checks that a cluster that does not exist yet is the first in its etcd, or that an operator
+  /// has consented to it. Otherwise its name may be misspelled. The exports are not compared,
+  /// because a filer can offer the same files under any name, address and path. It blocks.
+  /// - Throws: if it may not be created, but not if etcd is unreachable.
+  package static func checkNewCluster(_ store: EtcdStateStore) throws(StateStoreError) {
+    let other: OtherCluster?
+    do {
+      other = try creation(of: store) == nil ? otherCluster(than: store) : nil
+    } catch {
+      return
+    }
+    guard let other else { return }
     throw StateStoreError(
-      "etcd has no cluster under \(store.prefix), but the cluster \(name) already exports files of "
-        + "\(path); correct failover.cluster, or run 'etcdctl put \(store.prefix)new yes' if "
-        + "you want a second cluster on the same files")
+      "etcd has no cluster under \(store.prefix), but it has the cluster \(other.name); correct "
+        + "failover.cluster, or run '\(other.consentCommand)' if you want another cluster")
   }
 
-  private static func isAbsent(_ key: String, _ store: EtcdStateStore) -> Bool {
-    (try? store.client.wait(for: .list(prefix: key, limit: 1), timeout: EtcdStateStore.timeout))?
-      .isEmpty == true
+  /// A cluster that shares an etcd with this one without an operator's consent.
+  package struct OtherCluster: Equatable, Sendable {
+    package let name: String
+    /// The command that consents to the younger of the two.
+    package let consentCommand: String
   }
 
-  /// Returns a cluster with files of these exports, unless an operator has consented. It blocks.
-  package static func otherCluster(
-    than store: EtcdStateStore, exporting exports: [ExportDefinition]
-  ) -> (
-    name: String, path: String
-  )? {
-    guard isAbsent(store.prefix + "new", store) else { return nil }
+  /// Returns another cluster, unless the younger of the two has an operator's consent. It blocks.
+  package static func otherCluster(than store: EtcdStateStore) throws(EtcdError) -> OtherCluster? {
+    let client = store.client
+    let created = try creation(of: store) ?? .max
     let parent = String(store.prefix.dropLast().reversed().drop { $0 != "/" }.reversed())
     var start = parent
-    while let key = try? store.client.wait(
+    while let key = try client.wait(
       for: .list(prefix: parent, from: start, limit: 1), timeout: EtcdStateStore.timeout
     ).first?.key {
       let name = String(key.dropFirst(parent.count).prefix { $0 != "/" })
-      let other = EtcdStateStore(client: store.client, prefix: parent + name + "/")
-      if other.prefix != store.prefix, isAbsent(other.prefix + "new", store),
-        let path = PosixTree.firstExport(of: exports, servedFrom: other)
-      {
-        return (name, path)
+      let other = EtcdStateStore(client: client, prefix: parent + name + "/")
+      if other.prefix != store.prefix, let otherCreated = try creation(of: other) {
+        let consent = (otherCreated > created ? other : store).prefix + "new"
+        let entry: EtcdEntry? = try client.wait(for: .get(consent), timeout: EtcdStateStore.timeout)
+        if entry == nil {
+          return OtherCluster(name: name, consentCommand: "etcdctl put \(consent) yes")
+        }
       }
       // "0" is the character after "/".
       start = key.hasPrefix(other.prefix) ? parent + name + "0" : key + "\0"
     }
     return nil
+  }
+
+  /// Returns the revision at which a cluster was created; nil if it does not exist.
+  private static func creation(of store: EtcdStateStore) throws(EtcdError) -> Int64? {
+    let format = EtcdCall<EtcdEntry?>.get(store.key(StateFormat.documentName))
+    return try store.client.wait(for: format, timeout: EtcdStateStore.timeout)?.createRevision
   }
 
   /// Marks a state directory as part of an existing cluster, unless it holds another one's state.

@@ -8,10 +8,6 @@ struct PortableRoot: Codable, Hashable, Sendable {
   var fileSystem: String
   var handleType: Int32
   var handle: [UInt8]
-  /// The components of the directory's path within the file system or at the filer.
-  var place: [String]?
-  /// The filer's address, which identifies it under another name or NFS version.
-  var filer: String?
   /// Whether other machines can mount the file system at the same time.
   var isShared: Bool
   var hostName: String
@@ -55,7 +51,6 @@ struct PortableRoot: Codable, Hashable, Sendable {
           export, "NFSv4.0 cannot open a file by its handle; mount it with vers=4.1 or later")
       }
       fileSystem = "\(name) from \(String(info.source.prefix { $0 != "/" }.dropLast()))"
-      filer = info.superblockOption("addr")
     } else {
       fileSystem = isShared ? "\(name) with ID \(Linux.fileSystemID(of: root))" : name
     }
@@ -65,20 +60,6 @@ struct PortableRoot: Codable, Hashable, Sendable {
     hostName = options.hostName
     bootID = options.bootID
     device = status.device
-    if let info = probe.info, let path = realpath(export.path, nil) {
-      place = info.place(of: String(cString: path))
-      free(path)
-    }
-  }
-
-  /// Whether both are the same directory, or one contains the other.
-  func overlaps(_ other: PortableRoot) -> Bool {
-    if difference(from: other) == nil { return true }
-    let hasSameFiler = filer != nil && filer == other.filer
-    guard fileSystem == other.fileSystem || hasSameFiler, let place, let otherPlace = other.place,
-      isShared || device == other.device && (bootID == other.bootID || hostName == other.hostName)
-    else { return false }
-    return place.starts(with: otherPlace) || otherPlace.starts(with: place)
   }
 
   /// Samples a directory's entries, because a filer's root often has a shorter handle than they do.

@@ -29,15 +29,6 @@ struct MountInfo: Hashable {
     ["nfs", "nfs4", "ceph", "lustre", "gpfs", "gfs2", "ocfs2"].contains(type)
   }
 
-  /// Returns where a canonical path in this mount is within the file system, as components.
-  func place(of path: String) -> [String] {
-    // A source such as `filer:/volume/a` names a directory, unlike a device.
-    let remote = isSharedBetweenHosts && !source.hasPrefix("/") ? source.drop { $0 != "/" } : ""
-    let top = "\(remote)/\(String(decoding: root, as: UTF8.self))".split(separator: "/")
-    let depth = point.split(separator: UInt8(ascii: "/")).count
-    return (top + path.split(separator: "/").dropFirst(depth)).map(String.init)
-  }
-
   /// Whether the files can change without this kernel's knowledge. Other types, also unknown ones,
   /// are taken to be local.
   var isChangedElsewhere: Bool {
