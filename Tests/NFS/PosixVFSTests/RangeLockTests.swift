@@ -1,5 +1,7 @@
 import Glibc
 import NFSv4
+import Telemetry
+import TestSupport
 import Testing
 import VFS
 
@@ -176,5 +178,26 @@ import VFS
     let second = try tree.locker.makeLockHolder(on: file)
     #expect(try second.lock(range(0, 1), isExclusive: true) != nil)
     #expect(try first.lock(range(0, 1), isExclusive: true) == nil)
+  }
+
+  @Test(
+    "after a restart, an unchanged file at a filer stays locked, and its I/O fails if it is empty",
+    arguments: ["", "data"])
+  func reclaimAtFiler(content: String) throws {
+    let tree = try fixture.writable()
+    let file = try #require(try tree.make("f", content).file)
+    try fixture.directory("locks")
+    let store = DirectoryStateStore(directory: fixture.path("locks"))
+    let problems = ProblemTracker(logger: quiet)
+    let before = try RemoteLocks(store: store, problems: problems)
+    before.add(file)
+    before.stop(mayReclaim: false)
+
+    let after = try RemoteLocks(store: store, problems: problems)
+    try #require(after.awaitsReclaims(file.object.handle))
+    after.add(file)
+    #expect(after.confirmReclaim(on: file, isLocked: true))
+    let isLost = after.check(file) == .lost
+    #expect(isLost == content.isEmpty)
   }
 }

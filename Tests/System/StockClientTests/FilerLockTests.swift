@@ -51,7 +51,7 @@ extension WaitingClients {
       return outputs
     }
 
-    @Test("a loss is told to a reader and after a later restart, and an empty file stays locked")
+    @Test("a loss is told to a reader, after a later restart, and to the holder of a lock file")
     func quietHolders() async throws {
       try await Network.temporary { network in
         let shares = [true, false].map { FilerTestBed.Share(.v4, mountsPeers: $0) }
@@ -65,14 +65,14 @@ extension WaitingClients {
         }
         let write = "echo x | dd conv=fsync status=none >&3"
         let readers = try await hold("exec 3< read; flock -s 3", then: "dd iflag=direct <&3")
-        let writers = try await hold("exec 3<> written; flock 3", then: write)
+        var writers = try await hold("exec 3<> written; flock 3", then: write)
         try await bed.filer.guest.check(Self.revocation)
         for share in shares {
           try await bed.run(
             "for f in read written; do (flock 1; echo new) 1<> $f; done", on: bed.login, in: share)
         }
-        var keepers = try await hold("exec 3<> empty; flock 3", then: write)
-        keepers += try await hold("exec 3<> kept; flock 3; " + write, then: write)
+        writers += try await hold("exec 3<> empty; flock 3", then: write)
+        let keepers = try await hold("exec 3<> kept; flock 3; " + write, then: write)
         // Other programs bring the new version into the caches once it has settled.
         for _ in 0..<2 {
           try await Task.sleep(for: .seconds(5))

@@ -123,10 +123,10 @@ public final class RemoteLocks: Sendable {
       let recorded = record(of: file.object.handle)
       let current = try? Version(Linux.revalidate(file.descriptor))
       // A lock file guards other files, so its version proves nothing. A refusal would let the next
-      // client in while the holder continues, so the lock is granted and the doubt reported.
+      // client in while the holder continues, so the lock is granted and only its I/O fails.
+      // That also fails a program that has locked its empty output, which looks the same.
       if current?.size == 0, recorded == nil || recorded == current {
-        // I/O on the file itself is safe if the file is known to be unchanged.
-        for holder in files.withLock({ $0[file.object.handle] ?? [] }) where recorded == nil {
+        for holder in files.withLock({ $0[file.object.handle] ?? [] }) {
           holder.lockCheck.withLock { $0 = .lost }
         }
         reportLoss(on: file, "another machine may have held this lock file during the restart")
