@@ -94,7 +94,9 @@ final class Relay: @unchecked Sendable {
   private var messages: [UInt64: Message] = [:]
   private var lastMessage: UInt64 = 0
   private var isClosed = false
-  private var hasEverConnected = false
+  /// Whether the MDS has answered any call. Sending one proves nothing, because the trunk may have
+  /// closed unnoticed.
+  private var hasHadReply = false
   private let origin: RELAY1args
   /// Whether `upstream` is the trunk of a session.
   private var isTrunk = false
@@ -141,7 +143,7 @@ final class Relay: @unchecked Sendable {
     // A client starts a connection with its unanswered calls, which another relay may have sent.
     messages[number] = Message(
       procedure: procedure, arguments: arguments, credential: credential, path: path,
-      completion: completion, wasSent: !hasEverConnected)
+      completion: completion, wasSent: !hasHadReply)
     if isClosed { fail(.closed) } else { transmit(number) }
     return number
   }
@@ -216,7 +218,6 @@ final class Relay: @unchecked Sendable {
       if upstream == nil { connect() }
     }
     guard let carrier = upstream ?? shared else { return }
-    hasEverConnected = true
     messages[number]?.wasSent = true
     messages[number]?.isInFlight = true
     let sentAt = MonotonicClock.now()
@@ -238,6 +239,7 @@ final class Relay: @unchecked Sendable {
       let result = result.mapError { $0 as? RPCCallError ?? .closed }
       switch result {
       case .success, .failure(.refused):
+        hasHadReply = true
         messages.removeValue(forKey: number)?.completion(result)
       case .failure:
         carrier.close()
