@@ -482,11 +482,10 @@ package final class DataServer: RPCService {
     }
     if mayTimeOut { limitWait(of: waiting, for: awaited, call.context) }
     guard needsNetwork else { return }
-    waiting.limitStalls { [reader, ticket = call.run.ticket, arguments = call.request.arguments] in
-      // The MDS may have run a change that is being retried; see `relay`.
-      guard ticket?.isRetry == false || RelayedCompound(arguments)?.isChange != true else {
-        return false
-      }
+    // The MDS may have run a change that is being retried; see `relay` and `Relay.send`.
+    let isNew = call.run.ticket?.isRetry == false && call.relay?.hasHadReply == true
+    waiting.limitStalls { [reader, arguments = call.request.arguments] in
+      guard isNew || RelayedCompound(arguments)?.isChange != true else { return false }
       guard case .data(let read) = awaited else { return true }
       return MonotonicClock.now() - reader.lastProgress(of: read) >= MountSession.stallTime
     } giveUp: { [self] in

@@ -96,7 +96,7 @@ final class Relay: @unchecked Sendable {
   private var isClosed = false
   /// Whether the MDS has answered any call. Sending one proves nothing, because the trunk may have
   /// closed unnoticed.
-  private var hasHadReply = false
+  private(set) var hasHadReply = false
   private let origin: RELAY1args
   /// Whether `upstream` is the trunk of a session.
   private var isTrunk = false
