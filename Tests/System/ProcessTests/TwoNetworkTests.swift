@@ -21,6 +21,8 @@ extension ServiceTests {
         let fast = "192.0.2.\(index + 1)"
         try await node.run(["sh", "-ec", "ip addr add \(fast)/24 dev ib0; ip link set ib0 up"])
         cluster.peers[index].configuration.advertise = [fast, node.address]
+        // On a busy host, a peer would otherwise give up on the other and ask the MDS.
+        cluster.peers[index].configuration.merge("placement.hedge_after: 60s")
       }
       let peers = [try await cluster.peers[0].start(), try await cluster.peers[1].start()]
 
