@@ -312,10 +312,10 @@ extension ProcessTests {
       try await Self.resume(client, at: address, cluster)
     }
 
-    @Test(
-      "a mount continues if its peer dies while the cache disk hangs", .needsOtherUsers,
-      .enabled(if: access("/dev/loop-control", W_OK) == 0, "needs loop devices"))
-    func hungDisk() async throws {
+    /// Gives a peer with a mount a cache disk that hangs, and checks that the mount continues.
+    /// - Parameter replace: kills the peer, has it replaced, and returns whether the mount's
+    ///   connection has ended.
+    private static func survive(_ replace: (Cluster, Mount) async throws -> Bool) async throws {
       let (cluster, address, first) = try await Self.startMounted()
       try await cluster.peer.stop()
       let mounts = try await MountNamespace(cluster)
@@ -327,14 +327,43 @@ extension ProcessTests {
         let peer = try await cluster.peer.start()
         let client = try await Self.resume(first, at: address, cluster)
         let dead = peer.pid
-        kill(dead, SIGKILL)
-        #expect(
-          try await cluster.peerNode.inside { try client.raw.connection.isClosedByOtherSide() })
+        let hasEnded = try await replace(cluster, client)
+        #expect(hasEnded)
         try await Self.resume(client, at: address, cluster)
         #expect(kill(dead, 0) == 0, "the disk still holds the dead process")
       }
       // A cancelled test must not leave a process that cannot be killed.
       _ = try await Task { try await mounts.shell("fsfreeze -u \(cache)") }.value
+    }
+
+    @Test(
+      "a mount continues if its peer dies while the cache disk hangs", .needsOtherUsers,
+      .enabled(if: access("/dev/loop-control", W_OK) == 0, "needs loop devices"))
+    func hungDisk() async throws {
+      try await Self.survive { cluster, client in
+        kill(try cluster.peer.daemon.pid, SIGKILL)
+        return try await cluster.peerNode.inside { try client.raw.connection.isClosedByOtherSide() }
+      }
+    }
+
+    @Test(
+      "a mount continues if all processes of its peer are killed while the cache disk hangs",
+      .needsOtherUsers, .enabled(if: access("/dev/loop-control", W_OK) == 0, "needs loop devices"))
+    func hungDiskWithoutCloser() async throws {
+      let script = URL(filePath: #filePath + "/../../../../Configs/systemd/close-sockets.sh")
+      try await Self.survive { cluster, client in
+        let peer = try cluster.peer.daemon
+        let status = "/proc/\(peer.pid)/status"
+        // A stopped closer cannot run between two of the signals.
+        peer.stop()
+        await peer.kill()
+        try await eventually("the main thread has ended") {
+          try String(contentsOfFile: status, encoding: .utf8).contains("zombie")
+        }
+        try await cluster.peerNode.run([script.standardized.path])
+        try await cluster.peer.start()
+        return try await cluster.peerNode.inside { try client.raw.connection.isClosedByOtherSide() }
+      }
     }
 
     @Test("a mount continues if a user takes port 2049 while the peer is stopped", .needsOtherUsers)

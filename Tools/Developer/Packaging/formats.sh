@@ -43,7 +43,7 @@ Section: net
 Priority: optional
 Installed-Size: $(find usr -type f -printf '%s\n' | awk '{n += int($1 / 1024) + 1} END {print n}')
 Depends: ${depends#shlibs:Depends=}
-Recommends: nfs-common, nftables, procps, systemd
+Recommends: iproute2, nfs-common, nftables, procps, systemd
 Suggests: python3
 Description: $summary
  ${P2PNFS_DESCRIPTION//$'\n'/$'\n' }

@@ -17,6 +17,7 @@ Packager: %{p2pnfs_maintainer}
 Requires: gzip
 Requires: tar
 Requires(pre): shadow-utils
+Recommends: iproute
 Recommends: nfs-utils
 Recommends: nftables
 Recommends: procps-ng
