@@ -29,6 +29,24 @@ jobs:
             command: Tools/test-deployment -k helm
           - name: long tests
             command: Tools/test --all --long
+          # Only the newest Linux delegates timestamps. The first command downloads it.
+          - name: newest filer
+            command: >-
+              Tools/test --all --kernel newest --build-only &&
+              LAB_FILER_KERNEL=$PWD/.build-kernels/newest Tools/test --all --long
+              --filter LongFilerTests/delegatedOverwrite
+          - name: zfs
+            command: >-
+              Tools/test --target Smoke --build-only &&
+              Tests/Deployment/file-systems zfs .build-debug/release
+          - name: ganesha
+            command: >-
+              Tools/test --target Smoke --build-only &&
+              Tests/Deployment/file-systems ganesha .build-debug/release
+          - name: ceph
+            command: >-
+              Tools/test --target Smoke --build-only &&
+              Tests/Deployment/file-systems ceph .build-debug/release
           - name: histories
             command: >-
               P2PNFS_TEST_SECONDS=300 Tools/test --all
@@ -63,5 +81,7 @@ jobs:
           name: ${{ matrix.name }}
           path: |
             .build-checked/logs
+            .build-file-systems/*/*.log
+            .build-file-systems/*/results
             .build-fuzz/results
           include-hidden-files: true
