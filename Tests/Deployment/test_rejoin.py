@@ -78,6 +78,10 @@ def test_a_node_does_not_leave_under_a_virtual_machine(network, server, node):
     client.run(f"mount {server.address}:/srv/a /mnt; grep addr={node.address} /proc/mounts")
     for command in "p2pnfs leave", "dpkg --remove p2pnfs":
         assert "virtual machines" in node.run(command, check=False).stderr
+    wait_until(lambda: node.succeeds("test -e /run/p2pnfs/remote-mounts"), "the peer's mark")
+    node.run("systemctl kill --kill-whom main --signal INT p2pnfs-peer; systemctl stop p2pnfs-peer")
+    assert "virtual machines" in node.run("p2pnfs leave", check=False).stderr
+    node.run("systemctl start p2pnfs-peer")
     client.run("umount /mnt")
     node.run("p2pnfs leave")
     client.crash()

@@ -5,6 +5,7 @@ import Support
 /// mounts. Like those mounts, it lasts until the host reboots.
 ///
 ///     mounts-ID             the journal of `MountStore`, while there are mounts
+///     remote-mounts         exists while other hosts have mounts, for `p2pnfs leave`
 ///     identity, serve-off   copies of the files in `cache.path`
 ///     *.yml, *_file         see `LastConfiguration`; an MDS has these too
 ///     reload                why the last reload has failed; empty if it has succeeded

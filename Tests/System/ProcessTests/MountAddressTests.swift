@@ -256,6 +256,20 @@ extension ProcessTests {
       #expect(status == .NFS4ERR_LOCKS_HELD)
     }
 
+    @Test("a peer marks its runtime directory while another host has a mount")
+    func remoteMark() async throws {
+      let (cluster, _, _) = try await Self.startMounted()
+      let mark = cluster.directory + "/run/remote-mounts"
+      #expect(access(mark, F_OK) != 0)
+      let address = cluster.peerNode.address
+      _ = try await cluster.peerNode.inside {
+        try RawClient(to: address, owner: "virtual machine").lookup("env")
+      }
+      try await eventually("the mark is made") { access(mark, F_OK) == 0 }
+      _ = try await cluster.peer.daemon.terminate(with: SIGINT)
+      #expect(access(mark, F_OK) == 0)
+    }
+
     @Test("a wrong 'mds' neither blocks mounts nor becomes the fallback, even of a drained peer")
     func wrongMDS() async throws {
       let (cluster, address, client) = try await Self.startMounted()

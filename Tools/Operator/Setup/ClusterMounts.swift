@@ -78,12 +78,18 @@ public struct ClusterMounts: Sendable {
     return result
   }
 
-  /// Describes the mounts that other hosts have of the running peer; nil if there are none.
+  /// Describes the mounts that other hosts have of the peer; nil if there are none.
   public static func describeRemote() async -> String? {
     guard let admin = try? PeerSetup.settingsInUse().admin,
-      let status = try? await AdminClient(local: admin).status(),
-      status.detail["has_remote_mounts"] == .bool(true)
-    else { return nil }
+      let status = try? await AdminClient(local: admin).status()
+    else {
+      // The peer removes its journal with the last mount, and can exit before it removes the mark.
+      let names = (try? LocalHost.names(in: PeerSetup.runtimeDirectory)) ?? []
+      guard names.contains("remote-mounts"), names.contains(where: { $0.hasPrefix("mounts-") })
+      else { return nil }
+      return "the mounts of virtual machines or containers (they wait until the peer is started)"
+    }
+    guard status.detail["has_remote_mounts"] == .bool(true) else { return nil }
     return "the mounts of virtual machines or containers ('ss -tn sport = :2049' lists the clients)"
   }
 

@@ -155,6 +155,7 @@ package final class MountPort: Sendable {
   package func tick() {
     _ = renewSpare()
     announce()
+    RuntimeDirectory.write(mounts.hasRemoteClients ? [] : nil, to: "remote-mounts")
     if mounts.hasMounts, !Self.isProtected {
       problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
     } else {
