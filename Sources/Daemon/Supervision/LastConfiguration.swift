@@ -159,10 +159,13 @@ public enum LastConfiguration {
   }
 
   /// Copies the keys, tokens and certificates. Call it after a reload, which has verified them.
-  public static func saveFiles(of current: NodeSettings) {
-    guard problem == nil else { return }
+  /// - Parameter includesAdmin: false if the files of the admin API are unusable.
+  public static func saveFiles(of current: NodeSettings, includesAdmin: Bool = true) {
+    // A daemon that runs with an earlier configuration has not read these files of the current one.
+    let includesAdmin = includesAdmin && problem == nil
     var settings = current
     settings.forEachFile { name, path in
+      guard includesAdmin || !name.hasPrefix("admin.") else { return }
       if let bytes = try? WholeFile.read(path) { RuntimeDirectory.write(bytes, to: name) }
     }
   }

@@ -93,7 +93,7 @@ struct Reload: Sendable {
         "some configuration changes require a restart",
         metadata: ["keys": "\(waiting.joined(separator: " "))"])
     }
+    LastConfiguration.saveFiles(of: current, includesAdmin: (try? adminResult.get()) != nil)
     try adminResult.get()
-    LastConfiguration.saveFiles(of: current)
   }
 }

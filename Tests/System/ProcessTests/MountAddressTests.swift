@@ -8,6 +8,7 @@ import NFSv4
 import NodeIdentity
 import RawNFS
 import Support
+import TestPKI
 import Testing
 
 extension ProcessTests {
@@ -290,6 +291,29 @@ extension ProcessTests {
       #expect(try saved() == good)
       try await cluster.peer.start { $0.mds = [cluster.mdsNode.address] }
       try await eventually("a configuration that works is saved") { try saved() != good }
+    }
+
+    @Test(
+      "a peer falls back to what it has reloaded, also during an earlier fallback",
+      arguments: [false, true])
+    func reloadedFallback(isSecond: Bool) async throws {
+      let (cluster, _, _) = try await Self.startMounted()
+      func startWithMistake() async throws -> Daemon {
+        let peer = try await cluster.peer.start { $0.merge("typo: 1") }
+        try #require(try await Self.problems(of: peer).contains("configuration_rejected"))
+        return peer
+      }
+      if isSecond { _ = try await startWithMistake() }
+      let authority = cluster.directory + "/client-ca.crt"
+      try cluster.write(TestPKI.shared.authority.certificate.pem, to: authority)
+      // The new address waits for a restart, so this reload does not end a fallback.
+      try await cluster.peer.apply {
+        $0.merge("{typo: null, tls.client_ca_file: \(authority), gossip.listen: '0.0.0.0:7947'}")
+      }
+      let copy = cluster.directory + "/run/tls.client_ca_file"
+      try await eventually("the file is copied") { access(copy, F_OK) == 0 }
+      let settings = try await startWithMistake().get("/v1/settings")
+      #expect(String(decoding: settings, as: UTF8.self).contains("tls.client_ca_file"))
     }
 
     /// Resolves ADDRESS.test. If HANG is set, only the first lookup of the MDS's name returns.
