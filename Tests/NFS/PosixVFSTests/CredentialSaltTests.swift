@@ -13,6 +13,18 @@ import Testing
     #expect(Set(sent + [8]) == Set(user.groups.prefix(16) + [8]))
   }
 
+  @Test("a group that the salt displaces is found", arguments: [0, 12, 13, 15, 16] as [UInt32])
+  func displaced(lowerCount: UInt32) {
+    let high = UInt32.max - 1
+    var user = CallerIdentity(uid: 7, gid: 8, groups: [high] + Array(100..<100 + lowerCount))
+    #expect(CredentialSalt.displacedGroup(of: user) == nil)
+    user.salt = 0
+    let sent = CredentialSalt.groups(of: user, now: MonotonicClock.now()).sorted().prefix(16)
+    let isLost = user.groups.sorted().prefix(16).contains(high) && !sent.contains(high)
+    #expect(isLost == (13...15).contains(lowerCount))
+    #expect(CredentialSalt.displacedGroup(of: user) == (isLost ? high : nil))
+  }
+
   @Test("a container's usual user namespace lacks the salt's groups")
   func userNamespace() {
     #expect(CredentialSalt.isMapped(by: "         0          0 4294967295"))

@@ -25,7 +25,11 @@ final class AccessControl: Sendable {
 
   /// The credentials under which the caller's requests run in an export.
   func identity(of caller: Caller, in export: Export) throws(Nfsstat4) -> CallerIdentity {
-    try export.identity(of: caller, accounts: accounts)
+    let user = try export.identity(of: caller, accounts: accounts)
+    if let group = CredentialSalt.displacedGroup(of: user) {
+      problems.report(Problem(.groupNotSent, subject: "uid \(user.uid)", detail: "gid \(group)"))
+    }
+    return user
   }
 
   // MARK: Export rules

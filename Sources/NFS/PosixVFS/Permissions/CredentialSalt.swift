@@ -31,6 +31,17 @@ enum CredentialSalt {
   /// Ends the use of all results that the kernel has cached.
   static func renew() { current.withLock { $0 = nil } }
 
+  /// Returns a group that a filer would see without the salt, but does not see with it.
+  static func displacedGroup(of user: CallerIdentity) -> UInt32? {
+    guard user.salt != nil, user.groups.count > 13,
+      user.groups.contains(where: { $0 >= firstGroup })
+    else { return nil }
+    let sorted = user.groups.sorted()
+    return sorted[13...].prefix(3).first {
+      $0 >= firstGroup && $0 != user.gid && !sorted.prefix(13).contains($0)
+    }
+  }
+
   /// Returns the supplementary groups that a thread needs to act as a user.
   static func groups(of user: CallerIdentity, now: @autoclosure () -> Instant) -> [UInt32] {
     guard let version = user.salt else { return user.groups }
@@ -70,6 +81,10 @@ extension CallerIdentity {
 }
 
 extension Problem.Kind {
+  static let groupNotSent = Problem.Kind(
+    "group_not_sent",
+    summary: "a filer is not told of a group of a user who has more than 13",
+    remedy: "remove the user from that group, or give the group an ID below 4293918720")
   static let groupsNotMapped = Problem.Kind(
     "groups_not_mapped",
     summary: "the MDS's user namespace lacks the groups that it needs to act as a user at a filer",
