@@ -18,9 +18,18 @@ public protocol ServePolicy<Object>: Sendable {
   /// Returns a predicate for the peer addresses that a client's reads may entitle to a private
   /// file; nil if `peersAllowed` is enough.
   func peersTrusted(with object: Object, readBy client: HostAddress) -> ((HostAddress) -> Bool)?
+
+  /// Returns the ID under which a member holds private files of an export; nil if its entry in
+  /// `clients` is not known. The ID depends on which users its host may act as, so the member loses
+  /// all that it has obtained when the export starts to require Kerberos or to squash them.
+  func holder(_ member: MemberID, at host: HostAddress, in export: UInt32) -> MemberID?
 }
 
 extension ServePolicy {
+  public func holder(_ member: MemberID, at host: HostAddress, in export: UInt32) -> MemberID? {
+    member
+  }
+
   public func peersTrusted(with object: Object, readBy client: HostAddress)
     -> ((HostAddress) -> Bool)?
   { nil }

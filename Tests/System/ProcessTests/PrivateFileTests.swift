@@ -323,11 +323,12 @@ extension ProcessTests {
           #expect(try await bed.fetch(bed.file(path), from: node) == .refused, "\(path)")
         }
       }
-      try await expectErasure(bed)
+      try await expectErasure(bed, granted: granted)
     }
 
     /// Stricter rules erase private files from a running peer, and from one that was down.
-    private func expectErasure(_ bed: PrivateTestBed) async throws {
+    /// - Parameter granted: a file whose delegation the compromised member does not return.
+    private func expectErasure(_ bed: PrivateTestBed, granted: BlockFile1) async throws {
       let names = ["env/secret", "export/secret", "export/secret2"]
       func cached() throws -> [String] { try names.filter { bed.isOnDisk(try bed.content($0)) } }
       try await waitUntil("all are cached") { try cached() == names }
@@ -336,6 +337,7 @@ extension ProcessTests {
       await bed.cluster.peer.kill()
       #expect(try cached() == Array(names[1...]))
       try await bed.cluster.mds.apply { $0.exports[0].overrides = ["sec: [krb5]"] }
+      #expect(try await bed.fetch(granted, from: bed.cluster.mdsNode) == .refused)
       try await bed.cluster.peer.start()
       try await waitUntil("the files from before Kerberos are erased") { try cached().isEmpty }
     }

@@ -58,26 +58,12 @@ package final class BlockAccess: Sendable {
     state.withLock { $0.isWarming = body }
   }
 
-  /// Returns the ID under which a member holds private files of an export; nil if its entry in
-  /// `clients` is not known. The ID depends on which users its host may act as, so the member loses
-  /// all that it has obtained when the export starts to require Kerberos or to squash them.
-  private func holder(_ member: MemberID, at host: HostAddress, in export: UInt32) -> MemberID? {
-    let all = tree.registry.export(id: export)?.definition.options(at: host) ?? []
-    guard let entry = all.first(where: { $0.flavors.contains(.sys) }) ?? all.first else {
-      return nil
-    }
-    var users = ByteBuffer(string: entry.squash.rawValue)
-    users.writeMultipleIntegers(
-      entry.anonymousUID, entry.anonymousGID, UInt8(entry.flavors.contains(.sys) ? 1 : 0))
-    return MemberID(xxh3Hash64(users, seed: member.rawValue))
-  }
-
   /// Handles ADMIT from the user of a relayed connection. May block.
   package func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
     guard let peer = caller.relay,
       let object = try? tree.object(arguments.object, for: caller),
       tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
-      let holder = holder(peer.member, at: peer.address, in: object.exportID),
+      let holder = serveRules.holder(peer.member, at: peer.address, in: object.exportID),
       let directory = try? tree.object(arguments.directory, for: caller),
       let rights = try? tree.rights(to: object, in: directory, for: caller)
     else { return ADMIT1res(.undecided) }
@@ -146,7 +132,7 @@ package final class BlockAccess: Sendable {
       if !distributed.isPublic(wanted.file) { try serveRules.recordDistributed(wanted, of: object) }
       return .everyone
     }
-    guard let holder = holder(member, at: caller.address, in: object.exportID) else {
+    guard let holder = serveRules.holder(member, at: caller.address, in: object.exportID) else {
       throw .NFS4ERR_ACCESS
     }
     let listed = distributed.permissionClass(of: wanted)
@@ -161,7 +147,7 @@ package final class BlockAccess: Sendable {
     }
     if distributed.isHolder(holder, of: wanted) { return .member(member) }
     let isGranted = server(member).map { peer in
-      operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
+      operations.withState { $0.delegations.entitled(to: handle, heldBy: peer.clientid) == holder }
     }
     if isGranted != true, admitted.isEmpty {
       guard !object.requiresKerberos else { throw .NFS4ERR_ACCESS }
@@ -191,7 +177,8 @@ package final class BlockAccess: Sendable {
     guard let needed = pack?.0.permissionClass ?? current,
       needed.isPublic
         || directory.servesPrivateFiles
-          && isAdmitted(holder(member, at: caller.address, in: file.export), to: needed.id)
+          && isAdmitted(
+            serveRules.holder(member, at: caller.address, in: file.export), to: needed.id)
     else { throw .refused }
     let stated =
       if let pack { pack.1.permissionClass } else {
@@ -231,7 +218,7 @@ package final class BlockAccess: Sendable {
     else { return PERMIT1reply(.PERMIT1_REFUSED) }
     // A peer that accepts a request may have to fetch the blocks itself.
     func permit(_ id: UInt64) -> PERMIT1res {
-      guard let holder = holder(uploader, at: host, in: arguments.export) else {
+      guard let holder = serveRules.holder(uploader, at: host, in: arguments.export) else {
         return .PERMIT1_UNDECIDED
       }
       return distributed.wasAdmitted(holder, to: id) ? .PERMIT1_MEMBER : .PERMIT1_UNDECIDED
@@ -239,7 +226,7 @@ package final class BlockAccess: Sendable {
     guard let wire = arguments.file else {
       let id = arguments.permissionClass
       guard id != 0 else { return PERMIT1reply(.PERMIT1_MEMBER) }
-      let requester = holder(arguments.member, at: address, in: arguments.export)
+      let requester = serveRules.holder(arguments.member, at: address, in: arguments.export)
       guard isAdmitted(requester, to: id) else { return PERMIT1reply(.PERMIT1_REFUSED) }
       return PERMIT1reply(permit(id), permissionClass: id)
     }
@@ -272,7 +259,7 @@ package final class BlockAccess: Sendable {
     let distributed = self.distributed
     reply.exports = tree.registry.exportIDs(keptByPeerAt: host)
     reply.withdrawals = distributed.position
-    let keeper = holder(member, at: host, in: arguments.export)
+    let keeper = serveRules.holder(member, at: host, in: arguments.export)
     reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, keeper) }
     for id in reply.exports {
       let definition = tree.registry.export(id: id)?.definition
@@ -280,7 +267,7 @@ package final class BlockAccess: Sendable {
       if definition?.servesPrivateFiles != false || distributed.mayIncludePrivateFiles(of: id) {
         reply.privateExports.append(id)
         // The name service can change the peer's entry, and the peer must then check its files.
-        if reply.rules != 0, let holder = holder(member, at: host, in: id) {
+        if reply.rules != 0, let holder = serveRules.holder(member, at: host, in: id) {
           reply.rules = max(1, reply.rules &+ holder.rawValue)
         }
       }

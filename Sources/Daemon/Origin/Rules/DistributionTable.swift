@@ -27,7 +27,7 @@ struct Distributed: Hashable, Sendable {
   var source: Source?
   /// The version that `holders` may have; nil if the entry is public.
   var privateChange: Changeid4?
-  /// The IDs are those of `BlockAccess.holder`.
+  /// The IDs are those of `ServePolicy.holder`.
   var holders: Set<MemberID> = []
   /// The class whose holders may have that version too.
   var permissionClass: UInt64?

@@ -1,4 +1,5 @@
 import NFSv4
+import NIOCore
 import ONCRPC
 import PosixVFS
 import Support
@@ -198,6 +199,17 @@ extension ServeRules: ServePolicy {
           ($0.flavors.contains(.sys) ? stated : peer).contains(where: $0.mapsUsers(within:))
         }
     }
+  }
+
+  public func holder(_ member: MemberID, at host: HostAddress, in export: UInt32) -> MemberID? {
+    let all = tree.registry.export(id: export)?.definition.options(at: host) ?? []
+    guard let entry = all.first(where: { $0.flavors.contains(.sys) }) ?? all.first else {
+      return nil
+    }
+    var users = ByteBuffer(string: entry.squash.rawValue)
+    users.writeMultipleIntegers(
+      entry.anonymousUID, entry.anonymousGID, UInt8(entry.flavors.contains(.sys) ? 1 : 0))
+    return MemberID(xxh3Hash64(users, seed: member.rawValue))
   }
 
   public func peersAllowed(for object: PosixObject) -> (@Sendable (HostAddress) -> Bool)? {

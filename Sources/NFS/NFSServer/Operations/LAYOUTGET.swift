@@ -162,6 +162,7 @@ extension MetadataOperations {
       )
     }
     guard let server, let origin = server.origin,
+      let holder = servePolicy.holder(server.member, at: origin, in: object.exportID),
       servePolicy.peersAllowed(for: object)?(origin) != false,
       servePolicy.peersTrusted(with: object, readBy: context.caller.address)?(origin) != false,
       sessions.withTable({ $0.hasBackchannel(server.clientid) })
@@ -193,6 +194,7 @@ extension MetadataOperations {
     }
     _ = try self.object(file, for: context.caller, context)
     guard servePolicy.mayBeServed(object, byPeerAt: origin) else { return nil }
+    withState { $0.delegations.entitle(holder, to: file, heldBy: server.clientid) }
     // If the export accepted this caller from an unreserved port, READs may use any port.
     let signed = SignedGrant(
       file: file, proxyStateid: grant.stateid.other, clientid: reader, change: version.change,

@@ -31,6 +31,8 @@ extension MetadataOperations {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
     kerberosReaders.recordArrival(of: caller.principal, on: reader, file: handle)
+    let export = fileSystem.exportID(of: handle)
+    let holder = servePolicy.holder(member, at: context.caller.address, in: export)
     let object = try object(handle, for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
     guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
@@ -73,14 +75,15 @@ extension MetadataOperations {
     if isToBeKept { serverState.retainDelegated(object) }
     // Check again, because the file or the export rules may have changed before the grant.
     _ = try self.object(file, for: caller, context)
-    guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
-      throw .NFS4ERR_PNFS_NO_LAYOUT
-    }
+    guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address),
+      servePolicy.holder(member, at: context.caller.address, in: export) == holder
+    else { throw .NFS4ERR_PNFS_NO_LAYOUT }
     let again = try fileSystem.version(of: openFile)
     guard again == version else {
       serverState.observe(again.change, of: file)
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
+    withState { $0.delegations.entitle(holder, to: file, heldBy: server) }
     // A grant on a local file lasts as long as the data server's lease.
     return PROXY_OPEN4resok(
       fh: file, clientid: reader, proxyStateid: grant.stateid, change: version.change,

@@ -22,6 +22,8 @@ public struct DelegationState: Sendable {
   /// The user whose open the delegation replaces (RFC 9754 §4). As with an open, this user may
   /// read the file without a further permission check.
   public internal(set) var opener: RPCPrincipal?
+  /// For a data server's delegation, its `ServePolicy.holder` at the time of the latest grant.
+  var entitled: MemberID?
 }
 
 /// Why a delegation is requested, which decides the limits that apply to it.

@@ -208,6 +208,18 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     return delegation
   }
 
+  /// Records the ID under which a grant lets a data server obtain a private file.
+  /// - Parameter holder: its `ServePolicy.holder` from before the reader's rights were checked.
+  public mutating func entitle(_ holder: MemberID?, to file: NfsFh4, heldBy server: Clientid4) {
+    guard let other = delegationByKey[ClientFile(clientid: server, file: file)] else { return }
+    delegations[other]?.entitled = holder
+  }
+
+  /// Returns the ID that `entitle` has recorded, for as long as the delegation lasts.
+  public func entitled(to file: NfsFh4, heldBy server: Clientid4) -> MemberID? {
+    delegationByKey[ClientFile(clientid: server, file: file)].flatMap { delegations[$0]?.entitled }
+  }
+
   /// Records which request's reply carries the client's delegation on a file.
   public mutating func recordGrantingCall(
     of file: NfsFh4, clientid: Clientid4, by call: CallID
