@@ -64,9 +64,11 @@ extension ScriptedServer: MemberCallHandler {
 
   private func rules(for files: [UInt64]) -> KEEP1res {
     let forbidden = script.withLock { $0.forbidden }
-    return KEEP1res(
+    var reply = KEEP1res(
       rules: forbidden.isEmpty ? 1 : 2, forbidden: files.filter(forbidden.contains),
       exports: [FileID(hashing: Self.handle.bytes).export])
+    if script.withLock({ $0.hasPrivateFiles }) { reply.privateExports = reply.exports }
+    return reply
   }
 
   private func taken(_ arguments: FETCH1args) -> FETCH1res {

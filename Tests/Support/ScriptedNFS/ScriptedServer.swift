@@ -49,6 +49,8 @@ final class ScriptedServer: RPCService {
     var locateReply = LOCATE1res.nobody
     /// The high halves of the IDs of files that peers may not cache.
     var forbidden: Set<UInt64> = []
+    /// Whether KEEP says that the export has private files.
+    var hasPrivateFiles = false
     /// The number of initial KEEP calls to reject.
     var keepRefusals = 0
     /// The replies to the KEEP calls after those.

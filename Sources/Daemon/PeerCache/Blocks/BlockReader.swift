@@ -182,7 +182,7 @@ package final class BlockReader: Sendable {
       guard work == .active, let (plain, source) = self.held(recent, key, of: file) else {
         return self.exchange.fetch([key], of: file)
       }
-      self.memory.insert(plain, for: key)
+      self.exchange.keepInMemory(plain, for: key)
       self.localBytes.wrappingAdd(plain.readableBytes, ordering: .relaxed)
       if let since { self.record(key, of: file, since: since) }
       self.exchange.loads.finish(key, .success(LoadedBlock(bytes: plain, source: source)))

@@ -12,7 +12,8 @@ import XDR
 /// The peer learns the version of the rules from the replies to its reports, and polls the MDS if
 /// there is none for a few seconds. At startup and whenever the version changes, it asks the MDS
 /// about every cached file. It repeats the scan a minute later, because a block may meanwhile have
-/// arrived from a peer that still had the old rules. Between versions it follows the MDS's log of
+/// arrived from a peer that still had the old rules. A file that may be private is also checked
+/// after each such block, however late it comes. Between versions the peer follows the MDS's log of
 /// withdrawn files, which it also reads twice.
 package struct CacheRules: Sendable {
   /// Holds the rules in the latest reply to a report until they are applied.
@@ -70,6 +71,7 @@ package struct CacheRules: Sendable {
     var knownExports: Set<UInt32>?
     var withdrawals: UInt64?
     var rereads: [(at: Instant, since: UInt64)] = []
+    var unchecked: Set<FileID> = []
     while true {
       let now = MonotonicClock.now()
       let later = now + interval * Self.rescanDelayPolls
@@ -97,10 +99,13 @@ package struct CacheRules: Sendable {
             applied = current.rules
             rescanAt = later
           }
-        } else if let due = rescanAt, now > due {
+        } else if let due = rescanAt, now > due, await apply(applied) {
           rescanAt = nil
-          _ = await apply(applied)
         }
+        if unchecked.isEmpty {
+          if let files = exchange.gate.takeUnchecked() { unchecked = files } else { applied = 0 }
+        }
+        if await check(unchecked, under: current.rules) { unchecked = [] }
       }
       if let current {
         let known = withdrawals ?? current.withdrawals
@@ -141,37 +146,46 @@ package struct CacheRules: Sendable {
     guard let held = try? await threads.runIfActive({ self.heldFiles(among: ids) }) else {
       return false
     }
+    return await check(held, under: rules)
+  }
+
+  /// Like `apply`, for the given files.
+  private func check(_ held: Set<FileID>, under rules: UInt64) async -> Bool {
     var forbidden: Set<UInt64> = []
-    for (export, files) in held {
+    for (export, ids) in Dictionary(grouping: held, by: \.export) {
+      let files = ids.map(\.high)
       for start in stride(from: 0, to: files.count, by: KEEP1args.fileLimit) {
         let some = Array(files[start..<min(files.count, start + KEEP1args.fileLimit)])
         guard let reply = await ask(rules, some, of: export), reply.rules == rules else {
           return false
         }
-        forbidden.formUnion(reply.forbidden)
+        forbidden.formUnion(reply.exports.contains(export) ? reply.forbidden : some)
       }
     }
     let gone = forbidden
-    if !gone.isEmpty { await remove { gone.contains($0.high) } }
+    if !gone.isEmpty { await remove(including: held) { gone.contains($0.high) } }
     return true
   }
 
-  private func remove(_ isForbidden: @escaping @Sendable (FileID) -> Bool) async {
-    let count = try? await threads.runIfActive { self.exchange.forget(isForbidden) }
+  private func remove(
+    including known: Set<FileID> = [], _ isForbidden: @escaping @Sendable (FileID) -> Bool
+  ) async {
+    let count = try? await threads.runIfActive {
+      self.exchange.forget(including: known, isForbidden)
+    }
     guard let count, count > 0 else { return }
     logger.notice(
       "evicted deleted files, unused directory listings, or files that may no longer be cached",
       metadata: ["files": "\(count)"])
   }
 
-  /// Returns the files that have blocks on disk or queued for writing, grouped by export.
-  private func heldFiles(among ids: Set<UInt64>?) -> [UInt32: [UInt64]] {
+  /// Returns the files that have blocks on disk or queued for writing.
+  private func heldFiles(among ids: Set<UInt64>?) -> Set<FileID> {
     let arrived = exchange.state.withLock { $0.holdings.versions }.map(\.file)
     // Listing the disk's blocks is slow, and the holdings include them once they are loaded.
     let isKnown = ids != nil && exchange.hasLoaded.load(ordering: .acquiring)
     let stored: [FileID] = isKnown ? [] : exchange.store.heldKeys().map(\.version.file)
-    let files = Set(stored).union(arrived).filter { ids?.contains($0.high) != false }
-    return Dictionary(grouping: files, by: \.export).mapValues { $0.map(\.high) }
+    return Set(stored).union(arrived).filter { ids?.contains($0.high) != false }
   }
 
   private func ask(
@@ -196,10 +210,12 @@ extension BlockExchange {
   /// Removes all blocks of the matching files from RAM and disk and stops advertising them. Blocks
   /// that are being fetched or read concurrently may reappear. Blocks the caller while it scans the
   /// cache.
+  /// - Parameter known: files that may have blocks although the cache does not list them yet.
   /// - Returns: the number of files removed.
-  package func forget(_ isMeant: (FileID) -> Bool) -> Int {
+  package func forget(including known: Set<FileID> = [], _ isMeant: (FileID) -> Bool) -> Int {
     let held = state.withLock { $0.holdings.versions }.filter { isMeant($0.file) }
-    let files = Set(store.heldKeys().map(\.version.file)).filter(isMeant).union(held.map(\.file))
+    let stored: [FileID] = store.heldKeys().map(\.version.file)
+    let files = known.union(stored).filter(isMeant).union(held.map(\.file))
     store.remove(files: files)
     for file in files { memory.removeAll(file: file) }
     recent.withLock { $0.removeAll { files.contains($0.version.file) } }

@@ -55,8 +55,9 @@ extension BlockExchange {
 
   private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
     let stripe = requester.stripe(of: request.indices.lowerBound, in: request.file)
+    let now = MonotonicClock.now()
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
-      let outcome = self.outcome(fetched, request.file, index, from: source)
+      let outcome = self.outcome(fetched, request.file, index, from: source, requestedAt: now)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
       self.step { $0.exchange.fetched(call, index, from: source, outcome, now: $1) }
     }
@@ -95,7 +96,7 @@ extension BlockExchange {
   /// Converts a FETCH reply to an outcome. A block is verified and cached.
   private func outcome(
     _ fetched: BlockRequester.Fetched, _ file: ExchangedFile, _ index: UInt32,
-    from source: FetchSource
+    from source: FetchSource, requestedAt: Instant
   ) -> FetchOutcome {
     switch fetched.reply {
     case .block(let wire):
@@ -121,7 +122,8 @@ extension BlockExchange {
       }
       requester.arrived(wire, of: file, isBorrowed: fetched.borrowed != nil)
       if source == .origin { findHome(for: key, of: file) }
-      keep(block, plain, key, of: file, from: sender, byteCount: byteCount)
+      keep(
+        block, plain, key, of: file, from: sender, byteCount: byteCount, requestedAt: requestedAt)
       handOff(afterStoring: block.recordBytes)
       return .arrived(bytes: fetched.received.bytes)
     case .elsewhere(let member, let rank): return .refused(.elsewhere(member, Rank(rank)))
@@ -149,15 +151,17 @@ extension BlockExchange {
   }
 
   /// Offers a verified block to the disk cache. Returns whether the writer must be scheduled.
-  func offer(_ block: StoredBlock, for key: BlockKey) -> Bool {
+  /// The caller must then call `UploadGate.recordCached`.
+  func offer(_ block: StoredBlock, for key: BlockKey, requestedAt: Instant) -> Bool {
     guard let manifest = block.wire(index: key.index)?.manifest, !manifest.parts.isEmpty else {
       return store.offer(block, for: key)
     }
     // Compressing the parts takes too long for an event loop.
-    threads.submit { [store] _ in
+    threads.submit { [store, gate] _ in
       guard let plain = try? block.decompressed(),
         store.offer(block, parts: manifest.storedParts(of: plain), for: key)
       else { return }
+      gate.recordCached(key.version.file, requestedAt: requestedAt)
       store.scheduleWriterSoon()
     }
     return false
@@ -166,15 +170,16 @@ extension BlockExchange {
   /// - Parameter byteCount: the bytes that `sender` sent, or 0 if the cache had all the data.
   private func keep(
     _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: ExchangedFile,
-    from sender: FetchSource, byteCount: Int
+    from sender: FetchSource, byteCount: Int, requestedAt: Instant
   ) {
+    defer { gate.recordCached(key.version.file, requestedAt: requestedAt) }
     let source = byteCount > 0 ? sender.blockSource : .disk
     // Record the source before a READ can find the block. A duplicate does not count again.
     if !state.withLock({ $0.holdings.contains(key) }) {
       undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: source) }
     }
     let gone = recent.withLock { $0.insert(block, for: key) }
-    let isToBeWritten = offer(block, for: key)
+    let isToBeWritten = offer(block, for: key, requestedAt: requestedAt)
     memory.shed()
     forget(gone)
     // Complete the waiters before starting the disk write.

@@ -154,13 +154,19 @@ package final class BlockExchange: Sendable {
     for key in held {
       threads.submit { _ in
         if let plain = self.decompressedHeld(key) {
-          self.memory.insert(plain, for: key)
+          self.keepInMemory(plain, for: key)
           return self.loads.finish(key, .success(LoadedBlock(bytes: plain, source: .disk)))
         }
         self.state.withLock { _ = $0.holdings.remove(key) }
         self.fetch([key], of: file)
       }
     }
+  }
+
+  /// Adds a block from the local cache to the memory cache. Its file may have just been evicted.
+  func keepInMemory(_ plain: ByteBuffer, for key: BlockKey) {
+    memory.insert(plain, for: key)
+    gate.recordCached(key.version.file, requestedAt: MonotonicClock.now())
   }
 
   /// Records that a reader is now waiting for a prefetched block, which starts its time limit.

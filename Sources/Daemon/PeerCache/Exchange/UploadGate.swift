@@ -30,6 +30,10 @@ package final class UploadGate: Sendable {
     var classes = BoundedCache<UInt64, (change: UInt64?, id: UInt64)>(capacity: 262_144)
     var waiting: [PERMIT1args: [Waiter]] = [:]
     var waiterCounts: [MemberID: Int] = [:]
+    /// Until when a member may answer a new request under earlier rules.
+    var settledAt = Instant.zero
+    /// The result of `takeUnchecked`.
+    var unchecked: Set<FileID>? = []
   }
 
   /// The maximum number of requests of one member that wait for the MDS.
@@ -39,6 +43,8 @@ package final class UploadGate: Sendable {
   /// How long a permission is reused. A longer time keeps a node admitted for longer after its
   /// users have lost access.
   private static let permissionMemory = Duration.seconds(300)
+  /// The maximum number of files in `unchecked`. With more, the whole cache is checked instead.
+  private static let uncheckedLimit = 65_536
 
   private let state = TableLock(State())
   private let links: BlockLinks
@@ -51,13 +57,33 @@ package final class UploadGate: Sendable {
 
   /// Applies the MDS's latest rules.
   package func update(_ rules: KEEP1res) {
+    let now = MonotonicClock.now()
     state.withLock { state in
       if state.rules?.rules != rules.rules || rules.rules == 0 {
         state.replies.removeAll()
         state.classes.removeAll()
+        state.settledAt = now + Self.permissionMemory
       }
       state.rules = rules
     }
+  }
+
+  /// Records that a block has entered the cache. If earlier rules may have allowed that, and the
+  /// file may be private, it needs a check of its own: the check of the whole cache may be over.
+  /// - Parameter requestedAt: when this peer asked for the block.
+  func recordCached(_ file: FileID, requestedAt: Instant) {
+    state.withLock { state in
+      guard requestedAt < state.settledAt, let rules = state.rules,
+        rules.privateExports.contains(file.export) || !rules.exports.contains(file.export)
+      else { return }
+      state.unchecked?.insert(file)
+      if state.unchecked?.count == Self.uncheckedLimit { state.unchecked = nil }
+    }
+  }
+
+  /// Returns the files that `recordCached` has selected since the last call; nil if too many.
+  func takeUnchecked() -> Set<FileID>? {
+    state.withLock { Swift.exchange(&$0.unchecked, with: []) }
   }
 
   /// The exports whose files this peer may cache; nil until the MDS has sent its rules.
@@ -190,10 +216,9 @@ package final class UploadGate: Sendable {
   func expire(now: Instant) { state.withLock { $0.replies.expire(now: now) } }
 
   var tableSizes: [TableSize] {
-    [
-      TableSize(
-        "upload_permits", state.withLock { $0.replies.count + $0.waiting.count + $0.classes.count })
-    ]
+    let permits = state.withLock { $0.replies.count + $0.waiting.count + $0.classes.count }
+    let unchecked = state.withLock { $0.unchecked?.count ?? 0 }
+    return [TableSize("upload_permits", permits + unchecked)]
   }
 }
 

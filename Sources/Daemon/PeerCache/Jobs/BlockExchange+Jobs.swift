@@ -38,7 +38,9 @@ extension BlockExchange {
   /// arrived.
   func storeAgain(_ key: BlockKey) {
     if let block = recentBlock(key) {
-      if offer(block, for: key) { store.scheduleWriter() }
+      let now = MonotonicClock.now()
+      if offer(block, for: key, requestedAt: now) { store.scheduleWriter() }
+      gate.recordCached(key.version.file, requestedAt: now)
     } else {
       // The copy in RAM has no manifest and cannot be stored, so force a new fetch.
       memory.remove(key)

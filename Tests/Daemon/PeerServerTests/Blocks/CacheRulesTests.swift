@@ -58,6 +58,44 @@ import Testing
     }
   }
 
+  @Test("a private block that arrives after both scans of the cache is evicted")
+  func lateArrival() async throws {
+    var script = ScriptedServer.Script()
+    script.forbidden = [Self.file.high]
+    script.hasPrivateFiles = true
+    try await keeping(script, interval: .milliseconds(1)) { running in
+      let exchange = running.exchange
+      let key = running.key(0)
+      // The second scan follows the first after twelve polls.
+      await eventually { running.server.seen.withLock { $0.keeps.count >= 30 } }
+      #expect(!exchange.store.contains(key))
+      let block = try await running.fetch(0)
+      #expect(block.source == .mds)
+      await eventually {
+        !exchange.store.contains(key) && !exchange.memory.contains(key)
+          && exchange.recentBlock(key) == nil
+      }
+    }
+  }
+
+  @Test("a block needs its own check only if earlier rules may have allowed it")
+  func settled() async throws {
+    try await RunningExchange.with(ScriptedServer.Script()) { running in
+      let gate = running.exchange.gate
+      let before = MonotonicClock.now()
+      gate.recordCached(Self.file, requestedAt: before)
+      #expect(gate.takeUnchecked() == [])
+      var rules = answer(2)
+      rules.privateExports = rules.exports
+      gate.update(rules)
+      gate.recordCached(Self.file, requestedAt: MonotonicClock.now() + .seconds(300))
+      #expect(gate.takeUnchecked() == [])
+      gate.recordCached(Self.file, requestedAt: before)
+      #expect(gate.takeUnchecked() == [Self.file])
+      #expect(gate.takeUnchecked() == [])
+    }
+  }
+
   @Test("a failed poll of the MDS is retried without waiting for the poll interval")
   func silence() async throws {
     var script = ScriptedServer.Script()
