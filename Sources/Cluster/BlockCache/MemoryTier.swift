@@ -150,6 +150,11 @@ public struct MemoryTier: Sendable {
     readOnce.add(key)
   }
 
+  /// The keys of all blocks, in no particular order.
+  public var keys: [BlockKey] {
+    (0..<UInt32(directory.slotLimit)).compactMap(directory.key(of:))
+  }
+
   /// Removes one block.
   public mutating func remove(_ key: BlockKey) {
     if let slot = directory.slot(of: key) { remove(slot) }

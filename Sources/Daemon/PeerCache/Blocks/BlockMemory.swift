@@ -101,6 +101,11 @@ public final class BlockMemory: Sendable {
     for shard in shards { shard.withLock { $0.removeAll(file: file) } }
   }
 
+  /// The file of each cached block.
+  var files: [FileID] {
+    shards.flatMap { shard in shard.withLock { $0.keys } }.map(\.version.file)
+  }
+
   /// The number of cached blocks and their total size.
   package var usage: (blocks: Int, bytes: Int) {
     shards.reduce((0, 0)) { sum, shard in

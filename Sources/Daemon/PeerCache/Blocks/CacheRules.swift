@@ -179,13 +179,14 @@ package struct CacheRules: Sendable {
       metadata: ["files": "\(count)"])
   }
 
-  /// Returns the files that have blocks on disk or queued for writing.
+  /// Returns the files that have blocks in memory, on disk or queued for writing.
   private func heldFiles(among ids: Set<UInt64>?) -> Set<FileID> {
     let arrived = exchange.state.withLock { $0.holdings.versions }.map(\.file)
     // Listing the disk's blocks is slow, and the holdings include them once they are loaded.
     let isKnown = ids != nil && exchange.hasLoaded.load(ordering: .acquiring)
     let stored: [FileID] = isKnown ? [] : exchange.store.heldKeys().map(\.version.file)
-    return Set(stored).union(arrived).filter { ids?.contains($0.high) != false }
+    let files = Set(stored).union(arrived).union(exchange.memory.files)
+    return files.filter { ids?.contains($0.high) != false }
   }
 
   private func ask(
@@ -215,7 +216,7 @@ extension BlockExchange {
   package func forget(including known: Set<FileID> = [], _ isMeant: (FileID) -> Bool) -> Int {
     let held = state.withLock { $0.holdings.versions }.filter { isMeant($0.file) }
     let stored: [FileID] = store.heldKeys().map(\.version.file)
-    let files = known.union(stored).filter(isMeant).union(held.map(\.file))
+    let files = known.union(stored).union(memory.files).filter(isMeant).union(held.map(\.file))
     store.remove(files: files)
     for file in files { memory.removeAll(file: file) }
     recent.withLock { $0.removeAll { files.contains($0.version.file) } }

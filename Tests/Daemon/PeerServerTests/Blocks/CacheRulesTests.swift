@@ -1,3 +1,4 @@
+import Availability
 import ClusterWire
 import Support
 import TestSupport
@@ -93,6 +94,18 @@ import Testing
       gate.recordCached(Self.file, requestedAt: before)
       #expect(gate.takeUnchecked() == [Self.file])
       #expect(gate.takeUnchecked() == [])
+    }
+  }
+
+  @Test("a forbidden block is evicted even if only the memory cache has it")
+  func memoryOnly() async throws {
+    try await keeping(ScriptedServer.Script(), interval: .milliseconds(1)) { running in
+      let exchange = running.exchange
+      let key = running.key(0)
+      exchange.store.remove(key)
+      exchange.state.withLock { _ = $0.holdings.remove(key) }
+      running.server.script.withLock { $0.forbidden = [Self.file.high] }
+      await eventually { !exchange.memory.contains(key) }
     }
   }
 
