@@ -119,6 +119,16 @@ private struct ServedBlocks {
     }
   }
 
+  @Test("peers are told that an export with Kerberos has private files, even if it shares none")
+  func kerberosIsPrivate() async throws {
+    try await ServedBlocks.with {
+      $0.clients[0].flavors = [.krb5]
+    } _: { blocks in
+      let body = try await blocks.member.call(.KEEP, KEEP1args(rules: 0, files: []).xdr)
+      #expect(try KEEP1res(xdr: body).privateExports.count == 1)
+    }
+  }
+
   @Test("a block that is only described is sent without its bytes")
   func described() async throws {
     try await ServedBlocks.with { blocks in

@@ -264,7 +264,10 @@ package final class BlockAccess: Sendable {
     for id in reply.exports {
       let definition = tree.registry.export(id: id)?.definition
       // A stopped peer can hold private files long after `serve.private` was switched off.
-      if definition?.servesPrivateFiles != false || distributed.mayIncludePrivateFiles(of: id) {
+      // With Kerberos, the files that were public are private too.
+      if definition?.servesPrivateFiles != false || definition?.requiresKerberos == true
+        || distributed.mayIncludePrivateFiles(of: id)
+      {
         reply.privateExports.append(id)
         // The name service can change the peer's entry, and the peer must then check its files.
         if reply.rules != 0, let holder = serveRules.holder(member, at: host, in: id) {
