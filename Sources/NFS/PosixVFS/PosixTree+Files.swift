@@ -116,16 +116,20 @@ extension PosixTree: FileReading {
   ) throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64) {
     let size = try host.status(of: file.descriptor).size
     guard offset < size, let start = Int64(exactly: offset) else { throw .NFS4ERR_NXIO }
+    // Linux sends SEEK to a filer with the thread's credentials instead of the opener's.
+    let user = file.backing.mount.type == .nfs ? file.writer : nil
     do throws(Errno) {
-      let found = try Linux.seek(
-        file.descriptor, toHole: what == .NFS4_CONTENT_HOLE, from: start)
+      let found = try host.callers.attempt(as: user) { () throws(Errno) in
+        try Linux.seek(file.descriptor, toHole: what == .NFS4_CONTENT_HOLE, from: start)
+      }
       return (UInt64(found) >= size, UInt64(found))
     } catch {
       switch error.code {
       // No data follows the offset.
       case ENXIO: return (true, size)
-      // On a file system without holes, and in an execute-only file, everything is data.
-      case EINVAL, EOPNOTSUPP, EBADF:
+      // Everything counts as data if the file system has no holes or does not reveal them, as in an
+      // execute-only file.
+      case EINVAL, EOPNOTSUPP, EBADF, EACCES:
         return what == .NFS4_CONTENT_HOLE ? (true, size) : (false, offset)
       default: throw Nfsstat4(error)
       }

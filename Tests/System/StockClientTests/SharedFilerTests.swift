@@ -15,6 +15,10 @@ private struct SharedFiler: SuiteTrait, TestScoping {
     chmod o= group group/file
     case $share in *-peer | *-layouts)
       install -D -m 711 /bin/dash programs/sh
+      mkdir space
+      truncate -s 1M space/sparse
+      echo old | tee -a space/sparse space/source > space/target
+      chmod o= space/*
       head -c 6M /dev/urandom > large/closed
       head -c 6M /dev/urandom > large/next
       head -c 24M /dev/urandom > large/open
@@ -262,6 +266,20 @@ extension WaitingClients {
         """
       for share in filerShares() where share.mountsPeers {
         #expect(try await bed.seen(script, in: share) == "", "\(share)")
+      }
+    }
+
+    @Test("a member of a file's group can allocate, punch holes, copy and find holes")
+    func spaceOfGroupFile() async throws {
+      let script = """
+        cd space; fallocate --length 6 target; fallocate --punch-hole --length 1 source
+        python3 -Sc 'from os import *
+        print(lseek(open("sparse", O_RDONLY), 0, SEEK_DATA))
+        copy_file_range(open("source", O_RDONLY), open("target", O_WRONLY), 2)'
+        tr '\\0' 0 < target
+        """
+      for share in filerShares() where share.version == .v4 {
+        #expect(try await bed.seen(script, in: share) == "1048576\n0ld\n00", "\(share)")
       }
     }
 

@@ -116,14 +116,17 @@ enum CallerMode: Sendable {
   /// were checked at open time, but the writer's identity affects set-user-ID and set-group-ID bits
   /// and reserved space.
   ///
-  /// Supplementary groups are set only where they matter: a set-group-ID bit without group execute
-  /// permission is preserved when a group member writes.
+  /// Supplementary groups are set only where they matter. A set-group-ID bit without group execute
+  /// permission is preserved when a group member writes. A filer checks ALLOCATE, DEALLOCATE, COPY
+  /// and CLONE again, and Linux sends them with the thread's credentials instead of the opener's.
   func attemptContent<R>(
     of file: borrowing Descriptor, as identity: CallerIdentity?, _ body: () throws(Errno) -> R
   ) throws(Errno) -> R {
     guard case .switching(let process) = self, let identity, identity.uid != process.uid else {
       return try body()
     }
+    let mayBeAtFiler = identity.salt != nil
+    if mayBeAtFiler { return try attempt(as: identity, body) }
     if try Linux.status(of: file, asLastSeen: true).mode & 0o2010 == 0o2000 {
       return try attempt(as: identity, body)
     }
