@@ -269,6 +269,7 @@ extension WaitingClients {
       }
     }
 
+    /// Linux 6.1 and 7.2 send these operations without the opener's credentials (nfs42proc.c).
     @Test("a member of a file's group can allocate, punch holes, copy and find holes")
     func spaceOfGroupFile() async throws {
       let script = """
