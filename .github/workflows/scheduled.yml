@@ -29,10 +29,11 @@ jobs:
             command: Tools/test-deployment -k helm
           - name: long tests
             command: Tools/test --all --long
-          # Only the newest Linux delegates timestamps. The first command downloads it.
+          # Only the newest Linux delegates timestamps. The second command has an older MDS.
           - name: newest filer
             command: >-
-              Tools/test --all --kernel newest --build-only &&
+              Tools/test --all --long --kernel newest
+              --filter 'LongFilerTests/(delegatedOverwrite|ownDelegatedChanges)' &&
               LAB_FILER_KERNEL=$PWD/.build-kernels/newest Tools/test --all --long
               --filter LongFilerTests/delegatedOverwrite
           - name: zfs
