@@ -365,8 +365,8 @@ public struct PeerSetup: Sendable {
       return (authority, status)
     } catch JoinRefusal1.wrongKey {
       reason = """
-        it does not accept the key. 'p2pnfs init' on it prints the current one. To replace this \
-        node's key, add '--force --key-file -', paste the key and press Ctrl-D.
+        it does not accept the key. 'p2pnfs init' on it prints the current one. If this node \
+        has an old key, add '--force --key-file -', paste the key and press Ctrl-D.
         """
     } catch let refusal as JoinRefusal1 {
       reason = "\(refusal)."

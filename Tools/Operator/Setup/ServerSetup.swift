@@ -237,7 +237,8 @@ public struct ServerSetup {
         \(key)
 
       Firewalls must allow TCP port \(server.listen.port)\(second) and UDP port \
-      \(server.gossip.listen.port) to this server (firewalld: the service p2pnfs).
+      \(server.gossip.listen.port) to this server.
+      The nodes need their own ports open too. With firewalld, add the service p2pnfs everywhere.
       'p2pnfs peers' lists the nodes that have joined, and 'p2pnfs init' prints this again.
       """)
   }
