@@ -322,12 +322,13 @@ extension StartError {
   static func listen(_ first: Endpoint, or port: Int? = nil, _ error: any Error) -> StartError {
     let endpoint = first.description + (port.map { " or second_port \($0)" } ?? "")
     let reason = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
-    if (error as? IOError)?.errnoCode == EADDRNOTAVAIL {
-      return StartError("listen \(endpoint): no interface of this host has this address")
-    }
-    return StartError(
-      "listen \(endpoint): \(reason). Is another NFS server running there? Stop it, choose another"
-        + " 'listen', or for a port below 1024 give the program CAP_NET_BIND_SERVICE")
+    let problem =
+      switch (error as? IOError)?.errnoCode {
+      case EADDRNOTAVAIL: "no interface of this host has this address"
+      case EACCES: "\(reason). For a port below 1024, give the program CAP_NET_BIND_SERVICE"
+      default: "\(reason). Is another NFS server running there? Stop it, or choose another 'listen'"
+      }
+    return StartError("listen \(endpoint): \(problem)")
   }
 }
 
