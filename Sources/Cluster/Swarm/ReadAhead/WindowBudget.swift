@@ -14,7 +14,7 @@ struct WindowBudget: Sendable {
   }
 
   private var period = 0
-  /// The claims of the even and the odd period, which are this one and the last.
+  /// The sums of the claims of this period and of the last one, at the index `period % 2`.
   private var totals = [Use(), Use()]
 
   /// Replaces a reader's claim.

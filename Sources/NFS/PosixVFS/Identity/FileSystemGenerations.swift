@@ -21,9 +21,9 @@ final class FileSystemGeneration: Sendable {
   let mayReuseHandles: Bool
   let evidence: MountEvidence
   let ended: EndedVersions
-  /// The versions of directories that ``NameWatch`` has ended; nil if it cannot watch them. They
-  /// are not stored, and a crash loses pending events. Each run therefore gives a higher
-  /// change attribute to the directories that have changed during the generation.
+  /// The directory versions that ``NameWatch`` has ended; nil if it cannot watch directories. This
+  /// table is not saved, because a crash would lose pending events anyway. Instead, each start of
+  /// the MDS raises the change attribute of all directories that changed during the generation.
   let directories: EndedVersions?
   private let offset: UInt64
   private let image: Mutex<ImageFile?>

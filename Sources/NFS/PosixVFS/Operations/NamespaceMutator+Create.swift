@@ -92,8 +92,8 @@ extension NamespaceMutator {
     }
   }
 
-  /// Rules out an entry at a fraction of the cost of a lookup as the caller, whose permissions the
-  /// creation checks anyway.
+  /// Returns false if the name certainly does not exist. This is much cheaper than a lookup as the
+  /// caller, whose permissions the creation checks anyway.
   private func mayExist(_ name: [UInt8], in directory: PosixObject, _ parent: PosixObject.File)
     -> Bool
   {
