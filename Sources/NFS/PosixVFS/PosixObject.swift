@@ -29,8 +29,6 @@ public final class PosixObject: FileObject {
     let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
     /// The version for which `SilentChanges.protect` has last dropped its cached pages.
     let rereadVersion = Mutex<Changeid4?>(nil)
-    /// Whether a user whom a filer may not take for its owner has opened it for writing.
-    let hasForeignWriter = Atomic(false)
 
     init(
       descriptor: Descriptor, export: Export, mount: FileSystemMount, identity: FileIdentity

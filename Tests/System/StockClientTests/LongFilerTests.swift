@@ -104,12 +104,19 @@ struct LongFilerTests {
     }
   }
 
-  /// The newest kernel keeps the ctime in all three cases, because the user is not the owner.
-  @Test("a node's own changes under the MDS's write delegation reach the other nodes")
-  func ownDelegatedChanges() async throws {
+  /// The newest kernel keeps the ctime in all three cases, because it does not take the user for
+  /// the owner.
+  @Test(
+    "a node's own changes under the MDS's write delegation reach the other nodes",
+    arguments: [false, true])
+  func ownDelegatedChanges(isSquashedOwner: Bool) async throws {
     let shares = filerShares().filter { $0.version == .v4 }
     let files = "for name in written punched grown; do echo old > $name; done"
     try await withBed(shares, nodeCount: 2, files: files) { bed in
+      if isSquashedOwner {
+        try await bed.filer.populate("chown 4201 /mnt/fine/*/written")
+        try await bed.filer.export("fine", options: "rw,all_squash,anonuid=4203,anongid=4200")
+      }
       try await bed.start()
       try await bed.filer.guest.check("echo 0 > /proc/sys/fs/leases-enable")
       for share in shares { try await bed.readFromPeer("cat written punched grown", in: share) }

@@ -164,11 +164,6 @@ final class FileOpener: Sendable {
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
     guard let remote = file.mount.remote else { return opened }
-    if access.contains(.write), remote.delegations?.coversOwnWrites == true,
-      user.uid == 0 || user.uid != (try? host.lastSeenStatus(of: descriptor).uid)
-    {
-      file.hasForeignWriter.store(true, ordering: .releasing)
-    }
     // On NFSv4, the open itself has recalled a writer's delegation. On NFSv3, Linux reports the
     // current time as the mtime of a delegated file.
     if file.mount.isNFSv3, access.contains(.read),

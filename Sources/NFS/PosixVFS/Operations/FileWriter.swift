@@ -99,11 +99,11 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
 
   /// Modifies a file's content with the identity of the user who opened it.
   private func changingContent<R>(
-    of file: PosixFile, makesHole: Bool = false, _ body: () throws(Errno) -> R
+    of file: PosixFile, _ body: () throws(Errno) -> R
   ) throws(Nfsstat4) -> R {
     // The export may have become read-only since the file was opened.
     try checkWritable(file.backing)
-    let before = statusThatMayLast(of: file, makesHole: makesHole)
+    let before = statusThatMayLast(of: file)
     defer { if let before { endVersion(before, of: file) } }
     return try changes.changing(file.descriptor, file.backing.mount) { () throws(Nfsstat4) in
       try host.callers.dropPrivilegedBits(of: file.descriptor, writer: file.writer)
@@ -122,12 +122,12 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   /// Returns a file's status if caches may have that version and a change may not end it.
   ///
   /// Under a write delegation, a Linux 7.2 filer keeps the ctime when a hole is punched, and for
-  /// any write unless the owner got the delegation. This host shows a new ctime after such a write,
-  /// but the old one again once it has returned the delegation.
-  private func statusThatMayLast(of file: PosixFile, makesHole: Bool) -> FileStatus? {
+  /// a write of a user other than the owner. That can be any user, because the filer may squash
+  /// them. This host shows a new ctime after such a write, but the old one again once it has
+  /// returned the delegation.
+  private func statusThatMayLast(of file: PosixFile) -> FileStatus? {
     let backing = file.backing
     guard backing.mount.remote?.delegations?.coversOwnWrites == true,
-      makesHole || backing.hasForeignWriter.load(ordering: .acquiring),
       let status = try? host.lastSeenStatus(of: file.descriptor),
       changes.isSettled(status, backing.mount)
     else { return nil }
@@ -200,7 +200,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     let size = try host.status(of: writing).size
     guard offset < size, let start = Int64(exactly: offset) else { return }
     let bytes = min(count, size - offset)
-    try changingContent(of: file, makesHole: true) { () throws(Errno) in
+    try changingContent(of: file) { () throws(Errno) in
       try Linux.deallocate(writing, at: start, count: Int64(clamping: bytes))
     }
   }
@@ -279,7 +279,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     guard sourceOffset <= size, length <= size - sourceOffset else { throw .NFS4ERR_INVAL }
     _ = try Self.start(targetOffset, length)
     try checkWritable(target.backing)
-    let before = statusThatMayLast(of: target, makesHole: false)
+    let before = statusThatMayLast(of: target)
     defer { if let before { endVersion(before, of: target) } }
     try changes.changing(target.descriptor, target.backing.mount) { () throws(Nfsstat4) in
       try host.callers.dropPrivilegedBits(of: writing, writer: target.writer)
