@@ -143,7 +143,7 @@ public enum LastConfiguration {
     }
     guard let text, let settings = try? NodeSettings.read(text, file: startedName) else { return }
     // The files may be on a mount that only this process can serve.
-    within(timeLimit) { saveFiles(of: settings) }
+    within(timeLimit) { saveFiles(of: settings, admin: settings.admin) }
   }
 
   /// Records that a reload has applied a file.
@@ -159,13 +159,13 @@ public enum LastConfiguration {
   }
 
   /// Copies the keys, tokens and certificates. Call it after a reload, which has verified them.
-  /// - Parameter includesAdmin: false if the files of the admin API are unusable.
-  public static func saveFiles(of current: NodeSettings, includesAdmin: Bool = true) {
-    // A daemon that runs with an earlier configuration has not read these files of the current one.
-    let includesAdmin = includesAdmin && problem == nil
+  /// - Parameter admin: the settings with which the admin API runs, because a reload reads no other
+  ///   files for it; nil if its files are unusable.
+  public static func saveFiles(of current: NodeSettings, admin: AdminSettings?) {
     var settings = current
+    if let admin { settings.replaceAdmin(with: admin) }
     settings.forEachFile { name, path in
-      guard includesAdmin || !name.hasPrefix("admin.") else { return }
+      guard admin != nil || !name.hasPrefix("admin.") else { return }
       if let bytes = try? WholeFile.read(path) { RuntimeDirectory.write(bytes, to: name) }
     }
   }
@@ -196,6 +196,17 @@ public enum LastConfiguration {
 }
 
 extension NodeSettings {
+  fileprivate mutating func replaceAdmin(with admin: AdminSettings) {
+    switch self {
+    case .mds(var settings):
+      settings.admin = admin
+      self = .mds(settings)
+    case .peer(var settings):
+      settings.admin = admin
+      self = .peer(settings)
+    }
+  }
+
   /// Calls `body` with the key and the path of each file without which a daemon does not start.
   fileprivate mutating func forEachFile(_ body: (_ key: String, _ path: inout String) -> Void) {
     switch self {

@@ -93,7 +93,8 @@ struct Reload: Sendable {
         "some configuration changes require a restart",
         metadata: ["keys": "\(waiting.joined(separator: " "))"])
     }
-    LastConfiguration.saveFiles(of: current, includesAdmin: (try? adminResult.get()) != nil)
+    let isAdminUsable = (try? adminResult.get()) != nil
+    LastConfiguration.saveFiles(of: current, admin: isAdminUsable ? admin.settings : nil)
     try adminResult.get()
   }
 }

@@ -316,6 +316,23 @@ extension ProcessTests {
       #expect(String(decoding: settings, as: UTF8.self).contains("tls.client_ca_file"))
     }
 
+    @Test("a reload that names a malformed admin token does not spoil the fallback")
+    func reloadedToken() async throws {
+      let (cluster, address, client) = try await Self.startMounted {
+        $0.peer.configuration.admin.tokenFile = $0.tokenFile
+      }
+      let copy = cluster.directory + "/run/admin.token_file"
+      try await eventually("the token is copied") { access(copy, F_OK) == 0 }
+      let malformed = cluster.directory + "/malformed-token"
+      try cluster.write("x", to: malformed)
+      try await cluster.peer.apply { $0.admin.tokenFile = malformed }
+      let result = cluster.directory + "/run/reload"
+      try await eventually("the reload has ended") { access(result, F_OK) == 0 }
+      let peer = try await cluster.peer.start()
+      #expect(try await Self.problems(of: peer).contains("configuration_rejected"))
+      try await Self.resume(client, at: address, cluster)
+    }
+
     /// Resolves ADDRESS.test. If HANG is set, only the first lookup of the MDS's name returns.
     private static let nameService = """
       #define _GNU_SOURCE
