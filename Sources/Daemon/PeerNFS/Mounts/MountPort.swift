@@ -55,6 +55,8 @@ package final class MountPort: Sendable {
   private let ports = Mutex((node: false, loopback: false))
   /// Where the peer listens because another program had port 2049 of the mount address.
   private let spare = Mutex<SocketAddress?>(nil)
+  /// Whether the runtime directory has the mark for other hosts' mounts; nil until the first tick.
+  private let isMarked = Mutex<Bool?>(nil)
 
   /// - Parameters:
   ///   - mayServe: whether clients may be referred to this peer.
@@ -155,12 +157,22 @@ package final class MountPort: Sendable {
   package func tick() {
     _ = renewSpare()
     announce()
-    RuntimeDirectory.write(mounts.hasRemoteClients ? [] : nil, to: "remote-mounts")
+    updateMark()
     if mounts.hasMounts, !Self.isProtected {
       problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
     } else {
       problems.resolve(.mountPortUnprotected, subject: Self.subject)
     }
+  }
+
+  /// Tells `p2pnfs leave` whether other hosts have mounts. A failed write is repeated.
+  private func updateMark() {
+    let isWanted = mounts.hasRemoteClients
+    guard isMarked.withLock({ $0 }) != isWanted else { return }
+    let name = "remote-mounts"
+    RuntimeDirectory.write(isWanted ? [] : nil, to: name)
+    let exists = RuntimeDirectory.read(name) != nil
+    isMarked.withLock { $0 = exists }
   }
 
   /// Tells the MDS at which addresses this peer accepts mounts.
