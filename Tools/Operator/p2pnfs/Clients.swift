@@ -15,6 +15,9 @@ struct Clients: AsyncParsableCommand {
       --expire immediately revokes the opens, locks, delegations, layouts and grants of all \
       clients at an address. Use it for an unreachable host that is blocking other clients. A \
       client that is still running establishes new state with its next request.
+
+      --expire does not shorten the wait for a dead peer. That peer might still be serving files, \
+      so their writers wait until its lease has ended.
       """)
 
   @OptionGroup var node: NodeOption
