@@ -233,7 +233,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       host: host, cache: cache, removedFiles: removedFiles, permissions: permissions,
       events: events, storage: storage)
     writer = FileWriter(
-      host: host, permissions: permissions, changes: changes, storage: storage, opener: opener)
+      host: host, permissions: permissions, changes: changes, storage: storage, opener: opener,
+      silentChanges: silentChanges)
     mutator = NamespaceMutator(
       host: host, cache: cache, removedFiles: removedFiles, index: index, codec: codec,
       mountTracker: mountTracker, registry: registry, resolver: resolver, permissions: permissions,

@@ -12,6 +12,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   let changes: ChangeTracker
   let storage: StableStorage
   let opener: FileOpener
+  let silentChanges: SilentChanges
 
   typealias Object = PosixObject
   typealias OpenFile = PosixFile
@@ -137,7 +138,12 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   /// Ends the version that a file had before a change, unless a new size has ended it.
   private func endVersion(_ before: FileStatus, of file: PosixFile) {
     if let now = try? host.lastSeenStatus(of: file.descriptor), now.size != before.size { return }
-    file.backing.mount.generation.ended.update { $0.end(inode: before.ino, ctime: before.change) }
+    let mount = file.backing.mount
+    guard !file.hasEndedVersion.load(ordering: .acquiring) else {
+      return mount.generation.ended.update { $0.end(inode: before.ino, ctime: before.change) }
+    }
+    // The first end is stored before the reply, or a crash would revive what peers have cached.
+    file.hasEndedVersion.store(silentChanges.endVersion(before, on: mount), ordering: .releasing)
   }
 
   /// - Throws: NFS4ERR_FBIG for a range that does not end below 2^63 bytes.

@@ -166,7 +166,8 @@ public final class SilentChanges: Sendable {
     return endVersion(try host.status(of: file.descriptor), on: file.mount)
   }
 
-  private func endVersion(_ status: FileStatus, on mount: FileSystemMount) -> Bool {
+  /// Ends the version that has this status. Returns whether that is stored.
+  func endVersion(_ status: FileStatus, on mount: FileSystemMount) -> Bool {
     mount.generation.ended.update { $0.end(inode: status.ino, ctime: status.change) }
     return save()
   }
