@@ -287,7 +287,7 @@ def test_a_failover_pair_is_upgraded_with_one_handover(network, programs, deb, n
     )
     (network.directory / "shared").mkdir()
     shared = f"--bind={network.directory}/shared:/srv/images"
-    pair = first, second = [Container(network, name, shared) for name in ("first", "second")]
+    pair = [Container(network, name, shared) for name in ("first", "second")]
     for host in pair:
         # Servers can share a local file system only if they see the kernel's own boot ID.
         host.run("umount /proc/sys/kernel/random/boot_id")
@@ -307,9 +307,11 @@ def test_a_failover_pair_is_upgraded_with_one_handover(network, programs, deb, n
     def ready():
         return [host for host in pair if host.succeeds("grep -x 0 /run/p2pnfs-not-ready")]
 
-    wait_until(lambda: ready() == [first], "p2pnfs-readyz")
+    # Ansible adds hosts to a group in the order of their results, so either may start first.
+    (leader,) = wait_until(ready, "p2pnfs-readyz")
+    (standby,) = (host for host in pair if host is not leader)
     output = site.play(p2pnfs_package=newer_deb)
-    assert changed(output, "Install the Debian package") == ["second", "first"]
-    assert changed(output, "Hand over") == ["first"]
-    wait_until(lambda: ready() == [second], "p2pnfs-readyz")
-    wait_until(lambda: status(second)["failover"]["standbys"] == ["first"], "the standby")
+    assert changed(output, "Install the Debian package") == [standby.name, leader.name]
+    assert changed(output, "Hand over") == [leader.name]
+    wait_until(lambda: ready() == [standby], "p2pnfs-readyz")
+    wait_until(lambda: status(standby)["failover"]["standbys"] == [leader.name], "the standby")
