@@ -90,7 +90,7 @@ class Guest(Host):
         number = int(self.address.split(".")[-1])
         network.run(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master br0 up")
         parameters = f"""
-            rw rootflags=nobarrier init=/usr/local/sbin/guest-init
+            rw init=/usr/local/sbin/guest-init
             systemd.mask=systemd-logind.service systemd.default_timeout_start_sec=600
             GUEST_NAME={name} GUEST_ADDRESS={self.address} GUEST_GATEWAY={network.address}
             GUEST_MAC=02:00:00:00:01:{number:02x}""".split()
@@ -105,7 +105,7 @@ class Guest(Host):
         cpus = sorted(os.sched_getaffinity(0))
         return f"""
             taskset --cpu-list {cpus[(os.getpid() + number) % len(cpus)]}
-            linux.uml mem={memory_mib}M ubd0=disk,{image} root=/dev/ubda
+            linux.uml mem={memory_mib}M ubd0=disk,{image} root=/dev/ubda rootflags=nobarrier
             uml_dir=. con=null ssl=null con0=null,fd:1
             vec0:transport=tap,ifname=tap{number},depth=128,gro=1""".split() + parameters
 
@@ -195,6 +195,7 @@ class PC(Guest):
         kernel = next(Path(self._kernel_root or self._root).glob("boot/vmlinuz-*"))
         image = _image(self._root, kernel.name.removeprefix("vmlinuz-"), self._kernel_root)
         run(f"qemu-img create -f qcow2 -F raw -b {image} disk", cwd=self._directory)
+        # This disk needs barriers: QEMU writes its tables on a flush, and `crash` would lose them.
         parameters += "root=/dev/vda console=ttyS0 panic=-1 mitigations=off no_timer_check".split()
         return f"""
             qemu-system-x86_64 -nodefaults -no-reboot -display none -serial stdio -m {memory_mib}
