@@ -41,15 +41,23 @@ struct LongFilerTests {
   func reading(share: FilerTestBed.Share, isGroupOnly: Bool) async throws {
     let (files, job) = FilerTestBed.smallFiles(200)
     let closing = isGroupOnly ? "; chmod -R o= env" : ""
-    try await withBed([share], nodeCount: 2, files: files + closing) { bed in
+    // On NFSv3, a direct mount needs only three requests for a file, and hashing adds up to two.
+    // With layouts, the MDS hashes a small file for its second reader.
+    let limits =
+      switch (share.version == .v3, share.mountsPeers) {
+      case (true, true): [1.9, 0.1]
+      case (true, false): [1.5, 0.8, 0.4]
+      case (false, true): [1.5, 0.1]
+      case (false, false): [1.5, 0.4]
+      }
+    try await withBed([share], nodeCount: limits.count, files: files + closing) { bed in
       let direct = try await bed.cost(of: job, on: [bed.login], in: share)
       try await bed.login.unmount(share.path)
       try await bed.start()
-      // On NFSv3, a direct mount needs only three requests for a file, and hashing adds two.
-      let first = share.version == .v3 && share.mountsPeers ? 1.9 : 1.5
-      for (index, limit) in [first, share.mountsPeers ? 0.1 : 0.4].enumerated() {
+      for (index, limit) in limits.enumerated() {
         let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
         let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
+        print("\(share), node \(index + 1): \(ratio) of a direct mount's requests")
         #expect(ratio <= limit, "\(node.counts)")
         #expect(node.outputs == direct.outputs)
         // With layouts, the MDS itself serves the first reader of a small file.
