@@ -185,8 +185,6 @@ public final class PosixFile: Sendable {
   let descriptor: Descriptor
   /// Whether data was written that has not been committed through this file.
   let isUncommitted = Atomic<Bool>(false)
-  /// Whether a write through this file has ended a version, and that is stored.
-  let hasEndedVersion = Atomic<Bool>(false)
   /// The uptime in seconds at which a read last tried to update the atime.
   let accessRecordedAt = Atomic<Int64>(-1)
   /// Set while it holds a lock-owner's locks at a filer.

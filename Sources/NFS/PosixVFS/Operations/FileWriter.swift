@@ -135,15 +135,12 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     return status
   }
 
-  /// Ends the version that a file had before a change, unless a new size has ended it.
+  /// Ends the version that a file had before a change, unless a new size has ended it. That is
+  /// stored before the reply, or a crash would revive what peers have cached. A stream of writes
+  /// pays for it once, because its later versions are not settled.
   private func endVersion(_ before: FileStatus, of file: PosixFile) {
     if let now = try? host.lastSeenStatus(of: file.descriptor), now.size != before.size { return }
-    let mount = file.backing.mount
-    guard !file.hasEndedVersion.load(ordering: .acquiring) else {
-      return mount.generation.ended.update { $0.end(inode: before.ino, ctime: before.change) }
-    }
-    // The first end is stored before the reply, or a crash would revive what peers have cached.
-    file.hasEndedVersion.store(silentChanges.endVersion(before, on: mount), ordering: .releasing)
+    silentChanges.endVersion(before, on: file.backing.mount)
   }
 
   /// - Throws: NFS4ERR_FBIG for a range that does not end below 2^63 bytes.

@@ -139,7 +139,7 @@ public final class SilentChanges: Sendable {
       if try storage.writeBack(file.descriptor) { return }
       if isRecent { try storage.synchronize(file.descriptor) }
     } catch {
-      _ = endVersion(status, on: mount)
+      endVersion(status, on: mount)
       throw error
     }
     if mayBeInMemoryLayer(status, of: mount) {
@@ -167,6 +167,7 @@ public final class SilentChanges: Sendable {
   }
 
   /// Ends the version that has this status. Returns whether that is stored.
+  @discardableResult
   func endVersion(_ status: FileStatus, on mount: FileSystemMount) -> Bool {
     mount.generation.ended.update { $0.end(inode: status.ino, ctime: status.change) }
     return save()
