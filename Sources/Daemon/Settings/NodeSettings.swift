@@ -86,9 +86,21 @@ public enum NodeSettings: Hashable, Sendable {
 
   /// The admin API settings.
   public var admin: AdminSettings {
-    switch self {
-    case .mds(let settings): settings.admin
-    case .peer(let settings): settings.admin
+    get {
+      switch self {
+      case .mds(let settings): settings.admin
+      case .peer(let settings): settings.admin
+      }
+    }
+    set {
+      switch self {
+      case .mds(var settings):
+        settings.admin = newValue
+        self = .mds(settings)
+      case .peer(var settings):
+        settings.admin = newValue
+        self = .peer(settings)
+      }
     }
   }
 

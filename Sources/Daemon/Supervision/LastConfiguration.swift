@@ -163,7 +163,7 @@ public enum LastConfiguration {
   ///   files for it; nil if its files are unusable.
   public static func saveFiles(of current: NodeSettings, admin: AdminSettings?) {
     var settings = current
-    if let admin { settings.replaceAdmin(with: admin) }
+    if let admin { settings.admin = admin }
     settings.forEachFile { name, path in
       guard admin != nil || !name.hasPrefix("admin.") else { return }
       if let bytes = try? WholeFile.read(path) { RuntimeDirectory.write(bytes, to: name) }
@@ -196,17 +196,6 @@ public enum LastConfiguration {
 }
 
 extension NodeSettings {
-  fileprivate mutating func replaceAdmin(with admin: AdminSettings) {
-    switch self {
-    case .mds(var settings):
-      settings.admin = admin
-      self = .mds(settings)
-    case .peer(var settings):
-      settings.admin = admin
-      self = .peer(settings)
-    }
-  }
-
   /// Calls `body` with the key and the path of each file without which a daemon does not start.
   fileprivate mutating func forEachFile(_ body: (_ key: String, _ path: inout String) -> Void) {
     switch self {
