@@ -79,11 +79,15 @@ import Testing
   }
 
   @Test("a record forged inside a block's data is never found, even after a torn header")
-  func forged() {
+  func forged() throws {
     // The file's author knows the format but not this segment's salt.
     let guess = SegmentHeader(number: 5, queue: .probation, salt: 0)
     let poison = StoredBlock.compressing(noise(4_000))
-    guard let header = RecordHeader(of: poison, key: key(66)) else { return }
+    let header = try #require(RecordHeader(of: poison, key: key(66)))
+    // With the right salt, the same record is found.
+    var genuine = header.encoded(in: segment)
+    genuine.writeImmutableBuffer(poison.bytes)
+    #expect(scan(file([genuine])).blocks.map(\.key) == [key(66)])
     var contents = header.encoded(in: guess)
     contents.writeImmutableBuffer(poison.bytes)
     let outer = record(1, contents)
