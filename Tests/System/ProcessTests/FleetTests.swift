@@ -1,6 +1,7 @@
 import ClusterWire
 import Foundation
 import Glibc
+import HTTPClient
 import Lab
 import LabTraits
 import NFSv4
@@ -91,16 +92,27 @@ extension ServiceTests {
         $0.exports.append(Export(path: bad.path, pseudo: "/bad"))
       }
       try await cluster.peer.start()
-      try bad.setStalled(true)
-      try await withThrowingTaskGroup(of: Void.self) { requests in
-        defer { try? bad.setStalled(false) }
-        // The MDS has threads for 64 such requests, so it refuses one once they are all blocked.
-        for number in 0...64 {
-          requests.addTask { _ = try? await mds.text("/v1/map?path=/bad/\(number)") }
+      @Sendable func hasFreeThread() async throws -> Bool {
+        try await mds.response(to: "/v1/map?path=/small").status != 409
+      }
+      // Once the MDS has noticed a stall, it refuses requests for that export without using a
+      // thread. An attempt whose requests arrive that late proves nothing, and is repeated.
+      try await eventually("admin requests have blocked all threads", within: .seconds(150)) {
+        try await mds.waitFor("export_unresponsive", isListed: false)
+        guard try await hasFreeThread() else { return false }
+        try bad.setStalled(true)
+        return try await withThrowingTaskGroup(of: Void.self) { requests in
+          defer { try? bad.setStalled(false) }
+          // The MDS has threads for 64 such requests, so it refuses one once they are all blocked.
+          for number in 0...64 {
+            requests.addTask { _ = try await mds.response(to: "/v1/map?path=/bad/\(number)") }
+          }
+          try await requests.next()
+          if try await hasFreeThread() { return false }
+          let overview = try await mds.text("/v1/cluster")
+          #expect(overview.contains(cluster.peerNode.address + ":"), "the peer is still listed")
+          return try await !hasFreeThread()
         }
-        try await requests.next()
-        let overview = try await mds.text("/v1/cluster")
-        #expect(overview.contains(cluster.peerNode.address + ":"), "the peer is still listed")
       }
     }
 

@@ -275,7 +275,8 @@ public final class Daemon: Sendable {
   public func readBytes() async throws -> Int { try await status().counters["read_bytes"] ?? 0 }
 
   /// Like ``get(_:)``, but accepts any status and does not wait to see whether the daemon ends.
-  func response(to path: String) async throws -> HTTPConnection.Response {
+  /// - Throws: the error of connecting, or of a response that takes over 30 s.
+  public func response(to path: String) async throws -> HTTPConnection.Response {
     guard let admin = ready.admin else { throw LabError("it reported no admin address") }
     let socket = try await node.inside {
       try Sockets.connectToAdminSocket(of: admin)
