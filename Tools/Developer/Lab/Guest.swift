@@ -134,6 +134,8 @@ public final class Guest: Sendable {
     var words = [
       kernel.program, "mem=\(memoryMiB)M", "root=/dev/root", "rootfstype=hostfs", "quiet",
       "panic=-1", "uml_dir=\(directory)", "umid=uml",
+      // Linux 6.1 would spend a third of its boot on creating these devices.
+      "pty.legacy_count=0",
       "vec0:transport=tap,ifname=\(interface),depth=128,gro=1",
       "con=null", "ssl=null", "con0=null,fd:1", "ssl0=fd:3",
       "LAB_DIRECTORY=\(directory)/jobs", "LAB_MODULES=\(kernel.modulesDirectory)",
@@ -146,7 +148,8 @@ public final class Guest: Sendable {
     }
     // Only standard streams can be passed on, so a shell moves the serial line to descriptor 3.
     var command = Command(
-      ["sh", "-c", #"exec "$@" 3<&0 </dev/null"#, "sh"] + words, in: namespace)
+      ["sh", "-c", #"exec "$@" 3<&0 </dev/null"#, "sh"] + GuestKernel.nextPlacement() + words,
+      in: namespace)
     command.environment = ["HOME": directory]
     defer { Glibc.close(theirs) }
     do {

@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import Synchronization
 
 /// The stock kernel that guests run: Debian's User-Mode Linux, which runs as an ordinary process.
 struct GuestKernel: Sendable {
@@ -48,6 +49,20 @@ struct GuestKernel: Sendable {
       }
     }
     return GuestKernel(program: program, modulesDirectory: directory, modules: modules)
+  }
+
+  private static let bootCount = Atomic<Int>(0)
+
+  /// Returns a command that keeps the next guest on one processor, if the environment variable
+  /// LAB_GUEST_CPUS has a comma-separated list of them. Guests take turns through the list.
+  ///
+  /// Each system call in a guest switches between two host processes. On a busy host, a job in the
+  /// guest takes twice as long if those run on different processors.
+  static func nextPlacement() -> [String] {
+    let list = ProcessInfo.processInfo.environment["LAB_GUEST_CPUS"]?.split(separator: ",") ?? []
+    guard !list.isEmpty else { return [] }
+    let turn = bootCount.wrappingAdd(1, ordering: .relaxed).oldValue
+    return ["taskset", "--cpu-list", String(list[turn % list.count])]
   }
 
   /// Sends the kernel four extra timer interrupts per second until `line` is readable.
