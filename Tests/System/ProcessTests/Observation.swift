@@ -3,13 +3,9 @@ import Foundation
 import Lab
 import Telemetry
 
-/// Waits up to a minute for a condition, and polls slowly to leave CPU time for the daemons.
+/// Waits up to a minute for a condition.
 func waitUntil(_ what: String, _ condition: () async throws -> Bool) async throws {
-  try await eventually(what, within: .seconds(60)) {
-    if try await condition() { return true }
-    try await Task.sleep(for: .milliseconds(100))
-    return false
-  }
+  try await eventually(what, within: .seconds(60), condition)
 }
 
 /// Blocks the calling thread for up to 30 seconds, until a condition is true.

@@ -1,4 +1,5 @@
-/// Polls until a condition is true.
+/// Polls until a condition is true. The interval is a tenth of the time waited so far, between 5
+/// and 200 ms, so that a long wait leaves the CPU to the daemons.
 /// - Parameter what: a description of the condition, for the error message.
 /// - Throws: ``LabError`` if the condition is still false after `limit`.
 public func eventually(
@@ -6,9 +7,10 @@ public func eventually(
   isolation: isolated (any Actor)? = #isolation,
   _ condition: () async throws -> Bool
 ) async throws {
-  let end = ContinuousClock.now + limit
+  let start = ContinuousClock.now
   while try await !condition() {
-    guard ContinuousClock.now < end else { throw LabError("timed out after \(limit): \(what)") }
-    try await Task.sleep(for: .milliseconds(5))
+    let waited = ContinuousClock.now - start
+    guard waited < limit else { throw LabError("timed out after \(limit): \(what)") }
+    try await Task.sleep(for: min(max(waited / 10, .milliseconds(5)), .milliseconds(200)))
   }
 }
