@@ -80,9 +80,7 @@ public final class Network: Sendable {
     }
     guard kind == .namespaces else { return network }
     try await network.addNamespace(network.switchNamespace)
-    try await network.ip(
-      network.switchNamespace, "link add br0 type bridge", "link set br0 up")
-    await disableBridgeNetfilter(network.switchNamespace)
+    try await network.ip(network.switchNamespace, "link set br0 up")
     return network
   }
 
@@ -135,10 +133,7 @@ public final class Network: Sendable {
       "link add \(port) type veth peer name eth0 netns \(namespace)",
       "link set \(port) master br0 up")
     try await ip(
-      namespace,
-      "link add br0 type bridge", "link set eth0 master br0 up", "link set br0 up",
-      "addr add \(address)/16 dev br0")
-    await Self.disableBridgeNetfilter(namespace)
+      namespace, "link set eth0 master br0 up", "link set br0 up", "addr add \(address)/16 dev br0")
     return Node(network: self, name: name, address: address, namespace: namespace, port: port)
   }
 
@@ -170,36 +165,32 @@ public final class Network: Sendable {
     state.withLock { $0.processes = $0.processes.filter(\.isRunning) + [process] }
   }
 
-  /// Disables netfilter for bridged traffic, if the kernel supports it. It is expensive and serves
-  /// no purpose here.
-  private static func disableBridgeNetfilter(_ namespace: String) async {
-    _ = try? await ChildProcess.check([
-      "ip", "netns", "exec", namespace, "sh", "-c",
-      "for f in /proc/sys/net/bridge/bridge-nf-call-*; do [ ! -e $f ] || echo 0 > $f; done",
-    ])
-  }
+  /// The kernel's settings below /proc/sys/net for each namespace, as far as the kernel has them.
+  /// IPv6's background traffic would distort the interface counters. Netfilter for bridged traffic
+  /// is expensive and serves no purpose here.
+  private static let kernelSettings = [
+    "ipv6/conf/all/disable_ipv6": "1", "ipv6/conf/default/disable_ipv6": "1",
+    "bridge/bridge-nf-call-arptables": "0", "bridge/bridge-nf-call-iptables": "0",
+    "bridge/bridge-nf-call-ip6tables": "0",
+  ]
 
+  /// Adds a namespace with a loopback interface and the bridge `br0`.
   private func addNamespace(_ name: String) async throws {
     Reaper.shared.watch(.namespace, name)
     state.withLock { $0.namespaces.append(name) }
     try await ChildProcess.check(["ip", "netns", "add", name])
-    try await ip(name, "link set lo up")
-    // Disable IPv6, whose background traffic would distort the interface counters.
-    _ = try? await Network.inside(name) {
-      for scope in ["all", "default"] {
-        try? "1".write(
-          toFile: "/proc/sys/net/ipv6/conf/\(scope)/disable_ipv6", atomically: false,
-          encoding: .utf8)
+    try await ip(name, "link set lo up", "link add br0 type bridge")
+    try await Network.inside(name) {
+      for (path, value) in Network.kernelSettings {
+        try? value.write(toFile: "/proc/sys/net/" + path, atomically: false, encoding: .utf8)
       }
     }
   }
 
-  /// Runs `ip` in a namespace, once for each line of arguments.
+  /// Runs commands of ip(8) in a namespace, up to the first that fails.
   func ip(_ namespace: String, _ lines: String...) async throws {
-    for line in lines {
-      try await ChildProcess.check(
-        ["ip", "-n", namespace] + line.split(separator: " ").map(String.init))
-    }
+    try await ChildProcess.check(
+      ["sh", "-c", #"printf '%s\n' "$@" | ip -n "$0" -batch -"#, namespace] + lines)
   }
 
   /// Runs `body` on a thread that has entered a namespace.
