@@ -7,12 +7,12 @@ import Testing
 
 /// Tests real daemons against invalid configurations, hostile clients and faults. The tests run
 /// serially because they measure resource usage.
-@Suite("Processes", .serialized, .needsNamespaces, CleanupTrait())
+@Suite("Processes", .serialized, .needsNamespaces, .explainsFailures, CleanupTrait())
 enum ProcessTests {}
 
 /// Tests how operators start, reload, administer, tune and stop real daemons. The tests run
 /// serially, but in parallel with ``ProcessTests``.
-@Suite("Services", .serialized, .needsNamespaces, CleanupTrait())
+@Suite("Services", .serialized, .needsNamespaces, .explainsFailures, CleanupTrait())
 enum ServiceTests {}
 
 /// Removes the clusters of each test when the test ends, whether or not it has thrown.
@@ -36,6 +36,7 @@ struct CleanupTrait: SuiteTrait, TestTrait, TestScoping {
     let steps = Steps()
     var failure: (any Error)?
     do { try await Self.$steps.withValue(steps) { try await function() } } catch { failure = error }
+    if failure != nil { await Postmortem.keep() }
     for step in steps.all.withLock({ $0 }).reversed() { await step.run() }
     if let failure { throw failure }
   }

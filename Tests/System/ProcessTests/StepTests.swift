@@ -6,7 +6,9 @@ import Testing
 
 /// Injects faults between a request and its reply. The suite mostly waits, so it runs in parallel
 /// with the others.
-@Suite("Faults at every step", .timeLimit(.minutes(4)), .needsNamespaces, CleanupTrait())
+@Suite(
+  "Faults at every step", .timeLimit(.minutes(4)), .needsNamespaces, .explainsFailures,
+  CleanupTrait())
 struct StepTests {
   enum Fault: String, CaseIterable, Sendable {
     case peerKilled, peerStopped, peerCutOff, mdsKilled, mdsStopped, clientGone

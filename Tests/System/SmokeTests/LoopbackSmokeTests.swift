@@ -1,5 +1,6 @@
 import Foundation
 import Lab
+import LabTraits
 import LoadGenerator
 import Logging
 import NIOCore
@@ -7,7 +8,7 @@ import NIOPosix
 import Testing
 
 /// Real daemons and the project's own pNFS client, which need no privileges.
-@Suite("Smoke test on loopback", .timeLimit(.minutes(3)))
+@Suite("Smoke test on loopback", .timeLimit(.minutes(3)), .explainsFailures)
 struct LoopbackSmokeTests {
   private static let fileBytes = 1 << 20
 

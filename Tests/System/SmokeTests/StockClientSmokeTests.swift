@@ -4,7 +4,7 @@ import LabTraits
 import Testing
 
 /// The main features in one real cluster. StockClientTests covers each of them in depth.
-@Suite("Smoke test with a stock client", .timeLimit(.minutes(3)), .needsGuests)
+@Suite("Smoke test with a stock client", .timeLimit(.minutes(3)), .needsGuests, .explainsFailures)
 struct StockClientSmokeTests {
   private static let fileBytes = 1 << 20
 

@@ -4,7 +4,7 @@ import Testing
 
 /// Three etcd members, two MDS hosts with keepalived, three peers and three stock clients.
 /// `Tools/bench faults` repeats the same faults at random moments and measures the waits.
-@Suite("MDS failover under load", .timeLimit(.minutes(15)), .needsGuests)
+@Suite("MDS failover under load", .timeLimit(.minutes(15)), .needsGuests, .explainsFailures)
 struct FailoverTests {
   @Test("no fault loses a write or a lock, serves stale data or fails an application")
   func everyFault() async throws {

@@ -2,7 +2,7 @@ import Lab
 import Testing
 
 /// These tests need a filer to themselves, so they run only with `Tools/test --long`.
-@Suite(.serialized, .needsGuests, .timeLimit(.minutes(20)))
+@Suite(.serialized, .needsGuests, .explainsFailures, .timeLimit(.minutes(20)))
 struct LongFilerTests {
   private func withBed(
     _ shares: [FilerTestBed.Share], nodeCount: Int = 1, files: String,

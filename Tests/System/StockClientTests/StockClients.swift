@@ -2,5 +2,5 @@ import LabTraits
 import Testing
 
 /// Tests stock Linux guests against the real daemons, in private network namespaces.
-@Suite(.serialized, .needsGuests)
+@Suite(.serialized, .needsGuests, .explainsFailures)
 enum StockClients {}

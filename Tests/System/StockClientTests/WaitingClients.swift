@@ -3,5 +3,5 @@ import Testing
 
 /// Stock-client tests that mostly wait for timeouts. They need little CPU time, so they run in
 /// parallel with the other suites.
-@Suite("Waiting clients", .serialized, .needsGuests)
+@Suite("Waiting clients", .serialized, .needsGuests, .explainsFailures)
 enum WaitingClients {}

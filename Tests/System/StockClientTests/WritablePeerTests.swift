@@ -53,7 +53,7 @@ extension WorkingClients {
 }
 
 /// These tests take minutes, so `Tools/test --all` runs only the bounded form of `ThroughPeers`.
-@Suite(.serialized, .needsGuests, .timeLimit(.minutes(20)))
+@Suite(.serialized, .needsGuests, .explainsFailures, .timeLimit(.minutes(20)))
 enum LongWritingTests {
   @Suite(SharedCluster.writable(mountsPeers: true)) struct ThroughPeers {
     static let bounded = [

@@ -122,7 +122,10 @@ public final class Daemon: Sendable {
       let exit = await process.exit(within: .milliseconds(5))
       let lines = Log.lines(of: logPath, from: start)
       if let ready = lines.lazy.compactMap({ Ready(line: $0) }).first {
-        return Daemon(name: name, node: node, ready: ready, logPath: logPath, process: process)
+        let daemon = Daemon(
+          name: name, node: node, ready: ready, logPath: logPath, process: process)
+        Postmortem.watch(daemon)
+        return daemon
       }
       if let exit {
         throw LabError("\(name) ended before it was ready: \(exit)", logTail: Log.tail(of: logPath))

@@ -95,6 +95,7 @@ public final class Network: Sendable {
       await network.close()
       return value
     } catch {
+      await Postmortem.keep()
       await network.close()
       throw error
     }
@@ -216,6 +217,7 @@ public final class Network: Sendable {
 
   /// Kills all processes on the network, and removes the network and its directory.
   public func close() async {
+    Postmortem.forget(self)
     let namespaces = state.withLock { state -> [String] in
       defer { state.namespaces = [] }
       return state.namespaces
