@@ -24,9 +24,8 @@ extension ProcessTests {
       let measured = values.map { Int($0.rounded()) }
       let text = "cost of \(name): \(measured), budget \(budgets)"
       print(text)
-      #expect(
-        budgets.count == measured.count && zip(measured, budgets).allSatisfy { $0 <= $1 }, "\(text)"
-      )
+      #expect(budgets.count == measured.count, "\(text)")
+      #expect(zip(measured, budgets).allSatisfy { $0 <= $1 }, "[cost] \(text)")
     }
 
     @Test("a recorded import stays within its budgets of requests and bytes")

@@ -72,7 +72,8 @@ extension ProcessTests {
         try await cluster.stranger.inside { try PeerReader(cluster, at: peer.node).readWhole() }
       }
       for peer in peers { fetched += try await peer.status().counters["fetched_bytes"] ?? 0 }
-      #expect(fetched > 0 && fetched < Cluster.largeBytes * 3 / 2)
+      #expect(fetched > 0)
+      #expect(fetched < Cluster.largeBytes * 3 / 2, "[cost]")
 
       let all = Set(([mds] + peers).map { "UDP \($0.node.address):7946" })
       async let faults = cluster.peerNode.faults("--admin 127.0.0.1:9702")

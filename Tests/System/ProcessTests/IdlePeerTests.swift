@@ -45,7 +45,7 @@ extension ProcessTests {
       }
       // A busy peer renews its lease ten times in these five report intervals.
       let end = try await Requests(at: mds)
-      #expect(end.compounds - start.compounds <= end.unchanged - start.unchanged + 2)
+      #expect(end.compounds - start.compounds <= end.unchanged - start.unchanged + 2, "[cost]")
       let overview = try JSONDecoder().decode(
         Overview.self, from: Data(try await mds.get("/v1/cluster")))
       #expect(overview.peers.map(\.state) == ["serving"])

@@ -51,7 +51,7 @@ extension ServiceTests {
         }
         var fetched = 0
         for peer in peers { fetched += try await peer.status().counters["fetched_bytes"] ?? 0 }
-        #expect(fetched < Cluster.largeBytes * file + Cluster.largeBytes / 2)
+        #expect(fetched < Cluster.largeBytes * file + Cluster.largeBytes / 2, "[cost]")
         let after = try #require(Int(try await output(counter, on: nodes[0])))
         return (after - before + Cluster.largeBytes / 2) / Cluster.largeBytes
       }

@@ -95,7 +95,7 @@ extension WorkingClients {
           let total = sent.values.reduce(0, +) - forgotten
           #expect(
             total > 0 && total <= expected.values.reduce(0, +) * 11 / 10,
-            "/export\(suffix): \(job): \(sent), not \(expected)")
+            "[cost] /export\(suffix): \(job): \(sent), not \(expected)")
         }
       }
       try await guest.unmount(mountPoint + "-control")

@@ -256,7 +256,7 @@ extension WaitingClients {
         let sent = try await bed.cluster.mds.node.counters().sentBytes - before
         let copies = Double(sent) / Double(fileBytes)
         print("copies from the MDS: \(copies)")
-        #expect(copies < 2)
+        #expect(copies < 2, "[cost]")
       }
     }
 

@@ -26,7 +26,7 @@ extension WorkingClients {
       #expect(try await cluster.seen(command, by: guests[1], in: "lone") == expected)
       try await guests[0].check(": > /tmp/go")
       #expect(try await job.check() == expected)
-      #expect(try await cluster.mds.status().readBytes < 1 << 20)
+      #expect(try await cluster.mds.status().readBytes < 1 << 20, "[cost]")
       #expect(try await why().contains("another client"))
     }
 

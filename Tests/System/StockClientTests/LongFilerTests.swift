@@ -31,7 +31,7 @@ struct LongFilerTests {
         minutes.append(
           try await bed.filer.counts { try await Task.sleep(for: .seconds(60)) }.requests)
       }
-      #expect(minutes.contains { $0 < 6 }, "requests in each minute: \(minutes)")
+      #expect(minutes.contains { $0 < 6 }, "[cost] requests in each minute: \(minutes)")
     }
   }
 
@@ -58,7 +58,7 @@ struct LongFilerTests {
         let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
         let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
         print("\(share), node \(index + 1): \(ratio) of a direct mount's requests")
-        #expect(ratio <= limit, "\(node.counts)")
+        #expect(ratio <= limit, "[cost] \(node.counts)")
         #expect(node.outputs == direct.outputs)
         // With layouts, the MDS itself serves the first reader of a small file.
         let fromPeer = try await bed.cluster.peers[index].daemon.readBytes()
@@ -162,9 +162,9 @@ struct LongFilerTests {
       try await bed.start()
       for (share, direct) in zip(bed.shares, controls) {
         let node = try await bed.cost(of: job, on: bed.clients, in: share).counts
-        #expect(node.requests <= direct.requests * 3 / 2, "\(share): \(node.operations)")
-        #expect(node.flushes <= direct.flushes * 2, "\(share)")
-        #expect(node.commits <= direct.commits * 2, "\(share)")
+        #expect(node.requests <= direct.requests * 3 / 2, "[cost] \(share): \(node.operations)")
+        #expect(node.flushes <= direct.flushes * 2, "[cost] \(share)")
+        #expect(node.commits <= direct.commits * 2, "[cost] \(share)")
       }
     }
   }

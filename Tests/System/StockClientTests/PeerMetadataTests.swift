@@ -66,7 +66,8 @@ extension StockClients {
       #expect(difference(try await walk(second), expected) == nil)
       let cost = try await cluster.mds.daemon.metric("p2pnfs_compounds_total") - before
       // Without peers, each file costs at least an OPEN, a READ and a CLOSE.
-      #expect(cost < cluster.tree.fileCount / 2, "\(cost) for \(cluster.tree.fileCount) files")
+      #expect(
+        cost < cluster.tree.fileCount / 2, "[cost] \(cost) for \(cluster.tree.fileCount) files")
       #expect(try await first.run("cat /mnt/env/tree/missing").error.contains("No such file"))
     }
 
@@ -373,7 +374,7 @@ extension StockClients {
       #expect(try await read("a.h5", at: "/mnt/env")["LOCK"] == 0)
       let cost = try await relayed() - before
       #expect(try await read("b.h5", at: "/mnt/env")["LOCK"] == 0)
-      #expect(try await cost <= read("a.h5", at: "/mnt/control").values.reduce(0, +))
+      #expect(try await cost <= read("a.h5", at: "/mnt/control").values.reduce(0, +), "[cost]")
     }
 
     @Test(

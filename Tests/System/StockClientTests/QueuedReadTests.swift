@@ -39,7 +39,7 @@ extension StockClients {
         return
       }
       let sent = try await (cluster.mds.node.counters() - before).sentBytes
-      #expect(Double(sent) / Double(modelBytes) <= 1.15)
+      #expect(Double(sent) / Double(modelBytes) <= 1.15, "[cost]")
     }
   }
 }

@@ -46,7 +46,7 @@ extension StockClients {
       }
       let signed = try await count("signed_grants")
       #expect(signed >= 100)
-      #expect(try await count("proxy_opens") - opens <= signed / 10)
+      #expect(try await count("proxy_opens") - opens <= signed / 10, "[cost]")
 
       // Linux reads for a mount of the other minor version in the session that it already has.
       try await cluster.base.mount(on: guest, at: "/mnt/older", options: "vers=4.1")

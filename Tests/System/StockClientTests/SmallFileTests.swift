@@ -37,7 +37,8 @@ extension WorkingClients {
       #expect(try await peer.readBytes() >= Self.count * Self.fileBytes)
       #expect(sent["LAYOUTRETURN"] == nil && sent["LAYOUTGET"] == nil, "\(sent)")
       #expect(sent["CLOSE"] == (hasExtensions ? nil : Self.count), "\(sent)")
-      #expect(sent.values.reduce(0, +) <= Self.count * (hasExtensions ? 2 : 4) + 20, "\(sent)")
+      #expect(
+        sent.values.reduce(0, +) <= Self.count * (hasExtensions ? 2 : 4) + 20, "[cost] \(sent)")
     }
 
     @Test("an open file stays readable after a local removal or chmod, and after an MDS restart")

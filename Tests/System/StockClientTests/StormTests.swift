@@ -45,11 +45,12 @@ extension StockClients {
       let blocks = after.blockBytes - before.blockBytes
       // The MDS sends the tree about once, not six times. Blocks that the killed peer had requested
       // may be sent twice.
-      #expect(blocks <= bytes * 5 / 4, "\(blocks) of \(bytes)")
+      #expect(blocks <= bytes * 5 / 4, "[cost] \(blocks) of \(bytes)")
       // How well the tree compresses depends on the host. Besides blocks, the MDS sends metadata
       // and whatever the dead peer's client reads from it.
       let compressed = after.compressedBlockBytes - before.compressedBlockBytes
-      #expect(cold - compressed <= bytes / 2, "\(cold) sent, \(compressed) as blocks, of \(bytes)")
+      #expect(
+        cold - compressed <= bytes / 2, "[cost] \(cold) sent, \(compressed) as blocks, of \(bytes)")
 
       try await cluster.mds.node.limit(megabitsPerSecond: 4000)
       try await cluster.peer(3)
@@ -57,8 +58,8 @@ extension StockClients {
       let warmBefore = try await cluster.mds.status()
       let warm = try await storm(cluster)
       let warmAfter = try await cluster.mds.status()
-      #expect(warmAfter.blockBytes - warmBefore.blockBytes <= bytes / 50)
-      #expect(warm <= bytes / 6, "\(warm) of \(bytes)")
+      #expect(warmAfter.blockBytes - warmBefore.blockBytes <= bytes / 50, "[cost]")
+      #expect(warm <= bytes / 6, "[cost] \(warm) of \(bytes)")
     }
   }
 }

@@ -61,7 +61,7 @@ extension StockClients {
       let filled = try await cold.status()
       #expect(filled.readBytes >= bytes)
       // The first peer may lack the small files, which its client may have read from the MDS.
-      #expect(fetched.blockBytes - atStart.blockBytes <= cluster.tree.smallFileBytes)
+      #expect(fetched.blockBytes - atStart.blockBytes <= cluster.tree.smallFileBytes, "[cost]")
       #expect(filled.counters["downloaded_block_bytes"] ?? 0 > 0)
       #expect(fetched.readBytes == atStart.readBytes)
       #expect(try await warm.readBytes() == firstStart.readBytes)
@@ -75,7 +75,7 @@ extension StockClients {
       let mdsAfter = try await cluster.mds.status()
       let peerAfter = try await warm.status()
       #expect(found == nil)
-      #expect(sent.sentBytes < UInt64(bytes / 50), "the MDS's interface, of \(bytes)")
+      #expect(sent.sentBytes < UInt64(bytes / 50), "[cost] the MDS's interface, of \(bytes)")
       #expect(mdsAfter.readBytes == fetched.readBytes)
       #expect(mdsAfter.blockBytes == fetched.blockBytes)
       #expect(peerAfter.fetchedBytes == peerBefore.fetchedBytes)

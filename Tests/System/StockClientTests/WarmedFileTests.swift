@@ -30,7 +30,7 @@ extension StockClients {
       #expect(try await cluster.expected("md5sum a b", in: "model") == sums)
       let copies = Double(sent) / Double(2 * Self.fileBytes)
       print("copies from the MDS after warm: \(copies)")
-      #expect(copies <= 0.02)
+      #expect(copies <= 0.02, "[cost]")
     }
   }
 }

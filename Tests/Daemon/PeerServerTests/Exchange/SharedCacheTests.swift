@@ -141,7 +141,7 @@ private struct Bed {
       let different = (256 << 10) + 12_000
       #expect(
         try bed.sent { try bed.read(names.map { "b/copy/" + $0 }, with: client) } < different
-          + 20_000)
+          + 20_000, "[cost]")
       #expect(try bed.cache("live_bytes") - stored < different + 50_000)
       #expect(try bed.cluster.peers[0].counter("proxy_opens") == 0)
       #expect(try bed.cache("saved_bytes") > 3_500_000)
@@ -160,7 +160,7 @@ private struct Bed {
       try bed.write("a/env/new", [1])
       // Long enough for the MDS to have withdrawn the old bundles, if it did.
       try bed.settle(8)
-      #expect(try bed.sent { try bed.read(paths, with: client) } < 40_000)
+      #expect(try bed.sent { try bed.read(paths, with: client) } < 40_000, "[cost]")
     }
   }
 
@@ -194,10 +194,11 @@ private struct Bed {
       let offsets = (1...60).map { $0 * 67 * 4096 }
       for (peer, limit) in zip(bed.cluster.peers, [600_000, 1]) {
         let client = try bed.mount(peer)
-        #expect(try bed.sent { try bed.read(["a/image"], at: offsets, with: client) } < limit)
+        #expect(
+          try bed.sent { try bed.read(["a/image"], at: offsets, with: client) } < limit, "[cost]")
       }
       // Each has also loaded the first block, to open the file.
-      #expect(try bed.cluster.peers[1].counter("downloaded_block_bytes") < 600_000)
+      #expect(try bed.cluster.peers[1].counter("downloaded_block_bytes") < 600_000, "[cost]")
     }
   }
 
@@ -211,7 +212,7 @@ private struct Bed {
         rename(bed.url("a/moved").path, bed.url("a/checkpoint").path)
         #expect(
           try bed.sent { for client in clients { try bed.read(["a/checkpoint"], with: client) } }
-            < 4_600_000)
+            < 4_600_000, "[cost]")
       }
     }
   }
@@ -233,7 +234,7 @@ private struct Bed {
       try readAll()
       let sent = try bed.sent(readAll)
       // Homes are random, and one of these small caches can overflow. Without them, it would be 64.
-      #expect(sent < 16 << 20)
+      #expect(sent < 16 << 20, "[cost]")
     }
   }
 
