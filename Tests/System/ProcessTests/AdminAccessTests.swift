@@ -4,7 +4,7 @@ import LabTraits
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Access to the admin API", .timeLimit(.minutes(2)))
   struct AdminAccessTests {
     /// Runs a command as another user, who can still reach the build directory.

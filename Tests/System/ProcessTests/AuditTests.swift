@@ -4,7 +4,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Audit log", .timeLimit(.minutes(2)))
   struct AuditTests {
     /// Waits until a new client on `node` has been refused the file `secret`, `times` times.

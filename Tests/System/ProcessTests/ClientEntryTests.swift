@@ -5,7 +5,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Client entries", .timeLimit(.minutes(2)), .needsOtherUsers)
   struct ClientEntryTests {
     /// Root's sessions at the MDS and the peer. The test uses them from one thread at a time.

@@ -4,7 +4,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// A peer serves /env, while another client changes the same directory through /rw.
   @Suite("Writers next to a peer's mount", .timeLimit(.minutes(2)))
   struct DirectoryLeaseTests {

@@ -7,7 +7,7 @@ import Support
 import TestPKI
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("State that outlives an MDS", .timeLimit(.minutes(3)), .needs("etcd"))
   struct DurableStateTests {
     /// No host has this address, as when a new leader starts before the address has moved.

@@ -98,7 +98,7 @@ private func sampleRecord(_ number: UInt32) -> ReclaimRecord {
     isPrivileged: number.isMultiple(of: 5))
 }
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("The etcd client and stores", .timeLimit(.minutes(3)), .needs("etcd"))
   struct EtcdTests {
     @Test("a key ends with its lease")

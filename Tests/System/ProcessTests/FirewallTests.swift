@@ -99,7 +99,7 @@ extension ProcessTests {
   }
 }
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Firewalls", .timeLimit(.minutes(4)))
   struct FirewallTests {
     @Test("new firewall rules are reported on the affected nodes, and no member is marked dead")

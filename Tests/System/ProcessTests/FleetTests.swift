@@ -17,7 +17,7 @@ extension Daemon {
   }
 }
 
-extension ServiceTests {
+extension ProcessTests {
   /// These tests mostly wait, so they run concurrently. `Tools/bench fleet` measures the times.
   @Suite("Fleets", .timeLimit(.minutes(4)), .needs("bindfs"))
   struct FleetTests {

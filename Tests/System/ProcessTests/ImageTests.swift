@@ -6,7 +6,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// Exports whose file system is replaced, read through a real peer.
   @Suite("Replaced images", .timeLimit(.minutes(2)))
   struct ImageTests {

@@ -55,7 +55,7 @@ private struct RealmTestBed: Sendable {
   func problems() async throws -> [String] { try await cluster.mds.status().problems.map(\.kind) }
 }
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Kerberos", .timeLimit(.minutes(3)), .needsOtherUsers)
   struct KerberosTests {
     @Test(

@@ -48,7 +48,7 @@ private struct ElectedPair {
   }
 }
 
-extension ServiceTests {
+extension ProcessTests {
   /// The scenarios with faults mostly wait for leases, so they run concurrently.
   @Suite("Leader election", .timeLimit(.minutes(3)), .needs("etcd"))
   struct LeadershipTests {

@@ -6,7 +6,7 @@ import NIOCore
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Signals and restarts", .timeLimit(.minutes(2)))
   struct LifecycleTests {
     @Test("on SIGTERM, a daemon with connected clients exits with status 0 within seconds")

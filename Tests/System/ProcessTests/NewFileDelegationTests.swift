@@ -4,7 +4,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Delegations of new files", .timeLimit(.minutes(1)))
   struct NewFileDelegationTests {
     @Test("the OPEN that creates a file grants a read delegation if the client asks for one")

@@ -5,7 +5,7 @@ import LabTraits
 import Support
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// Tests the admin command line and the dashboard against a real cluster.
   @Suite("Operators", .timeLimit(.minutes(2)))
   struct OperatorTests {

@@ -6,7 +6,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// A peer that serves metadata, two metadata servers and etcd. The NFS lease outlasts the tests,
   /// so a grace period ends only when everything has been reclaimed.
   @Suite("Peers in a failover", .timeLimit(.minutes(3)), .needs("etcd"))

@@ -5,15 +5,10 @@ import LabTraits
 import Synchronization
 import Testing
 
-/// Tests real daemons against invalid configurations, hostile clients and faults. The tests run
-/// serially because they measure resource usage.
+/// Tests how real daemons start, reload and stop, and how they handle invalid configurations,
+/// hostile clients and faults.
 @Suite("Processes", .serialized, .needsNamespaces, .explainsFailures, CleanupTrait())
 enum ProcessTests {}
-
-/// Tests how operators start, reload, administer, tune and stop real daemons. The tests run
-/// serially, but in parallel with ``ProcessTests``.
-@Suite("Services", .serialized, .needsNamespaces, .explainsFailures, CleanupTrait())
-enum ServiceTests {}
 
 /// Removes the clusters of each test when the test ends, whether or not it has thrown.
 struct CleanupTrait: SuiteTrait, TestTrait, TestScoping {

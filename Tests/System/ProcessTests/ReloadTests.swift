@@ -4,7 +4,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// Changes the exports of a running MDS.
   @Suite("Exports and SIGHUP", .timeLimit(.minutes(1)))
   struct ReloadTests {

@@ -6,7 +6,7 @@ import NIOCore
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// The `secure` option against a user on the peer's own host who knows every handle and ID.
   @Suite("Secure exports", .timeLimit(.minutes(2)))
   struct SecureExportTests {

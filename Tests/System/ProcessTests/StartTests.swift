@@ -4,7 +4,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Startup failures and retries", .timeLimit(.minutes(2)))
   struct StartTests {
     /// The command prefix that runs a program as an unprivileged user.

@@ -4,8 +4,7 @@ import LabTraits
 import Synchronization
 import Testing
 
-/// Injects faults between a request and its reply. The suite mostly waits, so it runs in parallel
-/// with the others.
+/// Injects faults between a request and its reply.
 @Suite(
   "Faults at every step", .timeLimit(.minutes(4)), .needsNamespaces, .explainsFailures,
   CleanupTrait())

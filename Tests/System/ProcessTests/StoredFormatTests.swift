@@ -8,7 +8,7 @@ import NodeIdentity
 import Support
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// Samples/format-1.txt has what an MDS and a peer stored in the first versioned format, as one
   /// path and its contents in base64 per line. Its keys protect nothing. Never change a line.
   @Suite("Stored formats", .timeLimit(.minutes(3)), .needs("sqlite3"))

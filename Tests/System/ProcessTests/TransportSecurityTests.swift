@@ -5,7 +5,7 @@ import NFSv4
 import RawNFS
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// The `xprtsec` option against a client without TLS that has the address, the name, the
   /// filehandles and the session ID of a client with TLS.
   @Suite("Exports that require TLS", .timeLimit(.minutes(2)))

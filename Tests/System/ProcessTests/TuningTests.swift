@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   /// Tests the tuning tools against a real cluster.
   @Suite("Tuning", .timeLimit(.minutes(3)))
   struct TuningTests {

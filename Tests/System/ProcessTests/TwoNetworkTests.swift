@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension ServiceTests {
+extension ProcessTests {
   @Suite("Peers on two networks", .timeLimit(.minutes(4)))
   struct TwoNetworkTests {
     @Test("blocks take a network that the MDS is not on, except while it fails")

@@ -17,7 +17,7 @@ extension SharedCluster {
   }
 }
 
-extension WorkingClients {
+extension StockClients {
   @Suite("The option async", .timeLimit(.minutes(3)), SharedCluster.tracingFlushes)
   struct AsyncExportTests {
     /// Each of these changes files in another way.

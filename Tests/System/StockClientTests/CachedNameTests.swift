@@ -22,7 +22,7 @@ extension SharedCluster {
   }
 }
 
-extension WorkingClients {
+extension StockClients {
   /// A client keeps the names of a directory across its own changes, but not across other ones.
   @Suite("Cached names", .serialized, .timeLimit(.minutes(4)), SharedCluster.withBothMounts)
   struct CachedNameTests {

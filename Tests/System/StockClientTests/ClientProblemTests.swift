@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// Clients that cannot use the peers, or that disturb each other. One scenario covers them all,
   /// because the MDS takes 15 seconds to give up on a client.
   @Suite(

@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// `p2pnfs doctor` on a client that has neither a configuration nor the key.
   @Suite(
     "Doctor", .serialized, .timeLimit(.minutes(4)),

@@ -4,7 +4,7 @@ import Lab
 import LabTraits
 import Testing
 
-extension WorkingClients {
+extension StockClients {
   /// The options of exports(5) as a stock client sees them, at the MDS and through a peer.
   @Suite(
     "Export options", .serialized, .timeLimit(.minutes(4)),

@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// Failover between two machines, each with its own kernel and its own mount of the files.
   @Suite("Filer failover", .serialized, .timeLimit(.minutes(6)))
   struct FilerFailoverTests {

@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// The locks that the MDS holds at a filer, through a peer's mount and a mount of the MDS.
   @Suite struct FilerLockTests {
     /// Locks one byte of each file and writes it. Writes it again once /tmp/go exists.

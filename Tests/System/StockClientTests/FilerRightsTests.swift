@@ -27,7 +27,7 @@ private struct ManagingFiler: SuiteTrait, TestScoping {
   }
 }
 
-extension WaitingClients {
+extension StockClients {
   /// Rights change at a filer that looks up groups itself.
   @Suite("Rights at a filer", .serialized, .timeLimit(.minutes(15)), ManagingFiler())
   struct FilerRightsTests {

@@ -3,7 +3,7 @@ import Glibc
 import Lab
 import Testing
 
-extension WorkingClients {
+extension StockClients {
   /// Re-exports a mount of another NFS server that squashes root, as filers do.
   ///
   /// ```

@@ -3,7 +3,7 @@ import Lab
 import LabTraits
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// Linux silently reads from the MDS if it cannot authenticate to a data server, so these tests
   /// count the bytes at the peer.
   @Suite("Kerberos mounts", .timeLimit(.minutes(5)), .needsOtherUsers)

@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension WorkingClients {
+extension StockClients {
   @Suite("One node alone", .serialized, .timeLimit(.minutes(3)))
   struct LoneReaderTests {
     private static let files = [MadeFile(path: "lone/large", byteCount: 64 << 20)]

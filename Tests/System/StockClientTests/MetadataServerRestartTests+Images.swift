@@ -3,7 +3,7 @@ import Glibc
 import Lab
 import Testing
 
-extension WaitingClients.MetadataServerRestartTests {
+extension StockClients.MetadataServerRestartTests {
   private static let canMountImages =
     access("/usr/bin/mksquashfs", X_OK) == 0 && access("/dev/loop-control", W_OK) == 0
 

@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// Kills and restarts the MDS. Clients and peers reclaim their state, and readers see no error.
   ///
   /// The peers keep running, because a stock client that loses its MDS session first ends its data

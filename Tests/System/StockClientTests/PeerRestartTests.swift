@@ -4,7 +4,7 @@ import Lab
 import NFSv4
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// A client's mount of its node's peer outlives that peer.
   @Suite(
     "Restarts of a mounted peer", .serialized, .timeLimit(.minutes(4)),

@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// The lease is so long that a whole grace period would outlast the test.
   @Suite(
     "A restart of the MDS after a peer's crash", .timeLimit(.minutes(4)),

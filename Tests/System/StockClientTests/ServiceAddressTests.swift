@@ -3,7 +3,7 @@ import Glibc
 import Lab
 import Testing
 
-extension WaitingClients {
+extension StockClients {
   /// Two servers share a service address through the shipped keepalived configuration. The lease is
   /// so long that an idle client stays away until the test makes it return.
   @Suite("Service address", .timeLimit(.minutes(4)))

@@ -56,7 +56,7 @@ private struct SharedFiler: SuiteTrait, TestScoping {
   }
 }
 
-extension WorkingClients {
+extension StockClients {
   /// A login node changes files at the filer while a node uses them through p2pnfs.
   @Suite("A filer that others write", .serialized, .timeLimit(.minutes(10)), SharedFiler())
   struct SharedFilerTests {

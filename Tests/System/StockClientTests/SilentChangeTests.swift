@@ -29,7 +29,7 @@ extension SharedCluster {
   }
 }
 
-extension WaitingClients {
+extension StockClients {
   /// Files change on the server in ways that a client's calls do not reveal.
   @Suite(
     "Silent changes", .serialized, .timeLimit(.minutes(4)),

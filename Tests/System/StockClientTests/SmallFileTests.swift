@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension WorkingClients {
+extension StockClients {
   /// Tests what reading many small files costs the MDS, and what becomes of a file that the client
   /// has open only under a delegation.
   @Suite(

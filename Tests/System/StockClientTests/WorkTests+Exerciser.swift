@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension WorkingClients.WorkTests {
+extension StockClients.WorkTests {
   @Test("random operations have the same results on the mount as on a local file system")
   func exercised() async throws {
     let cluster = try SharedCluster.get()

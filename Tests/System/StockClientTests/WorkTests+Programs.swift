@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WorkingClients.WorkTests {
+extension StockClients.WorkTests {
   /// Returns the path of libyaml's source code, which is a dependency of this package.
   private func librarySource() throws -> String {
     var folder = try Daemon.program("p2pnfsd")

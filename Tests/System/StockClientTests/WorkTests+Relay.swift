@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension WorkingClients.WorkTests {
+extension StockClients.WorkTests {
   /// A second MDS re-exports a mount of the cluster's MDS, which stands in for an existing filer.
   @Test("an export that is itself an NFS mount is read and written like any other")
   func relay() async throws {

@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WorkingClients {
+extension StockClients {
   /// Runs real programs on a mounted export while connections break.
   @Suite(
     "Work", .serialized, .timeLimit(.minutes(6)),

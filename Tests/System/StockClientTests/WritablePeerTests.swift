@@ -25,10 +25,10 @@ extension SharedCluster {
   }
 }
 
-private let writing = WorkingClients.WritingTests()
-private let work = WorkingClients.WorkTests()
+private let writing = StockClients.WritingTests()
+private let work = StockClients.WorkTests()
 
-extension WorkingClients {
+extension StockClients {
   /// Two nodes write through their peers' mounts. `LongWritingTests` has the slower tests.
   @Suite(
     "Writing through peers", .serialized, .timeLimit(.minutes(4)),

@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Testing
 
-extension WorkingClients {
+extension StockClients {
   /// Tests a writable export with unmodified kernels.
   @Suite(
     "Writing", .serialized, .timeLimit(.minutes(4)),
