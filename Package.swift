@@ -331,8 +331,8 @@ extension [SwiftSetting] {
       .when(configuration: .release))
   ]
 
-  /// Lets tests of an optimized build use `@testable import`, so that the released programs are the
-  /// ones that were tested.
+  /// Lets tests of an optimized build use `@testable import`, so that the released programs differ
+  /// from the tested ones only by their assertions. Tools/lib/unoptimized-modules applies to both.
   static let testable: Self = [.unsafeFlags(["-enable-testing"], .when(configuration: .release))]
 
   /// Optimizing the tests would take longer than running them, and no target imports them, so they

@@ -15,33 +15,16 @@ need_swift() {
 # use_build KIND: selects the build that swift_build makes, and sets $built to its programs' folder.
 #
 #   debug     unoptimized, with assertions: Tools/demo and Tools/test
-#   checked   mostly optimized (see checked-frontend), with assertions: Tools/test --all
-#   release   optimized: packages and benchmarks
+#   release   optimized, except for the unoptimized-modules: packages and benchmarks
+#   checked   the same, with assertions: Tools/test --all
 #   fuzz      instrumented for Tools/fuzz
 #
 # Each uses SwiftPM's release configuration, which compiles a module in one process. Its debug
 # configuration starts many processes for each module and takes more than twice the CPU time.
 use_build() {
   export P2PNFS_BUILD=$1
-  build_directory=$repository/.build-$1 build_flags=()
-  case $1 in
-    release) build_directory=$repository/.build ;;
-    debug | checked)
-      # These builds are never released, so they take two shortcuts: the one that boringssl.h
-      # describes, and leaving out the compiler's checks of its own intermediate code.
-      build_flags=(-Xcxx -fmodules -Xcxx "-fmodules-cache-path=$build_directory/modules"
-        -Xcxx -include -Xcxx "$repository/Tools/lib/boringssl.h"
-        -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify
-        -Xswiftc -Xfrontend -Xswiftc -sil-verify-none)
-      ;;&
-    debug)
-      build_flags+=(-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xcc -O0
-        -Xswiftc -use-ld=lld)
-      ;;
-    checked)
-      build_flags+=(-Xswiftc -driver-use-frontend-path -Xswiftc "$build_directory/usr/bin/frontend")
-      ;;
-  esac
+  build_directory=$repository/.build-$1
+  [ "$1" != release ] || build_directory=$repository/.build
   built=$build_directory/release
 }
 use_build release
@@ -61,21 +44,38 @@ swiftpm() {
     --scratch-path "$build_directory" "${@:2}"
 }
 
-# install_frontend: puts checked-frontend beside a link to the toolchain's libraries, because the
-# compiler's driver looks for the Swift runtime relative to its frontend.
+# install_frontend: copies Tools/lib/frontend into the build, and prints its path there.
+#
+# The path depends on the list of modules, so that SwiftPM notices a change to it. The compiler's
+# driver looks for the Swift runtime relative to its frontend.
 install_frontend() {
-  local runtime
+  local runtime modules frontend
   runtime=$(swiftc -print-target-info | sed -n 's/.*"runtimeResourcePath": "\(.*\)".*/\1/p')
-  install -D "$repository/Tools/lib/checked-frontend" "$build_directory/usr/bin/frontend"
+  modules=$(grep '^[^#]' "$repository/Tools/lib/unoptimized-modules")
+  frontend=$build_directory/usr/bin/frontend-$(cksum <<<"$modules" | cut -d ' ' -f 1)
+  install -D "$repository/Tools/lib/frontend" "$frontend"
+  echo "$modules" >"$frontend.modules"
   ln -sfn "${runtime%/swift}" "$build_directory/usr/lib"
+  echo "$frontend"
 }
 
 # swift_build OPTION...: runs `swift build` for the selected kind of build. Debug information is
 # omitted; backtraces and profiles still name the functions.
 swift_build() {
-  [ "$P2PNFS_BUILD" != checked ] || install_frontend
-  swiftpm build -c release -debug-info-format none "${build_flags[@]}" "$@"
+  local flags=()
+  # The shortcuts are the one that boringssl.h describes, and leaving out the compiler's checks of
+  # its own intermediate code.
+  [ "$P2PNFS_BUILD" = fuzz ] || flags=(-Xcxx -fmodules -Xcxx "-fmodules-cache-path=$build_directory/modules"
+    -Xcxx -include -Xcxx "$repository/Tools/lib/boringssl.h"
+    -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify -Xswiftc -Xfrontend -Xswiftc -sil-verify-none
+    -Xswiftc -driver-use-frontend-path -Xswiftc "$(install_frontend)")
+  [ "$P2PNFS_BUILD" != debug ] ||
+    flags+=(-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xcc -O0 -Xswiftc -use-ld=lld)
+  swiftpm build -c release -debug-info-format none "${flags[@]}" "$@"
 }
+
+# build_programs NAME...: builds these programs together, which keeps more cores busy.
+build_programs() { P2PNFS_TARGETS=$(IFS=,; echo "$*") swift_build; }
 
 # estimate MINUTES PROGRAM: prints how long the build of PROGRAM will take, given the minutes that a
 # first build takes on two slow cores. Fast ones need less than half of that. Modules depend on each

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Installs the distribution's packages. Part of common.sh.
 
-build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev pkg-config)
+build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev pkg-config
+  libjemalloc2)
 network_packages=(user-mode-linux busybox-static iproute2 mount nftables util-linux procps)
 file_system_packages=(attr bindfs btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools
   squashfuse xfsprogs)
