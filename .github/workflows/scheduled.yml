@@ -56,6 +56,8 @@ jobs:
             command: Tools/fuzz
           - name: soak
             command: Tools/bench soak
+          - name: calibration
+            command: Tools/bench calibration
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     container:
