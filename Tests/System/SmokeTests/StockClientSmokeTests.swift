@@ -54,10 +54,10 @@ struct StockClientSmokeTests {
     let reader = try guest.start(
       """
       exec 3< /mnt/nfs/killed; head -c 1 /mnt/nfs/killed > /tmp/first; touch /tmp/opened
-      until [ -e /tmp/killed ]; do sleep 0.05; done
+      /run/wait-for /tmp/killed
       echo 1 > /proc/sys/vm/drop_caches; md5sum <&3
       """)
-    try await guest.check("until [ -e /tmp/opened ]; do sleep 0.05; done")
+    try await guest.check("/run/wait-for /tmp/opened")
     #expect(try await peer.readBytes() > 2 * Self.fileBytes)
     await peer.kill()
     try await guest.check("touch /tmp/killed")

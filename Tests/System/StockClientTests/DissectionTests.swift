@@ -91,7 +91,7 @@ extension StockClients {
       // Stopping a peer recalls its layouts, and starting one causes new layouts.
       let holder = try cluster.guests[0].start(
         "exec 3<\(mountPoint)/tree/odd/noise; head -c 4096 <&3 >/dev/null; "
-          + "touch /tmp/held; until [ -e /tmp/go ]; do sleep 0.05; done; md5sum <&3")
+          + "touch /tmp/held; /run/wait-for /tmp/go; md5sum <&3")
       try await cluster.guests[0].wait(for: "/tmp/held")
       try await cluster.peers[0].stop()
       try await cluster.guests[0].check("touch /tmp/go")

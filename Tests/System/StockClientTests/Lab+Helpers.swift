@@ -43,7 +43,7 @@ extension Guest {
 
   /// Waits until a file exists in the guest.
   func wait(for path: String) async throws {
-    try await check("until [ -e \(path) ]; do sleep 0.05; done")
+    try await check("/run/wait-for \(path)")
   }
 
   /// Copies one of this package's programs into the guest, and returns its path there.

@@ -51,7 +51,7 @@ extension StockClients {
         """
         exec 3<\(name) && md5sum \(name) >/tmp/\(name).first && flock -s 3 \
         && touch /tmp/\(name).held \
-        && until [ -e /tmp/\(name).go ]; do sleep 0.05; done && md5sum \(name)
+        && /run/wait-for /tmp/\(name).go && md5sum \(name)
         """, in: "restart")
       try await guest.wait(for: "/tmp/\(name).held")
       #expect(try await peer.readBytes() - before >= 1 << 20)

@@ -287,7 +287,7 @@ extension StockClients {
         """
         cd /mnt/fresh/upgrade; exec 3< pip/app/data 4< rsync/app/data 5< link/app/data \
           6< local/app/data; touch /tmp/running
-        until [ -e /tmp/upgraded ]; do sleep 0.05; done
+        /run/wait-for /tmp/upgraded
         md5sum <&3; md5sum <&4; md5sum <&5; md5sum <&6
         """)
       try await guest.wait(for: "/tmp/running")
@@ -319,7 +319,7 @@ extension StockClients {
       let job = try guest.start(
         """
         set -e; exec 3< /mnt/env/pinned/in/file; touch /tmp/pinned
-        until [ -e /tmp/restarted ]; do sleep 0.05; done
+        /run/wait-for /tmp/restarted
         stat -fc %T /proc/self/fd/3; flock -s 3; dd status=none <&3
         """)
       try await guest.wait(for: "/tmp/pinned")
@@ -337,7 +337,7 @@ extension StockClients {
       try await guest.dropCaches()
       let job = try guest.start(
         "exec 3< /mnt/env/tree/blocks; touch /tmp/opened; "
-          + "until [ -e /tmp/killed ]; do sleep 0.05; done; md5sum <&3")
+          + "/run/wait-for /tmp/killed; md5sum <&3")
       try await guest.wait(for: "/tmp/opened")
       #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
       try await guest.check("touch /tmp/killed")
@@ -393,7 +393,7 @@ extension StockClients {
       #expect(refused.output == "refused\n" && refused.error.isEmpty, "\(refused.error)")
       let reader = try guest.start(
         "exec 8< \(shared); flock -s 8 && touch /tmp/locked; "
-          + "until [ -e /tmp/unlock ]; do sleep 0.05; done; md5sum <&8")
+          + "/run/wait-for /tmp/unlock; md5sum <&8")
       try await guest.wait(for: "/tmp/locked")
       #expect(try await !mayWrite())
 

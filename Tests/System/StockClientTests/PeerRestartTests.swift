@@ -84,7 +84,7 @@ extension StockClients {
       #expect(try await mountCount(from: node, on: guest) == 2)
       let holder = try guest.start(
         "exec 3< /mnt/env/locked; flock -s 3 && touch /tmp/locked; "
-          + "until [ -e /tmp/unlock ]; do sleep 0.05; done; cat <&3 > /dev/null")
+          + "/run/wait-for /tmp/unlock; cat <&3 > /dev/null")
       try await guest.wait(for: "/tmp/locked")
       try await survive("drain") { try await cluster.peers[0].command("drain", "--wait") }
       // A client that has mounted the peer is still referred to it, because of `mount -a`.

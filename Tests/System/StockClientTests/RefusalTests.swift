@@ -205,7 +205,7 @@ extension StockClients {
           touch /tmp/open && exec sleep 1000
         ) || touch /tmp/open
         """, as: Self.member)
-      try await guest.check("until [ -e /tmp/open ]; do sleep 0.05; done; rm -f /tmp/open")
+      try await guest.check("/run/wait-for /tmp/open; rm -f /tmp/open")
       try await capture.stop()
       let record = try await WireRecord.of(
         capture, from: guest.address, to: node.address, on: node)

@@ -51,9 +51,9 @@ extension StockClients {
       let holder = try guest.start(
         """
         cd \(mountPoint)/held; exec 3< removed 4< hidden 5< restart; touch /tmp/opened
-        until [ -e /tmp/changed ]; do sleep 0.05; done
+        /run/wait-for /tmp/changed
         md5sum <&3; md5sum <&4; exec 3<&- 4<&-; touch /tmp/read
-        until [ -e /tmp/restarted ]; do sleep 0.05; done
+        /run/wait-for /tmp/restarted
         md5sum <&5
         """)
       try await guest.wait(for: "/tmp/opened")
@@ -61,7 +61,7 @@ extension StockClients {
       try await eventually("the delegations are recalled") {
         try await guest.operationCounts()["DELEGRETURN"] ?? 0 >= returned + 2
       }
-      try await guest.check("touch /tmp/changed; until [ -e /tmp/read ]; do sleep 0.05; done")
+      try await guest.check("touch /tmp/changed; /run/wait-for /tmp/read")
       try await cluster.crashMDS()
       try await guest.check("touch /tmp/restarted")
       #expect(try await holder.output().output == expected)

@@ -101,7 +101,7 @@ extension StockClients {
       let reading = try reader.start(
         """
         cd \(folder) && exec 3<a 4<b && touch /tmp/opened \
-        && until [ -e /tmp/back ]; do sleep 0.05; done \
+        && /run/wait-for /tmp/back \
         && echo 1 >/proc/sys/vm/drop_caches && cat <&3 && cat <&4
         """)
       try await reader.wait(for: "/tmp/opened")
@@ -130,7 +130,7 @@ extension StockClients {
       let job = try guest.start(
         """
         exec 3>> \(path); echo one >&3; sync; touch /tmp/written
-        while [ ! -e /tmp/back ]; do sleep 0.1; done
+        /run/wait-for /tmp/back
         echo two >&3 && exec 3>&- && cat \(path)
         """)
       try await guest.wait(for: "/tmp/written")
@@ -151,7 +151,7 @@ extension StockClients {
         try guest.start(
           """
           exec 3>> \(mountPoint)/lock\(index); flock 3 && touch /tmp/held
-          until [ -e /tmp/returned ]; do sleep 0.1; done
+          /run/wait-for /tmp/returned
           echo held | dd conv=fsync status=none >&3
           """)
       }

@@ -97,7 +97,7 @@ extension StockClients {
       let before = try await reader.check(
         """
         rm -f /tmp/go; cd \(inside)
-        (while [ ! -e /tmp/go ]; do sleep 0.1; done; cat) < file > /tmp/held 2>&1 &
+        (/run/wait-for /tmp/go; cat) < file > /tmp/held 2>&1 &
         cat file
         """)
       #expect(before == "old\n")
@@ -207,7 +207,7 @@ extension StockClients {
       let holder = try first.start(
         """
         exec 9>> \(inside)/lock; flock -x 9 && touch \(inside)/taken
-        until [ -e /tmp/give ]; do sleep 0.05; done
+        /run/wait-for /tmp/give
         """)
       try await eventually("the first client has the lock") {
         FileManager.default.fileExists(atPath: outside + "/taken")

@@ -10,6 +10,9 @@
 /// Command N is the file `N.sh` in a shared directory. Its output goes to `N.out` and `N.err`,
 /// which are complete once the last process closes them. Nothing polls, so an idle guest uses no
 /// CPU.
+///
+/// A command waits for a file with `/run/wait-for PATH`, which starts no further process. A loop
+/// around sleep(1) would take a third of a core, because starting a program costs 20 ms.
 enum GuestScript {
   static let initialProgram = """
     #!/bin/busybox sh
@@ -35,6 +38,8 @@ enum GuestScript {
       $B insmod "/run/modules/$module" || echo "cannot load $module"
     done < /run/lab/modules
     $B umount /run/modules
+    printf '%s\\n' "#!$B sh" 'until [ -e "$1" ]; do usleep 50000; done' >/run/wait-for
+    $B chmod 755 /run/wait-for
     $B hostname "$LAB_NAME"
     $B ip link set lo up
     $B ip link set vec0 address "$LAB_MAC"
