@@ -60,7 +60,21 @@ struct Tree: Sendable {
   ) -> (paths: [String], byteCount: Int) {
     var small: [(path: String, size: Int)] = []
     var large: [(path: String, size: Int)] = []
-    for root in roots { collect(root, depth: 0, &small, &large) }
+    var largeBytes = 0
+    let sizeLimit = byteCount / 8
+    for root in roots {
+      let isEnough = !visitFiles(in: root) { path, size in
+        if size < 65536 {
+          small.append((path, size))
+        } else if size <= sizeLimit {
+          large.append((path, size))
+          largeBytes += size
+        }
+        let lacksLarge = large.count < fileCount || largeBytes < 2 * byteCount
+        return small.count < fileCount || lacksLarge && sizeLimit >= 2 * 65536
+      }
+      if isEnough { break }
+    }
     var paths: [String] = []
     var bytes = 0
     // As in most trees, seven of eight files are small, and the others hold nearly all bytes.
@@ -71,33 +85,31 @@ struct Tree: Sendable {
     }
     for file in large {
       guard bytes < byteCount || paths.count < fileCount else { break }
-      guard file.size <= byteCount / 8, bytes + file.size <= byteCount * 11 / 10 else { continue }
+      guard bytes + file.size <= byteCount * 11 / 10 else { continue }
       paths.append(file.path)
       bytes += file.size
     }
     return (paths, bytes)
   }
 
-  private static func collect(
-    _ folder: String, depth: Int, _ small: inout [(path: String, size: Int)],
-    _ large: inout [(path: String, size: Int)]
-  ) {
-    guard depth < 64 else { return }
-    let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
-    for name in names.sorted() {
-      guard small.count < 8000 || large.count < 4000 else { return }
+  /// Calls `visit` with each file that may be copied and its size, for as long as it returns true.
+  /// - Returns: whether the walk reached its end.
+  private static func visitFiles(
+    in folder: String, depth: Int = 0, _ visit: (String, Int) -> Bool
+  ) -> Bool {
+    let names = depth < 64 ? try? FileManager.default.contentsOfDirectory(atPath: folder) : nil
+    return (names ?? []).sorted().allSatisfy { name in
       let path = folder + "/" + name
       var details = stat()
-      guard lstat(path, &details) == 0 else { continue }
+      guard lstat(path, &details) == 0 else { return true }
       switch details.st_mode & S_IFMT {
       // The copy keeps a directory's mode, and the clients' root is squashed.
       case S_IFDIR where details.st_mode & 0o005 == 0o005:
-        collect(path, depth: depth + 1, &small, &large)
+        return visitFiles(in: path, depth: depth + 1, visit)
       // Skip hard-linked files, which would be counted and copied only once.
       case S_IFREG where details.st_mode & 0o004 != 0 && details.st_nlink == 1:
-        let size = Int(details.st_size)
-        if size < 65536 { small.append((path, size)) } else { large.append((path, size)) }
-      default: continue
+        return visit(path, Int(details.st_size))
+      default: return true
       }
     }
   }
