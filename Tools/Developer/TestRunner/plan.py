@@ -29,14 +29,17 @@ KERNELS = {
     "newest": (r".*/(TLSMountTests/|KerberosMountTests/withTLS)",
                r".*/(KerberosMountTests/|CachedNameTests/requests)"),
 }
-# The tests of a job share the first of these prefixes that matches: a suite if it is slow or starts
-# daemons, and otherwise a whole target.
+# The suites that only hold the traits of other suites.
+GROUPS = r"(StockClients|ProcessTests|Laboratory|LongWritingTests)/"
+# The tests of a job share the first of these prefixes that matches: one very long test, a suite that
+# starts daemons, or else a whole target.
 JOB = re.compile(
-    r"\w+\.(StockClients|ProcessTests|Laboratory|LongWritingTests)/\w+/"
+    r"PeerServerTests\.DifferentialTests/\w+"
+    rf"|\w+\.{GROUPS}\w+/"
     r"|(StockClient|Process|Lab|Smoke|PeerServer)Tests\.\w+/"
     r"|\w+\.")
 # Jobs that take minutes start first, so that none of them ends long after all others.
-SLOWEST = r"Packages|.*(Failover|Filer|History|Differential|Restart|Step|Fleet|Firewall)"
+SLOWEST = r"Packages|.*\.(Failover|SharedFiler|FilerRights|KerberosMount|Differential)Tests|SimulationTests"
 
 LEFT_OUT_WITHOUT_LONG = {
     "the other variants and episodes of MountHistoryTests, and the rest of LongWritingTests":
@@ -133,7 +136,7 @@ class Plan:
                 # Tools/test exports this function.
                 command = ["bash", "-c", 'with_network "$@"', "with_network", *command]
             target, suites = prefix.split(".")
-            name = ".".join([target, *suites.split("/")[-2:-1]])
+            name = f"{target}.{re.sub(GROUPS, '', suites)}".strip("./")
             repeat = self._repeat(target, pattern, kernel)
             self.jobs.append(Job(stage, name, command, repeat, dict(environment, NO_COLOR="1"), len(members)))
 

@@ -7,10 +7,17 @@ import Testing
 /// Compares peers' mounts with plain NFS while a random tree changes. See `TestLength.seeds` for
 /// other histories.
 @Suite(.serialized) struct DifferentialTests {
-  @Test(
-    "every result through a peer is one that the MDS could have given",
-    arguments: MountHistory.Variant.allCases)
-  func history(variant: MountHistory.Variant) async throws {
+  // Each variant is a test, so that Tools/test can give it a process of its own.
+  @Test("every result through a peer's read-only mount is one that the MDS could have given")
+  func readOnly() async throws { try await history(.readOnly) }
+
+  @Test("every result through a peer's writable mount is one that the MDS could have given")
+  func writable() async throws { try await history(.writable) }
+
+  @Test("every result through a peer with tiny tables is one that the MDS could have given")
+  func tinyTables() async throws { try await history(.tinyTables) }
+
+  private func history(_ variant: MountHistory.Variant) async throws {
     for (name, value) in variant.environment { setenv(name, value, 1) }
     defer { for name in variant.environment.keys { unsetenv(name) } }
     let isPrivate = variant.isPrivate
