@@ -1,5 +1,6 @@
 import Lab
 import LabTraits
+import TestHistory
 import Testing
 
 /// Three etcd members, two MDS hosts with keepalived, three peers and three stock clients.
@@ -10,7 +11,8 @@ struct FailoverTests {
   func everyFault() async throws {
     try await Network.temporary { network in
       let bed = try await FailoverTestBed(on: network)
-      for fault in FailoverFault.allCases {
+      // `upgrade` restarts every peer too.
+      for fault in FailoverFault.allCases where TestLength.isLong || fault != .peerUpgrade {
         // The variant lets the active clients reclaim before the second failure.
         let round = try await bed.inject(fault, variant: 0.3)
         let violations = bed.history.violations().prefix(10)

@@ -1,11 +1,16 @@
 import Lab
+import TestHistory
 import Testing
+
+/// Both sizes exceed a peer's cache in memory.
+private let size =
+  TestLength.isLong ? (files: 3000, bytes: 300_000_000) : (files: 1000, bytes: 100_000_000)
 
 extension StockClients {
   /// Reads a whole tree through an unmodified kernel's NFS client.
   @Suite(
     "A tree", .serialized, .timeLimit(.minutes(5)),
-    SharedCluster(fileCount: 3000, byteCount: 300_000_000, sharesAddresses: true))
+    SharedCluster(fileCount: size.files, byteCount: size.bytes, sharesAddresses: true))
   struct TreeTests {
     /// mount.nfs tries "4.2" first when no version is specified.
     @Test(
@@ -13,8 +18,8 @@ extension StockClients {
       arguments: ["4.1", "4.2"])
     func sameTree(version: String) async throws {
       let cluster = try SharedCluster.get()
-      #expect(cluster.tree.fileCount >= 3000)
-      #expect(cluster.tree.byteCount >= 300_000_000)
+      #expect(cluster.tree.fileCount >= size.files)
+      #expect(cluster.tree.byteCount >= size.bytes)
       let peer = try await cluster.peer(0)
       try await cluster.peer(1)
       // Run these first, and stat last, because reading changes access times on the host.

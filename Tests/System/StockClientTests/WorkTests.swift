@@ -1,5 +1,6 @@
 import Foundation
 import Lab
+import TestHistory
 import Testing
 
 extension StockClients {
@@ -9,12 +10,13 @@ extension StockClients {
     SharedCluster(
       fileCount: 240, byteCount: 8_000_000, isWritable: true, squash: .none, breaks: 200))
   struct WorkTests {
-    @Test("git commits, clones, packs and checks a repository of thousands of objects")
+    @Test("git commits, clones, packs and checks a repository of many objects")
     func git() async throws {
       let cluster = try SharedCluster.get()
       let inside = try cluster.makeProject("git").guest
       let peer = try await cluster.peer(0)
       let (first, second) = (try await cluster.user(0), try await cluster.user(1))
+      let objectCount = TestLength.isLong ? 2000 : 400
       let identity = "-c user.name=lab -c user.email=lab@localhost -c gc.auto=0"
       try await first.check(
         """
@@ -24,9 +26,9 @@ extension StockClients {
           echo $number > files/number; git add -A; git \(identity) commit -qm $number
         done
         awk 'BEGIN {
-          for (n = 1; n <= 2000; n++) printf "blob\\nmark :%d\\ndata 5\\n%05d\\n", n, n
+          for (n = 1; n <= \(objectCount); n++) printf "blob\\nmark :%d\\ndata 5\\n%05d\\n", n, n
           print "commit refs/heads/objects\\ncommitter lab <lab@localhost> 0 +0000\\ndata 0"
-          for (n = 1; n <= 2000; n++) printf "M 100644 :%d %d/%d\\n", n, n % 20, n
+          for (n = 1; n <= \(objectCount); n++) printf "M 100644 :%d %d/%d\\n", n, n % 20, n
         }' | git fast-import --quiet
         cd ..; git clone -q --no-hardlinks origin clone
         """, within: .seconds(240))
@@ -39,7 +41,7 @@ extension StockClients {
         git fsck --full --strict 2>&1; git status --porcelain; git log --format=%s | tr '\\n' ' '
         diff -r files ../origin/files && cat files/number
         """, within: .seconds(240))
-      #expect(checked == "2000\n3 2 1 one 3\n")
+      #expect(checked == "\(objectCount)\n3 2 1 one 3\n")
       let host = try await cluster.onHost(
         """
         cd git/clone; export SUDO_UID=\(UserShell.id)

@@ -29,6 +29,8 @@ KERNELS = {
     "newest": (r".*/(TLSMountTests/|KerberosMountTests/withTLS)",
                r".*/(KerberosMountTests/|CachedNameTests/requests)"),
 }
+# Tests that run on a further kernel too only with --long.
+LONG_REPEATS = r".*/KerberosMountTests/(?!flavors|faults|owners)"
 # The suites that only hold the traits of other suites.
 GROUPS = r"(StockClients|ProcessTests|Laboratory|LongWritingTests)/"
 # The tests of a job share the first of these prefixes that matches: one very long test, a suite that
@@ -42,6 +44,10 @@ JOB = re.compile(
 SLOWEST = r"Packages|.*\.(Failover|SharedFiler|FilerRights|KerberosMount|Differential)Tests|SimulationTests"
 
 LEFT_OUT_WITHOUT_LONG = {
+    "a larger tree and repository, and an upgrade of the peers alone":
+        "Tools/test --all --long --filter '/TreeTests/|/WorkTests/git|Tests.FailoverTests'",
+    "the other Kerberos tests on the newest Linux":
+        "Tools/test --all --kernel newest --filter KerberosMountTests",
     "the other variants and episodes of MountHistoryTests, and the rest of LongWritingTests":
         "Tools/test --all --long --filter 'MountHistoryTests|LongWritingTests'",
     "the load on a filer, and a reboot of the MDS's host":
@@ -90,7 +96,10 @@ class Plan:
             self._add_programs()
             for version, (only, also) in KERNELS.items():
                 tests, moved = _without(only, tests)
-                self._add_kernel(version, moved + _without(also, tests)[1])
+                _, repeated = _without(also, tests)
+                if not options.long:
+                    repeated, _ = _without(LONG_REPEATS, repeated)
+                self._add_kernel(version, moved + repeated)
         for stage, pattern in STAGES.items():
             tests, matching = _without(pattern, tests)
             if matching and stage in ("Linux clients", "Daemons") and options.no_daemons:
