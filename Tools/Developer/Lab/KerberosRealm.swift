@@ -148,7 +148,9 @@ public final class KerberosRealm: Sendable {
       echo default_keytab_name = \(keys) >>/etc/krb5.conf
       mkdir /run/rpc_pipefs
       busybox mount -t rpc_pipefs none /run/rpc_pipefs
-      rpc.gssd -k \(keys) -p /run/rpc_pipefs
+      # An error in a guest shows the console, and only rpc.gssd knows why a mount was refused.
+      busybox syslogd -O /dev/console
+      rpc.gssd -v -k \(keys) -p /run/rpc_pipefs
       """)
     for user in [Self.alice, Self.bob] { try await guest.check("echo secret | kinit", as: user) }
   }
