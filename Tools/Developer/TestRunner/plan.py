@@ -41,7 +41,8 @@ JOB = re.compile(
     r"|(StockClient|Process|Lab|Smoke|PeerServer)Tests\.\w+/"
     r"|\w+\.")
 # Jobs that take minutes start first, so that none of them ends long after all others.
-SLOWEST = r"Packages|.*\.(Failover|SharedFiler|FilerRights|KerberosMount|Differential)Tests|SimulationTests"
+SLOWEST = (r"Packages|PosixVFSTests|SimulationTests"
+           r"|.*\.(Differential|Failover|FilerRights|KerberosMount|SharedCache|SharedFiler)Tests")
 
 LEFT_OUT_WITHOUT_LONG = {
     "a larger tree and repository, and an upgrade of the peers alone":
