@@ -1,8 +1,7 @@
 # shellcheck shell=bash
 # Installs the distribution's packages. Part of common.sh.
 
-build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev pkg-config
-  libjemalloc2)
+build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 mount nftables util-linux procps)
 file_system_packages=(attr bindfs btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools
   squashfuse xfsprogs)
@@ -27,6 +26,11 @@ missing_packages() {
   done
   echo "${missing[*]}"
 }
+
+# jemalloc only makes the compiler faster, so a user who has everything else is not asked for it.
+if [ "$(id -u)" -eq 0 ] || [ -n "$(missing_packages "${build_packages[@]}")" ]; then
+  build_packages+=(libjemalloc2)
+fi
 
 # can_install: succeeds for root and for a user of sudo. It asks for the password on a terminal.
 can_install() {
