@@ -31,7 +31,7 @@ struct CleanupTrait: SuiteTrait, TestTrait, TestScoping {
     let steps = Steps()
     var failure: (any Error)?
     do { try await Self.$steps.withValue(steps) { try await function() } } catch { failure = error }
-    if failure != nil { await Postmortem.keep() }
+    if failure != nil { Postmortem.keep() }
     for step in steps.all.withLock({ $0 }).reversed() { await step.run() }
     if let failure { throw failure }
   }

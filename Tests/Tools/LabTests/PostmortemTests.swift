@@ -21,13 +21,13 @@ struct PostmortemTests {
         throw CancellationError()
       }
     }
-    let parts = await Postmortem.take().split(separator: "--- ")
+    let parts = Postmortem.take().split(separator: "--- ")
     try #require(parts.count == 3)
     for words in ["mds on ", "\n  problem ", "problems_total", "\n  log: "] {
       #expect(parts[0].contains(words))
     }
     #expect(parts[1].hasPrefix("peer-node1 ") && parts[1].contains("it does not respond"))
     #expect(parts[2].hasPrefix("peer-node2 ") && parts[2].contains("it has ended: signal 9"))
-    #expect(await Postmortem.take().isEmpty)
+    #expect(Postmortem.take().isEmpty)
   }
 }

@@ -95,7 +95,7 @@ public final class Network: Sendable {
       await network.close()
       return value
     } catch {
-      await Postmortem.keep()
+      Postmortem.keep()
       await network.close()
       throw error
     }

@@ -15,7 +15,7 @@ public enum Postmortem {
   private static let state = Mutex(State())
 
   /// How long a daemon may take to respond. One that was stopped on purpose never does.
-  private static let timeout = Duration.seconds(3)
+  private static let timeoutSeconds = 3.0
   /// How many of its latest warnings are shown for each daemon.
   private static let warningCount = 8
   /// Words in the names of the metrics that count failures and detours.
@@ -29,38 +29,56 @@ public enum Postmortem {
   public static func enable() { state.withLock { $0.isEnabled = true } }
 
   static func watch(_ daemon: Daemon) {
-    state.withLock { if $0.isEnabled { $0.daemons[daemon.logPath] = daemon } }
+    state.withLock { state in
+      if state.isEnabled { state.daemons[daemon.logPath] = daemon }
+      state.kept = ""
+    }
   }
 
   static func forget(_ network: Network) {
     state.withLock { $0.daemons = $0.daemons.filter { $0.value.node.network !== network } }
   }
 
-  /// Describes the daemons for the next ``take()``. Call it before an error closes their network.
-  public static func keep() async {
-    // The caller's task may have been cancelled by a time limit.
-    let text = await Task.detached { await describeAll() }.value
+  /// Describes the daemons for the next ``take()``, unless another daemon starts first. Call it
+  /// before an error closes their network. It blocks for up to three seconds.
+  public static func keep() {
+    let text = describeAll()
     state.withLock { if !text.isEmpty { $0.kept = text } }
   }
 
-  /// Returns what ``keep()`` has stored since the last call, or else describes the daemons now. The
-  /// text is empty if there are no daemons.
-  public static func take() async -> String {
+  /// Returns what ``keep()`` has stored, or else describes the daemons now, which blocks for up to
+  /// three seconds. The text is empty if there are no daemons.
+  public static func take() -> String {
     let kept = state.withLock { exchange(&$0.kept, with: "") }
-    return kept.isEmpty ? await describeAll() : kept
+    return kept.isEmpty ? describeAll() : kept
   }
 
-  private static func describeAll() async -> String {
+  /// Runs tasks outside Swift's cooperative pool, whose only thread may be the one that waits.
+  private final class DispatchExecutor: TaskExecutor {
+    static let shared = DispatchExecutor()
+
+    func enqueue(_ job: consuming ExecutorJob) {
+      let job = UnownedJob(job)
+      DispatchQueue.global().async { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    }
+  }
+
+  private static func describeAll() -> String {
     let daemons = state.withLock { $0.daemons }.sorted { $0.key < $1.key }.map(\.value)
+    let pending = DispatchGroup()
     let reports = daemons.map { daemon in
       let report = Eventual<[String]>()
-      Task { report.resolve(await ask(daemon)) }
+      pending.enter()
+      Task.detached(executorPreference: DispatchExecutor.shared) {
+        report.resolve(await ask(daemon))
+        pending.leave()
+      }
       return report
     }
-    let deadline = ContinuousClock.now + timeout
+    _ = pending.wait(timeout: .now() + timeoutSeconds)
     var lines: [String] = []
     for (daemon, report) in zip(daemons, reports) {
-      let facts = await report.value(within: deadline - .now) ?? ["it does not respond"]
+      let facts = report.current ?? ["it does not respond"]
       lines.append("--- \(daemon.name) on \(daemon.node.address):")
       lines += (facts + warnings(of: daemon)).map { "  " + $0 }
     }

@@ -1,4 +1,3 @@
-import Dispatch
 import Lab
 import Synchronization
 import Testing
@@ -13,17 +12,9 @@ extension Trait where Self == IssueHandlingTrait {
     return .compactMapIssues { issue in
       let test = Test.current?.id
       guard explained.withLock({ exchange(&$0, with: test) }) != test else { return issue }
-      // The handler is synchronous, and the test must not go on and stop its daemons meanwhile.
-      let text = Mutex("")
-      let done = DispatchSemaphore(value: 0)
-      Task.detached {
-        let report = await Postmortem.take()
-        text.withLock { $0 = report }
-        done.signal()
-      }
-      _ = done.wait(timeout: .now() + 10)
       var issue = issue
-      issue.comments += text.withLock { $0.isEmpty ? [] : [Comment(rawValue: $0)] }
+      let report = Postmortem.take()
+      if !report.isEmpty { issue.comments.append(Comment(rawValue: report)) }
       return issue
     }
   }
