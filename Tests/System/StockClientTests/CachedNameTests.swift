@@ -93,8 +93,9 @@ extension StockClients {
           // then asks for a layout.
           let forgotten = min(sent["LAYOUTGET"] ?? 0, sent["SETATTR"] ?? 0)
           let total = sent.values.reduce(0, +) - forgotten
+          #expect(total > 0)
           #expect(
-            total > 0 && total <= expected.values.reduce(0, +) * 11 / 10,
+            total <= expected.values.reduce(0, +) * 11 / 10,
             "[cost] /export\(suffix): \(job): \(sent), not \(expected)")
         }
       }

@@ -19,11 +19,12 @@ WRONG = 'Expectation failed: (seen → "\033old") == "new" (error)'
 ERROR = "Caught error: timed out (error)\n--- end of its log:\n[cost]"
 
 
-def attempt(*messages, then=None):
+def attempt(*messages, then=None, other_issues=0):
     """Returns a shell command that reports one test with these failures."""
     failures = "".join(f"<failure message={quoteattr(message)} />" for message in messages)
     xunit = f'<testsuites><testcase classname="T.S" name="t()" time="1.5">{failures}</testcase></testsuites>'
-    return f"cat >\"$0\" <<'END'\n{xunit}\nEND\n{then or f'exit {int(bool(messages))}'}"
+    summary = f"✘ Test run with 1 test in 1 suite failed after 2 seconds with {len(messages) + other_issues} issues."
+    return f"echo '{summary}'; cat >\"$0\" <<'END'\n{xunit}\nEND\n{then or f'exit {int(bool(messages))}'}"
 
 
 class JobTests(unittest.TestCase):
@@ -51,6 +52,7 @@ class JobTests(unittest.TestCase):
         for name, command, options in [
             ("a wrong result", attempt(WRONG), {}),
             ("a wrong result after a cost", attempt(COST, WRONG), {}),
+            ("a wrong result outside the test", attempt(COST, other_issues=1), {}),
             ("an error", attempt(ERROR), {}),
             ("a crash", attempt(COST, then="kill -KILL $$"), {}),
             ("a failure at the exit", attempt(then="exit 1"), {}),

@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 # A test marks a bound on cost by starting the comment of its #expect with "[cost]". In the message,
 # the comment follows the expectation, or a source comment that was above it.
 COST_BOUND = re.compile(r"\AExpectation failed: (?:.*\(error\): |.*\(error\): //.*(?:\n//.*)*\n)\[cost\]")
+ISSUE_COUNT = re.compile(r"^✘ Test run with .* with (\d+) issue", re.M)
 
 
 @dataclass
@@ -124,7 +125,10 @@ class Job:
     def failed_only_on_cost(self):
         """A wrong result, an error or a hang anywhere in the job makes this false."""
         reasons = [reason for failure in self.failures for reason in failure.reasons]
-        return not self.fault and bool(reasons) and all(map(COST_BOUND.match, reasons))
+        if self.fault or not reasons or not all(map(COST_BOUND.match, reasons)):
+            return False
+        # xUnit has no place for an issue of a suite or of a thread, but the log's last line counts it.
+        return ISSUE_COUNT.findall(self.log.read_text("utf-8", "replace")) == [str(len(reasons))]
 
 
 class IdleMeter:
