@@ -162,9 +162,7 @@ def run(jobs, logs, limit, report):
     for index, job in enumerate(jobs):
         first = index % len(cpus)
         job.environment["LAB_GUEST_CPUS"] = ",".join(map(str, cpus[first:] + cpus[:first]))
-    # Each job may have several guests of 256 MiB.
-    most = min(5 * len(cpus), 16)
-    _run_pool(jobs, min(len(cpus) + 1, most), most, logs, "", limit, report)
+    _run_pool(jobs, *_pool_sizes(len(cpus)), logs, "", limit, report)
 
     for job in [job for job in jobs if job.failed_only_on_cost]:
         report.repeating(job)
@@ -173,6 +171,19 @@ def run(jobs, logs, limit, report):
         for result in job.results:
             if result.outcome == "passed" and (result.suite, result.test) in reasons:
                 result.outcome, result.reasons = "flaky", reasons[result.suite, result.test]
+
+
+def _pool_sizes(cpu_count):
+    """Returns how many jobs run at once on a busy machine, and on one with idle CPU time."""
+    least, most = cpu_count + 1, 5 * cpu_count
+    # The host's idle time is of no use to a container with a quota.
+    with contextlib.suppress(OSError, ValueError):
+        quota, period = map(int, Path("/sys/fs/cgroup/cpu.max").read_text().split())
+        least = most = min(least, quota // period + 1)
+    # A job with guests needs about 2 GiB.
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    most = min(most, max(memory >> 31, 2), 16)
+    return min(least, most), most
 
 
 def _run_pool(jobs, least, most, logs, attempt, limit, report):
