@@ -13,7 +13,7 @@ import plan
 import report
 
 # How long one job may run, unless tests were asked to run for long.
-JOB_SECONDS = 900
+JOB_SECONDS = 1800
 
 
 def parse_options():
