@@ -14,6 +14,7 @@ import report
 
 # How long one job may run, unless tests were asked to run for long.
 JOB_SECONDS = 1800
+STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 
 
 def parse_options():
@@ -79,9 +80,15 @@ def main():
     print(f"{report.GREEN}Tools/test: passed in {total}, with {len(skipped)} skipped and {len(flaky)} flaky{report.PLAIN}")
 
 
+def stop(number, _):
+    """Ends the jobs, which have sessions of their own. A second signal must not interrupt that."""
+    for each in STOP_SIGNALS:
+        signal.signal(each, signal.SIG_IGN)
+    sys.exit(128 + number)
+
+
 if __name__ == "__main__":
     sys.stdout.reconfigure(line_buffering=True, errors="replace")
-    # The jobs have sessions of their own, so this program must end them.
-    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
-        signal.signal(number, lambda number, _: sys.exit(128 + number))
+    for each in STOP_SIGNALS:
+        signal.signal(each, stop)
     main()
