@@ -142,9 +142,9 @@ class Plan:
             if len(members) < sum(test.startswith(prefix) for test in self._all_tests):
                 pattern += "(" + "|".join(re.escape(test[len(prefix):]) for test in members) + ")"
             command = [*self._bundle, "--no-parallel", "--filter", pattern, "--xunit-output", "{xunit}"]
-            if stage != "Unit tests":
-                # Tools/test exports this function.
-                command = ["bash", "-c", 'with_network "$@"', "with_network", *command]
+            # Tools/test exports these functions.
+            wrapper = "with_own_mounts" if stage == "Unit tests" else "with_network"
+            command = ["bash", "-c", f'{wrapper} "$@"', wrapper, *command]
             target, suites = prefix.split(".")
             name = f"{target}.{re.sub(GROUPS, '', suites)}".strip("./")
             repeat = self._repeat(target, pattern, kernel)
