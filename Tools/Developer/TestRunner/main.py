@@ -26,7 +26,7 @@ def parse_options():
     parser.add_argument("--finished", nargs=3, action="append", default=[], metavar=("STAGE", "SECONDS", "STATUS"))
     parser.add_argument("--filter")
     parser.add_argument("--kernel", help="the version that LAB_KERNEL selects")
-    parser.add_argument("--all", action="store_true")
+    parser.add_argument("--selection", required=True, help="the options of Tools/test that chose the build")
     parser.add_argument("--complete", action="store_true", help="add the other kernels and programs")
     parser.add_argument("--kernel-folder", nargs=2, action="append", default=[], metavar=("VERSION", "FOLDER"))
     parser.add_argument("--no-daemons", metavar="REASON")

@@ -147,14 +147,14 @@ class Plan:
             command = ["bash", "-c", f'{wrapper} "$@"', wrapper, *command]
             target, suites = prefix.split(".")
             name = f"{target}.{re.sub(GROUPS, '', suites)}".strip("./")
-            repeat = self._repeat(target, pattern, kernel)
+            repeat = self._repeat(pattern, kernel)
             self.jobs.append(Job(stage, name, command, repeat, dict(environment, NO_COLOR="1"), len(members)))
 
-    def _repeat(self, target, pattern, kernel):
+    def _repeat(self, pattern, kernel):
         """Returns the command that runs some tests again with the same build and settings."""
         names = ["P2PNFS_TEST_SEED", "P2PNFS_TEST_SECONDS", "LAB_FILER_KERNEL", "LAB_TREE_FILES"]
         words = [f"{name}={shlex.quote(os.environ[name])}" for name in names if name in os.environ]
-        words += ["Tools/test", "--all" if self._options.all else f"--target {target}"]
+        words += ["Tools/test", *self._options.selection.split()]
         words += ["--long"] * self._options.long + [f"--kernel {kernel}"] * bool(kernel)
         return " ".join([*words, "--filter", shlex.quote(pattern)])
 

@@ -108,7 +108,7 @@ def print_stages(earlier, jobs, skipped_stages, seconds):
     for stage in sorted({job.stage for job in jobs}):
         members = [job for job in jobs if job.stage == stage]
         outcomes = Counter(result.outcome for job in members for result in job.results)
-        outcomes["without a result"] = sum(bool(job.fault) for job in members)
+        outcomes["jobs without results"] = sum(bool(job.fault) for job in members)
         row("  " + stage, duration(sum(job.seconds for job in members)),
             duration(sum(job.cpu_seconds for job in members)),
             ", ".join(f"{count} {outcome}" for outcome, count in outcomes.items() if count))
