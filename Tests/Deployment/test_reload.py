@@ -40,14 +40,22 @@ def test_a_mistyped_range_is_reported_and_the_last_good_one_stays(server):
 
 
 @pytest.mark.parametrize("mistake, reloads", [
-    (f"sed -i s,/srv/data,/srv/typo, {FILE}", False),
     ("echo typo >/etc/p2pnfs/key", False),
     (f"echo 'listen: 192.0.2.1:2049' >>{FILE}", True),
-], ids=["directory", "key", "address"])
+], ids=["key", "address"])
 def test_the_server_returns_after_a_restart_with_another_mistake(server, mistake, reloads):
     assert server.succeeds(f"{mistake}; systemctl reload p2pnfs-mds") == reloads
     server.run("systemctl restart p2pnfs-mds", check=False)
     wait_until(lambda: is_rejected(server), "the server", timeout=60)
+    repair(server, "restart")
+
+
+def test_a_writable_export_without_its_directory_does_not_stop_the_server(server):
+    server.run(f"""sed -i '/^exports:/a\\  - {{path: /srv/lost, access: rw, clients: [10.0.0.1]}}' {FILE}
+        mkdir /srv/lost; p2pnfs init; rm -r /srv/lost""")
+    assert not server.succeeds("systemctl reload p2pnfs-mds")
+    server.run("systemctl restart p2pnfs-mds; p2pnfs init")
+    assert "/srv/lost: does not exist" in server.output("p2pnfs status", check=False)
     repair(server, "restart")
 
 

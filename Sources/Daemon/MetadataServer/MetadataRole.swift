@@ -66,7 +66,7 @@ public struct MetadataRole: Service {
   }
 
   /// Serves until graceful shutdown.
-  /// - Throws: `StartError` if an address cannot be bound or an export cannot be served.
+  /// - Throws: `StartError` if an address cannot be bound or `state_dir` is unusable.
   public func run() async throws {
     let problems = leadership?.problems ?? problems
     let store: any StateStore =

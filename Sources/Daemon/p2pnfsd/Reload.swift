@@ -42,6 +42,9 @@ struct Reload: Sendable {
       try apply()
       problems.resolve(.configurationRejected, subject: file)
       reportFallback()
+      // The rest has been applied, but the operator expects these exports to work.
+      result = problems.active.filter { $0.kind == "export_unavailable" }
+        .map { $0.headline + "\n" }.joined()
     } catch {
       result = "\(error)\n"
       logger.warning(

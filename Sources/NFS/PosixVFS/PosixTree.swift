@@ -102,16 +102,16 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   let locker: RangeLocker
   private let index: PathIndex
 
-  /// Opens the exported directories. Those whose file systems are unavailable are left to
-  /// `ExportRegistry.startWaitingExports`, unless the store is shared.
+  /// Opens the exported directories. Those that cannot be opened are left to
+  /// `ExportRegistry.startWaitingExports`.
   ///
   /// - Parameters:
   ///   - exports: may be empty, in which case the root is an empty directory.
   ///   - stateDirectory: holds the filehandle index; created with mode 0700 if missing.
   ///   - store: holds the filehandle key and the other documents; by default the state directory.
   ///   - logger: receives messages for the operator, which never contain file names.
-  /// - Throws: for unusable paths, colliding export IDs and an unreadable key. With a shared store,
-  ///   also for exports whose filehandles are not portable between the servers.
+  /// - Throws: for invalid pseudo paths and an unreadable key. With a shared store, also if this
+  ///   machine cannot continue an export of the previous leader.
   public init(
     exports definitions: [ExportDefinition], stateDirectory: String,
     store: (any StateStore)? = nil, logger: Logger, options: Options = Options()
@@ -141,14 +141,15 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       throw PosixTreeError("/proc/self/fd: \(error.text); /proc must be mounted")
     }
     let obstacles = WaitingExport.obstacles(to: definitions)
-    // A leader needs all its exports, because it must compare them with its predecessor's.
-    for export in definitions where store.isShared && obstacles[export.exportID] != nil {
+    let portability = ExportPortability(store: store, options: options)
+    let published = try portability.published()
+    // A leader needs the exports of its predecessor, because it must compare them with its own.
+    for export in definitions
+    where published[export.pseudo] != nil && obstacles[export.exportID] != nil {
       logger.error(
         "the file system of an export is unavailable; to lead without it, remove it from 'exports'",
         metadata: ["path": "\(export.path)"])
     }
-    let portability = ExportPortability(store: store, options: options)
-    let published = try portability.published()
     let inherited = try portability.verify(definitions, against: published)
     for pseudo in Set(published.keys).subtracting(definitions.map(\.pseudo)) {
       logger.warning(
@@ -160,15 +161,17 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
       isTrial: options.isTrial, logger: logger)
     remoteLocks = try RemoteLocks(store: store, problems: problems)
-    let table = try ExportTable(definitions) { definition throws(PosixTreeError) in
-      if !store.isShared, let reason = obstacles[definition.exportID] {
-        return .waiting(WaitingExport(definition, reason: reason))
+    let table = try ExportTable(definitions) { definition in
+      // With a shared store, a published export has just responded to the comparison.
+      let obstacle = published[definition.pseudo] == nil ? obstacles[definition.exportID] : nil
+      return ExportTable.Entry(definition, obstacle: obstacle) { () throws(PosixTreeError) in
+        let export = try Export(
+          definition: definition, forcesIndex: options.forcesIndex,
+          generations: fileSystemGenerations)
+        try portability.verify([definition], against: [:])
+        export.generation.store(generations.generation(of: export), ordering: .relaxed)
+        return export
       }
-      let export = try Export(
-        definition: definition, forcesIndex: options.forcesIndex,
-        generations: fileSystemGenerations)
-      export.generation.store(generations.generation(of: export), ordering: .relaxed)
-      return .served(export)
     }
     try portability.publish(table.exports)
     generations.record(table.exports)

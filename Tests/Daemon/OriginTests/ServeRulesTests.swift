@@ -148,7 +148,7 @@ import VFS
     let id = try distribute("late/f", first)
     // ReadWritePaths= of a systemd unit makes such a mount.
     try fixture.shell("umount --lazy point; mount --bind point point")
-    #expect(throws: PosixTreeError.self) { try first.tree.registry.reload(exports) }
+    #expect(try first.tree.registry.reload(exports) == (0, 1))
 
     let tree = try fixture.tree(exports)
     let serveRules = ServeRules(tree)

@@ -259,15 +259,15 @@ import Testing
     }
   }
 
-  @Test("a duplicate pseudo path, or a path that is not a directory, is an error at startup")
+  @Test("a duplicate pseudo path is an error at startup, and a path that is no directory is not")
   func unusable() throws {
     try fixture.file("f")
     let export = ExportDefinition(path: fixture.export, pseudo: "/a")
     #expect(throws: PosixTreeError.self) { _ = try fixture.tree([export, export]) }
     for path in [fixture.path("none"), fixture.path("f"), "relative"] {
-      #expect(throws: PosixTreeError.self) {
-        _ = try fixture.tree([ExportDefinition(path: path, pseudo: "/a")])
-      }
+      let tree = try fixture.tree([export, ExportDefinition(path: path, pseudo: "/b")])
+      #expect(tree.registry.exports.map(\.definition.pseudo) == ["/a"])
+      #expect(tree.problems.active.map(\.kind) == ["export_unavailable"])
     }
   }
 }

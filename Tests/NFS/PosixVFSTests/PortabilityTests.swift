@@ -79,10 +79,15 @@ extension TreeFixture {
     fixture.expectRefusal(of: "export", options: Mode.indexed.options, because: "index")
     other.expectRefusal(of: "export", because: "ramfs")
     let leader = try fixture.leader()
-    #expect(throws: PosixTreeError.self) {
-      _ = try leader.registry.reload(other.definitions("export"))
+    let exports =
+      fixture.definitions("export") + [ExportDefinition(path: other.export, pseudo: "/b")]
+    try leader.registry.reload(exports)
+    let successor = try PosixTree(
+      exports: exports, stateDirectory: fixture.state, store: SharedDirectory(fixture),
+      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+    for tree in [leader, successor] {
+      #expect(tree.registry.unavailable.map(\.pseudo) == ["/b"])
     }
-    #expect(leader.registry.serves(fixture.definitions("export")))
   }
 
   @Test("a nested mount is served only as its own export")

@@ -1,3 +1,4 @@
+import Dispatch
 import Glibc
 import NFSv4
 import Support
@@ -170,14 +171,37 @@ import Testing
     }
   }
 
-  @Test(
-    "a reload with an invalid export keeps the current exports", arguments: ["/nowhere", "/b/../a"])
-  func impossible(path: String) throws {
+  @Test("a missing directory holds up no other export, at a reload or at a start")
+  func missingDirectory() throws {
+    let tree = try fixture.tree([export("/a"), export("/b", "other")])
+    let (kept, lost) = (try tree.walk("a/f").handle, try tree.walk("b/inside").handle)
+    try fixture.shell("mv other moved")
+    let exports = [export("/a") { $0 == [10, 0, 0, 1] }, export("/b", "other")]
+    let friend = caller(0, 0, address: [10, 0, 0, 1])
+    try tree.registry.reload(exports)
+    for tree in [tree, try fixture.tree(exports)] {
+      #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(kept, for: rootCaller) }
+      #expect(throws: Nfsstat4.NFS4ERR_STALE) { try tree.object(lost, for: friend) }
+      #expect(throws: Nfsstat4.NFS4ERR_NOENT) { try tree.walk("b", for: friend) }
+      #expect(try tree.names(try tree.root(), for: friend) == ["a"])
+      #expect(tree.problems.active.map(\.kind) == ["export_unavailable"])
+    }
+
+    let change = try tree.change(of: tree.root())
+    try fixture.shell("mv moved other")
+    let started = DispatchSemaphore(value: 0)
+    tree.registry.startWaitingExports { started.signal() }
+    try #require(started.wait(timeout: .now() + 120) == .success)
+    #expect(try tree.content(try tree.object(lost, for: rootCaller)) == "theirs")
+    #expect(try tree.change(of: tree.root()) != change)
+    #expect(tree.problems.active.isEmpty)
+  }
+
+  @Test("a reload with a malformed pseudo path keeps the current exports")
+  func impossible() throws {
     let tree = try fixture.tree([export("/a")])
     let handle = try tree.walk("a/f").handle
-    let wrong =
-      path == "/nowhere"
-      ? ExportDefinition(path: path, pseudo: "/b") : ExportDefinition(path: "/", pseudo: path)
+    let wrong = ExportDefinition(path: "/", pseudo: "/b/../a")
     #expect(throws: PosixTreeError.self) { try tree.registry.reload([wrong]) }
     #expect(try tree.object(handle, for: rootCaller).handle == handle)
     #expect(try tree.names(try tree.root()) == ["a"])

@@ -77,12 +77,14 @@ extension ProcessTests {
       #expect(try await read(files[0], cluster) == "small")
       #expect(try await read(files[1], cluster) == "NFS4ERR_STALE")
 
-      // An invalid configuration is logged and changes nothing.
-      try await reload(cluster, Export(path: "/nowhere", pseudo: "/one"), until: "does not exist")
+      // A missing directory is logged, and affects no other export.
+      let missing = Export(path: "/nowhere", pseudo: "/three")
+      try await reload(cluster, one, missing)
+      #expect(mds.logTail.contains("/nowhere: does not exist"))
       #expect(try await read(files[0], cluster) == "small")
 
       one.clients = ["192.0.2.1"]
-      try await reload(cluster, one, two)
+      try await reload(cluster, one, two, missing)
       #expect(try await read(files[0], cluster) == "NFS4ERR_ACCESS")
       // Removing the export revoked the open, but the file can be opened again.
       #expect(try await read(files[1], cluster) == "NFS4ERR_BAD_STATEID")

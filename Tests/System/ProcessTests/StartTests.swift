@@ -64,7 +64,7 @@ extension ProcessTests {
       }
     }
 
-    @Test("a path that is missing or not a directory is reported, with exit status 1")
+    @Test("a state or cache directory that cannot be made is reported, with exit status 1")
     func directories() async throws {
       let cluster = try await Cluster.create()
       func expect(_ ended: CommandOutput, _ words: String...) {
@@ -72,9 +72,6 @@ extension ProcessTests {
         for word in words { #expect(ended.text.contains(word), "\(ended.text)") }
       }
       let file = cluster.exportPath + "/small"
-      try await expect(
-        cluster.mds.run { $0.export.path = "/nowhere/x" }, "/nowhere/x", "does not exist")
-      try await expect(cluster.mds.run { $0.export.path = file }, file, "not a directory")
       try await expect(
         cluster.mds.run { $0.stateDirectory = "/nowhere/x/y" }, "state_dir /nowhere/x/y", "create")
       try await expect(

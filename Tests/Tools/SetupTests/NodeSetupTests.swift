@@ -66,7 +66,7 @@ import Testing
     #expect(
       ServerSetup.joinCommand(settings, host: "fd00::1")
         == "p2pnfs join '[fd00::1]:2049' --export '/srv/50% off' --mount '/mnt/50% off'")
-    #expect(ServerSetup.dropIn(settings).hasSuffix("ReadWritePaths=\"/srv/50%% off\"\n"))
+    #expect(ServerSetup.dropIn(settings).hasSuffix("ReadWritePaths=\"-/srv/50%% off\"\n"))
   }
 
   @Test("the service neither waits for a filer nor names its mount point in the sandbox")

@@ -80,7 +80,11 @@ public struct ServerSetup {
     try await configuration?.filer?.install()
     // This precedes the start, or the sample would count as the server's requests at a filer.
     let findings = try server.exports.map {
-      try Self.examine($0, timeLimit: .seconds(3) / server.exports.count)
+      // An export that has lost its directory must not hold up changes to the others.
+      guard
+        new != nil || server.exports.count == 1 || $0.mountPoint != nil || LocalHost.exists($0.path)
+      else { return ["\($0.path) does not exist. It is not served until it does."] }
+      return try Self.examine($0, timeLimit: .seconds(3) / server.exports.count)
     }
     try await Self.activate(file, starts: starts)
 
@@ -248,8 +252,8 @@ public struct ServerSetup {
     let state = server.stateDirectory.isWithin("/var/lib/p2pnfs") ? [] : [server.stateDirectory]
     let writable = written.map { export -> String in
       if export.path.isWithin(FilerMount.parent) { return FilerMount.parent }
-      // With the prefix, systemd accepts a mount point that does not exist yet.
-      return export.mountPoint.map { "-" + $0 } ?? export.path
+      // Without the prefix, one missing directory would keep systemd from starting the MDS.
+      return "-" + (export.mountPoint ?? export.path)
     }
     return ServiceUnit.dropIn(
       paths: server.exports.filter { $0.mountPoint == nil }.map(\.path) + state,

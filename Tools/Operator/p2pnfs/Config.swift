@@ -65,7 +65,7 @@ struct Config: ParsableCommand {
           print("not checked: \(secret) does not exist on this machine")
         }
         for path in settings.exportedPaths where access(path, F_OK) != 0 {
-          print("warning: export \(path) does not exist on this machine; p2pnfsd needs it to start")
+          print("warning: export \(path) does not exist on this machine, so it cannot be served")
         }
       } catch {
         printError("\(error)")

@@ -67,15 +67,16 @@ public final class Export: Sendable {
     } catch {
       let hint =
         switch error.code {
-        case ENOENT: "does not exist: create it, or correct its path under exports"
-        case ENOTDIR: "is not a directory: correct its path under exports"
+        case ENOENT: "does not exist"
+        case ENOTDIR: "is not a directory"
         case EINVAL: "the path must be absolute"
         case EXDEV: "is a kernel pseudo file system, which cannot be exported"
         case ENOMEDIUM: "its file system is not mounted"
         case ENOSYS: "Linux 5.8 or newer is needed"
         default: "cannot be opened: \(error.text)"
         }
-      throw PosixTreeError("export \(definition.path): \(hint)")
+      let isMissing = error.code == ENOENT || error.code == ENOTDIR
+      throw PosixTreeError("\(definition.path): \(hint)", isMissing ? .missingDirectory : .other)
     }
     filerTraffic = FilerTraffic(rootMount)
     mounts = Mutex([0: rootMount])
@@ -134,10 +135,16 @@ public final class Export: Sendable {
   func withdraw() { isWithdrawnFlag.store(true, ordering: .releasing) }
 
   /// Whether a definition still refers to the directory being served, which may have been replaced
-  /// or mounted over. If the path does not respond, it is assumed to.
+  /// or mounted over. If its file system fails, it is assumed to, so that open files are kept.
   func serves(_ definition: ExportDefinition) -> Bool {
     guard definition.exportID == id, definition.path == self.definition.path else { return false }
-    return Self.newTimedCalls().run { (try? self.isAtItsPath()) == true } ?? true
+    return Self.newTimedCalls().run {
+      do throws(Errno) {
+        return try self.isAtItsPath()
+      } catch {
+        return error.code != ENOENT && error.code != ENOTDIR
+      }
+    } ?? true
   }
 
   static func newTimedCalls() -> TimedBlockingCalls {

@@ -152,11 +152,17 @@ extension ClientOptions {
   }
 }
 
-/// An error that prevents serving the exports. The description names the export and the remedy.
+/// An error that prevents serving an export, or all of them. The description names the remedy.
 public struct PosixTreeError: Error, Hashable, Sendable, CustomStringConvertible {
-  public let description: String
+  enum Cause { case missingDirectory, outage, other }
 
-  init(_ description: String) { self.description = description }
+  public let description: String
+  let cause: Cause
+
+  init(_ description: String, _ cause: Cause = .other) {
+    self.description = description
+    self.cause = cause
+  }
 }
 
 /// Returns a 64-bit digest that is the same in every process and version.

@@ -76,9 +76,9 @@ public final class ExportRegistry: Sendable {
   /// The export with this ID, if it is in service.
   public func export(id: UInt32) -> Export? { table.export(id: id) }
 
-  /// - Throws: NFS4ERR_DELAY if the export has not started; NFS4ERR_STALE if there is none.
+  /// - Throws: NFS4ERR_DELAY if the export waits; NFS4ERR_STALE if it is unknown or missing.
   package func servedExport(id: UInt32) throws(Nfsstat4) -> Export {
-    guard let entry = table.entry(id: id) else { throw .NFS4ERR_STALE }
+    guard let entry = table.entry(id: id), !entry.isMissing else { throw .NFS4ERR_STALE }
     guard let export = entry.export else { throw .NFS4ERR_DELAY }
     return export
   }
@@ -154,43 +154,52 @@ public final class ExportRegistry: Sendable {
     for export in exports { mountTracker.logLimitations(of: export.rootMount, in: export) }
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for export in exports { removedFiles.prepare(on: export.rootMount, of: export) }
-    for waiting in table.entries.compactMap(\.waiting) {
-      problems.report(waiting.problem, for: Problem.recurrence)
-    }
+    reportWaitingExports(after: nil)
   }
 
-  /// Reports the exports that wait for their file systems, and tries to start them in the
+  private func reportWaitingExports(after previous: ExportTable?) {
+    let current = table.entries.compactMap(\.waiting?.problem)
+    for former in previous?.entries.compactMap(\.waiting?.definition.pseudo) ?? []
+    where !current.contains(where: { $0.subject == former }) {
+      problems.resolve(.exportWaiting, subject: former)
+      problems.resolve(.exportUnavailable, subject: former)
+    }
+    for problem in current { problems.report(problem, for: Problem.recurrence) }
+  }
+
+  /// Reports the exports that cannot be served yet, and tries to start them in the
   /// background. Call it about once a second.
   /// - Parameter onStart: called when one has started, on a thread that may block.
   public func startWaitingExports(onStart: @escaping @Sendable () -> Void) {
+    reportWaitingExports(after: nil)
     for waiting in table.entries.compactMap(\.waiting) {
-      problems.report(waiting.problem, for: Problem.recurrence)
-      waiting.attempt { if try self.start(waiting) { onStart() } }
+      waiting.attempt { () throws(PosixTreeError) in if try self.start(waiting) { onStart() } }
     }
   }
 
   /// - Returns: false if a reload has replaced the entry meanwhile.
-  private func start(_ waiting: WaitingExport) throws -> Bool {
+  private func start(_ waiting: WaitingExport) throws(PosixTreeError) -> Bool {
     let id = waiting.definition.exportID
     guard table.entry(id: id)?.waiting === waiting else { return false }
     // These calls are outside the lock, because the file system may stall again.
     let export = try open(waiting.definition)
     removedFiles.prepare(on: export.rootMount, of: export)
-    let isStarted = try replacing.withLock { _ throws -> Bool in
+    let isStarted = try replacing.withLock { _ throws(PosixTreeError) -> Bool in
       let previous = table
       guard previous.entry(id: id)?.waiting === waiting else { return false }
       let next = try ExportTable(previous.definitions, after: (previous, now)) {
         ($0.exportID == id ? nil : previous.entry(id: $0.exportID)) ?? .served(export)
       }
+      try portability.publish(next.exports, unchanged: previous.exports)
       generations.record([export])
       findAliases(next.exports)
       served.withLock { $0 = next }
+      reportWaitingExports(after: previous)
       return true
     }
     guard isStarted else { return false }
-    problems.resolve(.exportWaiting, subject: waiting.definition.pseudo)
     logIndexed([export])
-    logUnwritable([export])
+    reportUnwritable([export])
     mountTracker.logLimitations(of: export.rootMount, in: export)
     return true
   }
@@ -198,6 +207,7 @@ public final class ExportRegistry: Sendable {
   private func open(_ definition: ExportDefinition) throws(PosixTreeError) -> Export {
     let export = try Export(
       definition: definition, forcesIndex: options.forcesIndex, generations: fileSystemGenerations)
+    try portability.verify([definition], against: [:])
     export.generation.store(generations.generation(of: export), ordering: .relaxed)
     _ = try? codec.rootHandle(of: export)
     return export
@@ -217,9 +227,9 @@ public final class ExportRegistry: Sendable {
 
   /// Switches to a new set of exports. An export of the same directory keeps its filehandles and
   /// cached objects and only gets the new rules. Objects of removed exports fail with
-  /// NFS4ERR_STALE.
+  /// NFS4ERR_STALE. An export that cannot be opened is reported, and does not hold up the others.
   /// - Returns: the numbers of exports added and removed.
-  /// - Throws: the same errors as at startup, in which case nothing has changed.
+  /// - Throws: for invalid pseudo paths, or if a shared store fails. Nothing has changed then.
   @discardableResult
   public func reload(
     _ definitions: [ExportDefinition]
@@ -235,25 +245,13 @@ public final class ExportRegistry: Sendable {
     let kept = previous.exports.filter { definitions.contains(where: $0.serves) }
     let new = definitions.filter { definition in !kept.contains { $0.id == definition.exportID } }
     let obstacles = WaitingExport.obstacles(to: new)
-    for definition in new {
-      // An export that is served is not given up for one that would have to wait.
-      guard let reason = obstacles[definition.exportID],
-        portability.store.isShared || previous.export(id: definition.exportID) != nil
-      else { continue }
-      throw PosixTreeError("export \(definition.path): \(reason)")
-    }
-    try portability.verify(new, against: [:])
-    var added: [Export] = []
-    let next = try ExportTable(definitions, after: (previous, now)) {
-      definition throws(PosixTreeError) in
+    let next = try ExportTable(definitions, after: (previous, now)) { definition in
       if let same = kept.first(where: { $0.id == definition.exportID }) { return .served(same) }
-      if let reason = obstacles[definition.exportID] {
-        return .waiting(WaitingExport(definition, reason: reason))
+      return ExportTable.Entry(definition, obstacle: obstacles[definition.exportID]) {
+        () throws(PosixTreeError) in try open(definition)
       }
-      let export = try open(definition)
-      added.append(export)
-      return .served(export)
     }
+    let added = next.exports.filter { previous.node(of: $0) == nil }
     try portability.publish(next.exports, unchanged: kept)
     generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
@@ -262,6 +260,7 @@ public final class ExportRegistry: Sendable {
     events.observer?.exportsWillChange()
     served.withLock { $0 = next }
     events.permissionsChanged(of: nil)
+    reportWaitingExports(after: previous)
     let responsive = next.exports.filter(\.isResponsive)
     for export in responsive { removedFiles.prepare(on: export.rootMount, of: export) }
     findAliases(next.exports)
@@ -269,7 +268,7 @@ public final class ExportRegistry: Sendable {
     for export in withdrawn { export.withdraw() }
     logIndexed(added)
     for export in added { mountTracker.logLimitations(of: export.rootMount, in: export) }
-    logUnwritable(responsive)
+    reportUnwritable(responsive)
     if !withdrawn.isEmpty {
       let dropped = cache.evict { $0.export.isWithdrawn }
       withExtendedLifetime(dropped) {}
@@ -293,7 +292,7 @@ public final class ExportRegistry: Sendable {
         """)
     }
     logIndexed(exports)
-    logUnwritable(exports)
+    reportUnwritable(exports)
     for export in exports where Glibc.access(export.definition.path, R_OK | X_OK) != 0 {
       logger.warning(
         """
@@ -303,15 +302,16 @@ public final class ExportRegistry: Sendable {
     }
   }
 
-  /// Warns about writable exports on read-only mounts, usually caused by a systemd unit's sandbox.
-  private func logUnwritable(_ exports: [Export]) {
-    for export in exports where export.isWritable {
-      guard Glibc.access(export.definition.path, W_OK) != 0, errno == EROFS else { continue }
-      logger.warning(
-        """
-        an export has 'access: rw', but its file system is mounted read-only for this process; \
-        a systemd unit needs ReadWritePaths= with the path
-        """, metadata: ["path": "\(export.definition.path)"])
+  /// Reports writable exports on read-only mounts. A systemd unit's sandbox makes a directory
+  /// writable only if it exists at the start.
+  private func reportUnwritable(_ exports: [Export]) {
+    for export in exports {
+      let path = export.definition.path
+      if export.isWritable, Glibc.access(path, W_OK) != 0, errno == EROFS {
+        problems.report(Problem(.exportReadOnly, subject: path), for: .seconds(Int32.max))
+      } else {
+        problems.resolve(.exportReadOnly, subject: path)
+      }
     }
   }
 

@@ -10,6 +10,20 @@ final class ExportTable: Sendable {
 
     var export: Export? { if case .served(let export) = self { export } else { nil } }
     var waiting: WaitingExport? { if case .waiting(let export) = self { export } else { nil } }
+    var isMissing: Bool { waiting?.isMissing == true }
+
+    /// - Parameter obstacle: why the file system is unavailable, so that `open` could block.
+    init(
+      _ definition: ExportDefinition, obstacle: PosixTreeError?,
+      open: () throws(PosixTreeError) -> Export
+    ) {
+      do throws(PosixTreeError) {
+        if let obstacle { throw obstacle }
+        self = .served(try open())
+      } catch {
+        self = .waiting(WaitingExport(definition, reason: error))
+      }
+    }
   }
 
   let pseudo: PseudoFileSystem
@@ -29,10 +43,9 @@ final class ExportTable: Sendable {
   /// - Throws: for invalid pseudo paths and for export IDs that collide.
   init(
     _ definitions: [ExportDefinition], after previous: (table: ExportTable, now: Changeid4)? = nil,
-    make: (ExportDefinition) throws(PosixTreeError) -> Entry
+    make: (ExportDefinition) -> Entry
   ) throws(PosixTreeError) {
     var pseudo = try PseudoFileSystem(definitions)
-    if let previous { pseudo.succeed(previous.table.pseudo, at: previous.now) }
     var entries: [Entry] = []
     var byID: [UInt32: (export: Int, node: Int)] = [:]
     for (index, definition) in definitions.enumerated() {
@@ -44,8 +57,10 @@ final class ExportTable: Sendable {
           "pseudo paths \(definitions[other.export].pseudo) and \(definition.pseudo): their "
             + "export IDs collide; choose another path for one of them")
       }
-      entries.append(try make(definition))
+      entries.append(make(definition))
     }
+    pseudo.setChanges(listing: zip(definitions, entries).map { $1.isMissing ? "" : $0.pseudo })
+    if let previous { pseudo.succeed(previous.table.pseudo, at: previous.now) }
     self.pseudo = pseudo
     self.definitions = definitions
     self.entries = entries
@@ -125,9 +140,10 @@ package struct PseudoNode: Sendable {
     }
   }
 
-  /// The exports at and below this directory.
+  /// The exports at and below this directory, except those whose directories are missing.
   var exports: some Sequence<ExportDefinition> {
-    directory.exportsBelow.lazy.map { table.definitions[$0] }
+    directory.exportsBelow.lazy.filter { !table.entries[$0].isMissing }
+      .map { table.definitions[$0] }
   }
 
   /// Whether the caller may use any export here or below, with a suitable flavor.

@@ -80,8 +80,6 @@ struct PseudoFileSystem: Sendable {
     }
     var byFileid: [UInt64: Int] = [:]
     for index in directories.indices {
-      let paths = directories[index].exportsBelow.map { definitions[$0].pseudo }.sorted()
-      directories[index].change = stableHash(paths.joined(separator: "\0"))
       let all = directories
       directories[index].children.sort { all[$0].path < all[$1].path }
       guard byFileid.updateValue(index, forKey: directories[index].fileid) == nil else {
@@ -91,6 +89,15 @@ struct PseudoFileSystem: Sendable {
     }
     self.byFileid = byFileid
     direct = byPath["/" + Self.directName]
+  }
+
+  /// Derives each directory's change attribute from the exports below it.
+  /// - Parameter paths: the pseudo path of each export, or "" if clients do not see it.
+  mutating func setChanges(listing paths: [String]) {
+    for index in directories.indices {
+      let below = directories[index].exportsBelow.map { paths[$0] }.sorted()
+      directories[index].change = stableHash(below.joined(separator: "\0"))
+    }
   }
 
   /// Carries over each directory's last reload time from the previous namespace, or sets it to

@@ -4,54 +4,62 @@ import Support
 import Synchronization
 import Telemetry
 
-/// An export whose file system has not been available yet. It has its place in the namespace, and
-/// its calls get NFS4ERR_DELAY.
+/// A configured export that cannot be served yet. It keeps its place in the namespace.
+///
+/// Its calls get NFS4ERR_DELAY, unless its directory is missing. Then it is hidden and its handles
+/// are stale, as with the kernel's server.
 final class WaitingExport: Sendable {
-  static let noResponse = "its file system does not respond"
+  static let noResponse = PosixTreeError("its file system does not respond", .outage)
 
   let definition: ExportDefinition
   /// Why the last attempt to open it failed.
-  let reason: Mutex<String>
+  private let reason: Mutex<PosixTreeError>
   private let isOpening = Atomic<Bool>(false)
   private let queue = DispatchQueue(label: "p2pnfs.WaitingExport")
 
-  init(_ definition: ExportDefinition, reason: String) {
+  init(_ definition: ExportDefinition, reason: PosixTreeError) {
     self.definition = definition
     self.reason = Mutex(reason)
   }
 
+  var isMissing: Bool { reason.withLock { $0.cause == .missingDirectory } }
+
   var problem: Problem {
-    let detail = "\(definition.path): \(reason.withLock { $0 })"
+    let reason = reason.withLock { $0 }
+    guard reason.cause == .outage else {
+      return Problem(.exportUnavailable, subject: definition.pseudo, detail: "\(reason)")
+    }
+    let detail = "\(definition.path): \(reason)"
     return Problem(.exportWaiting, subject: definition.pseudo, detail: detail)
   }
 
   /// Calls `open` on a thread of its own if the file system is available. At most one attempt is
   /// under way, because it can block for as long as the file system is down.
-  func attempt(_ open: @escaping @Sendable () throws -> Void) {
+  func attempt(_ open: @escaping @Sendable () throws(PosixTreeError) -> Void) {
     guard !isOpening.exchange(true, ordering: .acquiringAndReleasing) else {
       return reason.withLock { $0 = Self.noResponse }
     }
     queue.async { [self] in
       defer { isOpening.store(false, ordering: .releasing) }
-      do {
-        if let obstacle = definition.obstacle { throw PosixTreeError(obstacle) }
+      do throws(PosixTreeError) {
+        if let obstacle = definition.obstacle { throw PosixTreeError(obstacle, .outage) }
         try open()
       } catch {
-        reason.withLock { $0 = "\(error)" }
+        reason.withLock { $0 = error }
       }
     }
   }
 
   /// Returns, by export ID, why exports cannot be opened now. It checks them in parallel, and
   /// blocks for at most three seconds.
-  static func obstacles(to definitions: [ExportDefinition]) -> [UInt32: String] {
-    let found = TableLock([UInt32: String]())
+  static func obstacles(to definitions: [ExportDefinition]) -> [UInt32: PosixTreeError] {
+    let found = TableLock([UInt32: PosixTreeError]())
     let checks = DispatchGroup()
     for definition in definitions {
       let id = definition.exportID
       found.withLock { $0[id] = noResponse }
       DispatchQueue(label: "p2pnfs.WaitingExport").async(group: checks) {
-        let obstacle = definition.obstacle
+        let obstacle = definition.obstacle.map { PosixTreeError($0, .outage) }
         found.withLock { $0[id] = obstacle }
       }
     }
@@ -102,4 +110,7 @@ extension Problem.Kind {
     "export_waiting", summary: "an export has not started, so its clients wait",
     remedy: "check its filer or disk, and its mount (journalctl -u 'p2pnfs-mount@*'); the export "
       + "starts by itself when its file system is available")
+  package static let exportUnavailable = Problem.Kind(
+    "export_unavailable", summary: "an export cannot be served, but the others are",
+    remedy: "create its directory, or correct or remove its entry in 'exports' and reload")
 }

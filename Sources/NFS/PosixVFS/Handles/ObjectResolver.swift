@@ -192,8 +192,8 @@ final class ObjectResolver: Sendable {
   func objectAt(_ node: PseudoNode) throws(Nfsstat4) -> PosixObject {
     switch node.entry {
     case .served(let export): return try rootObject(of: export)
-    case .waiting: throw .NFS4ERR_DELAY
-    case nil: return pseudoObject(node)
+    case .waiting(let export) where !export.isMissing: throw .NFS4ERR_DELAY
+    case .waiting, nil: return pseudoObject(node)
     }
   }
 

@@ -17,7 +17,8 @@ struct ExportPortability: Sendable {
     return try store.readJSON([String: PortableRoot].self, from: Self.document) ?? [:]
   }
 
-  /// Checks that this machine can serve the exports under the filehandles that clients hold.
+  /// Checks that this machine can serve the exports under the filehandles that clients hold. It
+  /// skips those that the leader has left out, so that they keep no server from leading.
   /// - Returns: the file system generations inherited from a leader on another host, by export ID.
   @discardableResult
   func verify(
@@ -25,7 +26,7 @@ struct ExportPortability: Sendable {
   ) throws(PosixTreeError) -> [UInt32: UInt64] {
     guard store.isShared else { return [:] }
     var inherited: [UInt32: UInt64] = [:]
-    for export in definitions {
+    for export in definitions where published.isEmpty || published[export.pseudo] != nil {
       let root: Descriptor
       do throws(Errno) {
         root = try Linux.open(path: export.path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)

@@ -133,6 +133,9 @@ extension Problem.Kind {
   static let filerMountOptions = Problem.Kind(
     .exportMountOptions,
     summary: "an exported NFS mount needs hard,actimeo=1, and has unsafe or costly options")
+  static let exportReadOnly = Problem.Kind(
+    "export_read_only", summary: "an export has 'access: rw', but is read-only for the MDS",
+    remedy: "mount it writable, list it in ReadWritePaths= ('p2pnfs init'), and restart the MDS")
   static let imageOverwritten = Problem.Kind(
     "image_overwritten",
     summary: "an image file was written while mounted, so peers do not serve its files",
