@@ -27,7 +27,7 @@ def repair(server, verb):
 
 
 @pytest.mark.quick
-def test_a_mistyped_range_is_reported_and_the_last_good_one_stays(server):
+def test_a_mistyped_range_is_reported_and_suspends_its_export(server):
     assert not server.succeeds(f"sed -i s,0/24,0/244, {FILE}; systemctl reload p2pnfs-mds")
     assert "0/244" in server.output("p2pnfs status", check=False)
     assert not server.succeeds("p2pnfs status --healthy")
@@ -36,6 +36,7 @@ def test_a_mistyped_range_is_reported_and_the_last_good_one_stays(server):
                     "systemctl stop p2pnfs-mds; rm -r /run/p2pnfs-mds; systemctl start p2pnfs-mds"):
         server.run(f"{restart}; p2pnfs config diff /root/good/mds.yml")
         assert is_rejected(server)
+        assert "export_unavailable" in server.output("p2pnfs status --json", check=False)
     repair(server, "reload")
 
 

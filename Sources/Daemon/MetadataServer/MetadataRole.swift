@@ -349,8 +349,9 @@ extension ExportDefinition {
       })
     let list = ClientList(export.clients)
     let matcher = list.hasNames ? named?.matcher(for: list, export: exportID) : nil
-    let match: @Sendable (HostAddress) -> NamedClients.Match = {
-      matcher?.match($0) ?? list.options(of: $0)
+    isSuspended = export.isSuspended
+    let match: @Sendable (HostAddress) -> NamedClients.Match = { [isSuspended] in
+      isSuspended ? .failed : matcher?.match($0) ?? list.options(of: $0)
     }
     self.match = match
     // A peer may fetch all public files, which a host that needs Kerberos could not read.
@@ -358,7 +359,8 @@ extension ExportDefinition {
       options.contains { requiresKerberos || $0.flavors.contains(.sys) }
     }
     let peerRanges =
-      list.hosts.allSatisfy { suitsPeer($0.options) } ? export.clients.flatMap(\.host.ranges) : []
+      !isSuspended && list.hosts.allSatisfy { suitsPeer($0.options) }
+      ? export.clients.flatMap(\.host.ranges) : []
     if serve.peers != CIDR.everyone || peerRanges != CIDR.everyone || list.hasNames {
       isPeerAllowed = { suitsPeer(match($0).value ?? []) && serve.admits(peer: $0) }
     }

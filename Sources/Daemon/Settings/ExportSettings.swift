@@ -45,6 +45,8 @@ public struct ExportSettings: Hashable, Sendable {
   public var revalidateSeconds: Int
   /// Selects the files that peers may serve. Clients read all other files from the MDS.
   public var serve: ServeSettings
+  /// Whether the export has no valid entry in the file any more. Its clients then wait.
+  public var isSuspended = false
 
   static let keys = [
     "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",

@@ -5,7 +5,7 @@ import Synchronization
 /// A component that can apply changes at run time registers its keys with `onChange`. Changes to
 /// all other keys require a restart.
 public final class LiveSettings: Sendable {
-  /// Applies new settings. If it throws, the previous settings stay in effect.
+  /// Applies new settings. If it throws, that component keeps its previous ones.
   public typealias Adoption = @Sendable (NodeSettings) throws -> Void
   /// Like `Adoption`, but also called when the registered keys have not changed.
   public typealias Review = @Sendable (NodeSettings, _ isChanged: Bool) throws -> Void
@@ -16,6 +16,8 @@ public final class LiveSettings: Sendable {
     /// The most recently applied settings, which are in effect for all other keys.
     var adopted: NodeSettings
     var reviews: [(keys: Set<String>, review: Review)] = []
+    /// Whether some components have applied later settings than `adopted`.
+    var isPartial = false
   }
 
   private let state: Mutex<State>
@@ -60,13 +62,21 @@ public final class LiveSettings: Sendable {
   /// Applies the parts of `next` that can change at run time. Must not be called concurrently.
   /// - Returns: the keys that were applied, and the keys that differ from the startup configuration
   ///   but require a restart.
-  /// - Throws: the error of the first callback that failed.
+  /// - Throws: the error of the first callback that failed. The others have run even so.
   public func replace(with next: NodeSettings) throws -> (adopted: [String], waiting: [String]) {
     let (started, before, reviews) = state.withLock { ($0.started, $0.adopted, $0.reviews) }
     let live = reviews.reduce(into: Set<String>()) { $0.formUnion($1.keys) }
     let changed = next.keysChanged(since: before).filter(live.contains)
-    for (keys, review) in reviews { try review(next, !keys.isDisjoint(with: changed)) }
-    state.withLock { $0.adopted = next }
+    let wasPartial = state.withLock { $0.isPartial }
+    let results = reviews.map { keys, review in
+      Result { try review(next, wasPartial || !keys.isDisjoint(with: changed)) }
+    }
+    state.withLock { $0.isPartial = true }
+    for result in results { try result.get() }
+    state.withLock {
+      $0.adopted = next
+      $0.isPartial = false
+    }
     return (changed, next.keysChanged(since: started).filter { !live.contains($0) })
   }
 }

@@ -38,6 +38,41 @@ public enum NodeSettings: Hashable, Sendable {
     return settings
   }
 
+  /// Returns an MDS's settings with the valid exports of a file that may have mistakes, so that a
+  /// mistake keeps no earlier list of clients in force. If any entry is unreadable, the exports
+  /// that no valid entry replaces are suspended.
+  /// - Returns: nil for a peer.
+  public func adoptingExports(of bytes: [UInt8]) -> NodeSettings? {
+    guard case .mds(var settings) = self else { return nil }
+    let log = ProblemLog(file: "")
+    var found: [ExportSettings] = []
+    if let document = try? YAMLDocument(bytes), document.problems.isEmpty,
+      case .mds(let next) = Self.read(document, log)
+    {
+      found = next.exports
+    }
+    let mistakes = log.problems.compactMap(\.key).filter { $0.hasPrefix("exports") }
+    // An entry that is no mapping is left out, which shifts the numbers of the others.
+    if mistakes.contains(where: { !$0.contains(".") }) { found = [] }
+    var valid = found.indices.filter { index in
+      !mistakes.contains { $0.hasPrefix("exports[\(index)]") }
+    }.map { found[$0] }
+    if found.isEmpty || !mistakes.isEmpty {
+      // A new entry may be meant to restrict a part of a valid one, so it keeps its place too.
+      let placed = found.indices.filter { index in
+        !["path", "pseudo"].contains { mistakes.contains("exports[\(index)].\($0)") }
+      }.map { found[$0] }
+      for var export in settings.exports + placed
+      where !valid.contains(where: { $0.pseudo == export.pseudo }) {
+        export.isSuspended = true
+        valid.append(export)
+      }
+    }
+    for index in valid.indices where settings.isTrial { valid[index].makeReadOnly() }
+    settings.exports = valid
+    return .mds(settings)
+  }
+
   /// The cluster's key file, if the node has one.
   public var keyFile: String? {
     switch self {

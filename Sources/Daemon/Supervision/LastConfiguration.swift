@@ -17,6 +17,7 @@ extension Problem.Kind {
 /// An MDS starts with it if it cannot start with the current one, and so does a peer whose mounts
 /// are waiting. It consists of the file with which the daemon last became ready, and of the keys
 /// that reloads have applied since. Changes that need a restart have not been tried by a reload.
+/// The exports always come from the current file, because earlier ones may admit more.
 public enum LastConfiguration {
   /// How long the current files may take to load while mounts wait.
   private static let timeLimit = Duration.seconds(5)
@@ -75,11 +76,12 @@ public enum LastConfiguration {
     case .failure(let error): reason = "\(error)"
     case nil: reason = "it or a file that it names does not respond; keep them on a local disk"
     }
-    var copied = saved
+    let last = saved.adoptingExports(of: state.withLock { $0.text } ?? []) ?? saved
+    var copied = last
     copied.forEachFile { name, path in path = RuntimeDirectory.path.map { "\($0)/\(name)" } ?? path
     }
     // A peer's original files may be on the mounts that wait for it.
-    guard let loaded = (isPeer ? nil : try? prepare(saved)) ?? (try? prepare(copied)) else {
+    guard let loaded = (isPeer ? nil : try? prepare(last)) ?? (try? prepare(copied)) else {
       return try current()
     }
     state.withLock { $0.problem = rejection(of: file, reason) }

@@ -195,7 +195,6 @@ struct P2pnfsd: AsyncParsableCommand {
     let onReady: @Sendable (String) -> Void = { line in
       started.yield(true)
       LastConfiguration.save()
-      reload.retryExports()
       print(line)
       fflush(nil)
       let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"

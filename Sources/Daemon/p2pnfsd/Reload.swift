@@ -7,8 +7,9 @@ import Supervision
 import Telemetry
 
 /// Reloads the configuration on SIGHUP. The cluster keys and the settings that can change at run
-/// time are applied immediately; other changes are logged as requiring a restart. If the
-/// configuration is invalid, nothing changes, and that is a problem until a reload succeeds.
+/// time are applied immediately; other changes are logged as requiring a restart. Of an invalid
+/// configuration, only the valid exports are applied, and that is a problem until a reload
+/// succeeds.
 struct Reload: Sendable {
   let file: String
   /// The admin API keeps the file names with which it started.
@@ -63,30 +64,25 @@ struct Reload: Sendable {
     }
   }
 
-  /// Reloads an MDS that has had to start with earlier exports, which may admit more. The failure
-  /// may have had another cause. A standby could not verify the current ones.
-  func retryExports() {
-    guard LastConfiguration.problem != nil, case .mds(let last) = settings.settings,
-      last.failover == nil, case .mds(let next) = try? NodeSettings.load(file: file),
-      next.isTrial == last.isTrial, next.exports != last.exports
-    else { return }
-    kill(getpid(), SIGHUP)
-  }
-
   private func apply() throws {
     let text = try LastConfiguration.text(of: file)
-    let current = try NodeSettings.read(text, file: file)
-    // An unusable token or certificate of the admin API does not hold up the other changes.
-    let adminResult = Result { try admin.access.load(admin.settings) }
-    if let keyFile = current.keyFile {
-      let read = try KeyFile.load(file: keyFile).keys
-      if keys.keys.isEmpty {
-        logger.warning("adding the first cluster key requires a restart")
-      } else if keys.replace(with: read) {
-        logger.notice("cluster keys reloaded", metadata: ["count": "\(read.count)"])
+    let current: NodeSettings
+    do {
+      current = try NodeSettings.read(text, file: file)
+    } catch {
+      // A file that is not even YAML is rejected whole.
+      if case .mds(let partial)? = settings.settings.adoptingExports(of: text),
+        error.problems.contains(where: { $0.key != nil })
+      {
+        _ = try? settings.replace(with: .mds(partial))
       }
+      throw error
     }
+    // An unusable token, certificate or key does not hold up the other changes.
+    let adminResult = Result { try admin.access.load(admin.settings) }
+    let keyResult = Result { try current.keyFile.map(loadKeys) }
     let (adopted, waiting) = try settings.replace(with: current)
+    try keyResult.get()
     LastConfiguration.save(reloaded: text, isComplete: waiting.isEmpty)
     logger.notice(
       "configuration reloaded",
@@ -99,5 +95,14 @@ struct Reload: Sendable {
     let isAdminUsable = (try? adminResult.get()) != nil
     LastConfiguration.saveFiles(of: current, admin: isAdminUsable ? admin.settings : nil)
     try adminResult.get()
+  }
+
+  private func loadKeys(from keyFile: String) throws {
+    let read = try KeyFile.load(file: keyFile).keys
+    if keys.keys.isEmpty {
+      logger.warning("adding the first cluster key requires a restart")
+    } else if keys.replace(with: read) {
+      logger.notice("cluster keys reloaded", metadata: ["count": "\(read.count)"])
+    }
   }
 }

@@ -83,7 +83,13 @@ extension ProcessTests {
       #expect(mds.logTail.contains("/nowhere: does not exist"))
       #expect(try await read(files[0], cluster) == "small")
 
+      // A mistake in another entry, or in another key, does not keep the wider rules in force.
       one.clients = ["192.0.2.1"]
+      var wrong = two
+      wrong.clients = ["192.0.2.0/244"]
+      try await reload(cluster, one, wrong, until: "cannot reload")
+      #expect(try await read(files[0], cluster) == "NFS4ERR_ACCESS")
+
       try await reload(cluster, one, two, missing)
       #expect(try await read(files[0], cluster) == "NFS4ERR_ACCESS")
       // Removing the export revoked the open, but the file can be opened again.

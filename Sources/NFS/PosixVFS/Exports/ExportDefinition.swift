@@ -24,6 +24,8 @@ public struct ExportDefinition: Sendable {
   /// may not use the export, and several if they vary by flavor. It must not block. If it is nil,
   /// all of them apply to every host.
   public var match: (@Sendable (_ address: HostAddress) -> Resolution<[ClientOptions]>)?
+  /// Whether its configuration has a mistake. `match` then fails for every host.
+  public var isSuspended = false
   /// Whether at least some clients may modify the export.
   public var isWritable: Bool { clients.contains { $0.access == .readWrite } }
   /// Whether no host is trusted to state user IDs. All files are then private, and a peer gets

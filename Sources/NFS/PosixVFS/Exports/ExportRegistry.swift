@@ -158,8 +158,14 @@ public final class ExportRegistry: Sendable {
   }
 
   private func reportWaitingExports(after previous: ExportTable?) {
-    let current = table.entries.compactMap(\.waiting?.problem)
-    for former in previous?.entries.compactMap(\.waiting?.definition.pseudo) ?? []
+    let table = table
+    let detail = "its clients wait, because the configuration has no valid entry for it"
+    let current =
+      table.entries.compactMap(\.waiting?.problem)
+      + table.definitions.filter(\.isSuspended).map {
+        Problem(.exportUnavailable, subject: $0.pseudo, detail: detail)
+      }
+    for former in previous?.definitions.map(\.pseudo) ?? []
     where !current.contains(where: { $0.subject == former }) {
       problems.resolve(.exportWaiting, subject: former)
       problems.resolve(.exportUnavailable, subject: former)
