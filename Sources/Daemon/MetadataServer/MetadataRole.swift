@@ -172,16 +172,16 @@ public struct MetadataRole: Service {
         throw StartError("a change of 'trial' needs a restart; run 'p2pnfs init'")
       }
       tree.accounts.invalidate()
-      named.names.refresh()
+      named.names.invalidate()
       applyFlavors(of: settings, to: kerberos)
       let exports = settings.exports.map { ExportDefinition($0, named: named) }
       service.operations.fileSystem.monitor.retireReplacedMounts()
-      guard isChanged || !service.operations.fileSystem.registry.serves(exports) else { return }
       let previous = applied.withLock { $0 }
       // The new definitions do not know which hosts the names have matched so far.
       let changed = zip(settings.exports, exports).filter {
         !previous.contains($0.0) || ClientList($0.0.clients).hasNames
       }
+      guard isChanged || !changed.isEmpty || !tree.registry.serves(exports) else { return }
       try service.maintenance.reload(exports, changed: Set(changed.map(\.1.exportID)))
       applied.withLock { $0 = settings.exports }
     }

@@ -113,6 +113,19 @@ import VFS
     #expect(await !admits(1, to: export))
   }
 
+  @Test("a reload ends a membership at once, even during an outage", arguments: [false, true])
+  func reload(isOutage: Bool) async throws {
+    #expect(await admits(1, to: try export("'@nodes'")))
+    service.answers.withLock { $0[.members(of: "nodes")] = isOutage ? nil : [] }
+    named.names.invalidate()
+    #expect(await !admits(1, to: try export("'@nodes'")))
+  }
+
+  @Test("a netgroup that the system does not have is empty, and no failure")
+  func unknownGroup() {
+    #expect(SystemHosts.lookUp(.members(of: "p2pnfs-no-such-group")) == [])
+  }
+
   @Test(
     "a host that may be in a netgroup gets no laxer entry",
     arguments: ["a", HostNames.unknownMembers])

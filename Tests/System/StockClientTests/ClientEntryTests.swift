@@ -109,8 +109,16 @@ extension StockClients {
       try await eventually("the lookups have been repeated", within: .seconds(60)) {
         try await cluster.mds.daemon.metric("p2pnfs_host_lookup_failures_total") > 3
       }
-      #expect(try await [rights(0), rights(1)] == [[Self.admin], ["public "]])
       #expect(try cluster.mds.daemon.logTail.contains("host_lookup_failed"))
+      // The reload has forgotten the names, so the guest's mounts wait instead of getting "*".
+      let writing = try cluster.guests[1].start("touch \(Self.mounts[0])/drop/during-outage")
+      await #expect(throws: (any Error).self) {
+        try await cluster.guests[1].mount(
+          cluster.mds.node.address, path: "/layouts", at: "/mnt/new")
+      }
+      try await name("admin", "visitor")
+      #expect(try await writing.output(within: .seconds(60)).error.contains("Read-only"))
+      #expect(try await [rights(0), rights(1)] == [[Self.admin], ["public "]])
     }
   }
 }

@@ -1,3 +1,4 @@
+import Glibc
 import NodeIdentity
 import Settings
 
@@ -42,6 +43,7 @@ public struct ExportsImport {
     var hasIPv6 = false
     var canonical: (String) -> String = LocalHost.canonical
     var exists: (String) -> Bool = LocalHost.exists
+    var hasNetgroup: (String) -> Bool = { _ in true }
 
     /// The directory to which the paths in the exports file are relative.
     var top: String { canonical(settings["exports.rootdir"]?.text ?? "/").normalizedPath }
@@ -76,6 +78,10 @@ public struct ExportsImport {
     }
     var host = Host(mountPoints: try LocalHost.mountPoints())
     host.hasIPv6 = LocalHost.addresses().contains { !$0.address.isIPv4 }
+    host.hasNetgroup = { name in
+      defer { endnetgrent() }
+      return setnetgrent(name) == 1
+    }
     if let settingsFile, !LocalHost.exists(settingsFile) {
       throw SetupError("\(settingsFile) does not exist; pass the NFS server's nfs.conf")
     }
@@ -226,6 +232,8 @@ public struct ExportsImport {
           add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")
         } else if entry.kind == .flavor {
           add(.note, client: entry, "it becomes '*' with that flavor, so all hosts see its name")
+        } else if entry.kind == .netgroup, !host.hasNetgroup(String(entry.client.dropFirst())) {
+          add(.note, client: entry, "this machine knows no such netgroup, so it matches no host")
         }
         for remark in entry.options.remarks { add(.note, client: entry, remark) }
         for (option, reason) in entry.options.refusals.sorted(by: <) {

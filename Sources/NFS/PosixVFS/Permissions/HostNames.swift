@@ -85,7 +85,10 @@ public final class HostNames: Sendable {
     guard let result = ask(question).value else { return }
     if case .addresses(let name) = question, result.isEmpty { report(name, "no such host") }
     if case .members(let group) = question, result.contains(Self.unknownMembers) {
-      report("@" + group, "a netgroup within it is unknown or unavailable")
+      report("@" + group, "a netgroup within it is unavailable")
+    }
+    if case .members(let group) = question, result.isEmpty {
+      report("@" + group, "the netgroup is unknown or empty, so the entry matches no host")
     }
   }
 
@@ -128,8 +131,9 @@ public final class HostNames: Sendable {
     }
   }
 
-  /// Has every result looked up again at its next use.
-  public func refresh() { cache.refreshAll() }
+  /// Replaces every result, even by a failure. Unlike the other methods it blocks, for up to two
+  /// seconds, so that a working name service makes no client wait.
+  public func invalidate() { cache.invalidate(after: .seconds(2)) }
 
   /// Discards the results that are not being used, and so not refreshed either.
   public func expire() { cache.expire(unusedFor: .seconds(30)) }

@@ -40,6 +40,7 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     var value: Value?
     var refresh: Instant
     var expiry: Instant
+    let era: Int
   }
 
   private struct Pending {
@@ -47,6 +48,7 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     /// When the oldest queued lookup started. If all threads hang, requests do not wait.
     let queueStart: Instant
     let completion = DispatchGroup()
+    var era: Int
   }
 
   private struct State {
@@ -54,6 +56,8 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     var pending: [Key: Pending] = [:]
     /// The pending lookups that wait for a thread.
     var queued = Deque<Key>()
+    /// Counts the invalidations. The result of a lookup from an earlier era is not kept.
+    var era = 0
   }
 
   private let state: Mutex<State>
@@ -85,13 +89,21 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   var count: Int { state.withLock { $0.entries.count } }
   var pendingCount: Int { state.withLock { $0.pending.count } }
 
-  func invalidate() { state.withLock { $0.entries.removeAll() } }
-
-  /// Has every result looked up again at its next use, and keeps it until then.
-  func refreshAll() {
-    state.withLock { state in
-      for key in state.entries.map(\.key) { state.entries.update(key) { $0.refresh = .zero } }
+  /// Forgets all results.
+  /// - Parameter grace: how long to block while they are looked up again. Until then requests get
+  ///   the previous results, so that they need not wait.
+  func invalidate(after grace: Duration = .zero) {
+    let now = now()
+    let (era, lookups) = state.withLock { state in
+      state.era += 1
+      let keys = grace > .zero ? state.entries.map(\.key) : []
+      return (
+        state.era, keys.compactMap { state.pending[$0] ?? startLookup(of: $0, at: now, &state) }
+      )
     }
+    let deadline = DispatchTime.now() + grace / .seconds(1)
+    for lookup in lookups { _ = lookup.completion.wait(timeout: deadline) }
+    state.withLock { $0.entries.removeAll { $0.value.era < era } }
   }
 
   func expire(unusedFor age: Duration) {
@@ -123,7 +135,7 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   private func startLookup(of key: Key, at start: Instant, _ state: inout State) -> Pending? {
     guard state.pending.count < limits.pending else { return nil }
     let oldest = state.queued.first.flatMap { state.pending[$0]?.start }
-    let pending = Pending(start: start, queueStart: oldest ?? start)
+    let pending = Pending(start: start, queueStart: oldest ?? start, era: state.era)
     pending.completion.enter()
     state.pending[key] = pending
     guard state.pending.count <= limits.threads else {
@@ -146,15 +158,23 @@ final class NameCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
       problems.resolve(failure, subject: subject(key))
     }
     return state.withLock { state in
+      let era = state.era
+      guard state.pending[key]?.era == era else {
+        state.pending[key]?.era = era
+        return key
+      }
       state.pending.removeValue(forKey: key)?.completion.leave()
       let retry = now + limits.retry
       if let value {
         state.entries[key] = Entry(
-          value: value, refresh: now + limits.refresh, expiry: now + limits.lifetime)
-      } else if let previous = state.entries[key], previous.value != nil, now < previous.expiry {
+          value: value, refresh: now + limits.refresh, expiry: now + limits.lifetime, era: era)
+      } else if let previous = state.entries[key], previous.value != nil, now < previous.expiry,
+        previous.era == era
+      {
         state.entries[key]?.refresh = retry
       } else {
-        state.entries[key] = Entry(value: nil, refresh: retry, expiry: now + limits.failureLifetime)
+        state.entries[key] = Entry(
+          value: nil, refresh: retry, expiry: now + limits.failureLifetime, era: era)
       }
       return state.queued.popFirst()
     }

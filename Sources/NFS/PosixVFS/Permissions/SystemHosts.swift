@@ -1,4 +1,5 @@
 import Glibc
+import NIOCore
 import Support
 import Synchronization
 
@@ -15,15 +16,15 @@ public enum SystemHosts {
     case .names(let address): names(of: address)
     case .members(let group):
       netgroupLock.withLock { _ in
-        // If the service fails meanwhile, the C library skips nested groups without an error.
-        guard let found = members(of: group) else { return nil }
+        // The C library tells no missing group from an unavailable one, and skips such nested ones.
+        let found = members(of: group)
         let sources = sources(of: "netgroup")
-        let isComplete =
-          sources == ["files"]
-          || expand(group) { listing(of: $0, in: sources.isEmpty ? ["files", "nis"] : sources) }?
-            .isSubset(of: found) == true
+        let listed = expand(group) {
+          listing(of: $0, in: sources.isEmpty ? ["files", "nis"] : sources)
+        }
         guard found == members(of: group) else { return nil }
-        return isComplete ? found : found.union([HostNames.unknownMembers])
+        guard let found else { return listed?.isEmpty == true ? [] : nil }
+        return listed?.isSubset(of: found) == true ? found : found.union([HostNames.unknownMembers])
       }
     }
   }
@@ -158,6 +159,7 @@ public enum SystemHosts {
   }
 
   /// Lists a netgroup at the first source that has it. Only the modules name its nested groups.
+  /// - Returns: no members if every source says that it is missing; nil if one of them fails.
   private static func listing(of group: String, in sources: [String]) -> Listing? {
     typealias Out = UnsafeMutableRawPointer
     typealias Start = @convention(c) (UnsafePointer<CChar>, Out) -> Int32
@@ -165,6 +167,7 @@ public enum SystemHosts {
     typealias End = @convention(c) (Out) -> Int32
     let success: Int32 = 1  // NSS_STATUS_SUCCESS; errors are negative.
     let size = 65_536
+    var hasFailed = false
     for source in sources {
       // Without a module, the functions are sought in the C library, which has those of `files`.
       let module = dlopen("libnss_\(source).so.2", RTLD_LAZY | RTLD_NODELETE)
@@ -178,7 +181,11 @@ public enum SystemHosts {
         }
         free(entry)
       }
-      guard unsafeBitCast(start, to: Start.self)(group, entry) == success else { continue }
+      let status = unsafeBitCast(start, to: Start.self)(group, entry)
+      if status < 0 || status == 0 && source == "sss" && isSSSDStopped, isConfigured(source) {
+        hasFailed = true
+      }
+      guard status == success else { continue }
       var listing: Listing = ([], [])
       while true {
         let status = unsafeBitCast(next, to: Next.self)(
@@ -194,11 +201,31 @@ public enum SystemHosts {
         }
       }
     }
-    return nil
+    return hasFailed ? nil : ([], [])
   }
 
-  /// innetgr(3) reports a failure as "not a member", so this lists the group instead. A group that
-  /// does not exist cannot be told from a failure.
+  /// Some builds of its module then call every name missing.
+  private static var isSSSDStopped: Bool {
+    let probe = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    defer { close(probe) }
+    let address = try? SocketAddress(unixDomainSocketPath: "/var/lib/sss/pipes/nss")
+    return address?.withSockAddr { connect(probe, $0, socklen_t($1)) } != 0
+  }
+
+  /// Whether a source of netgroups is in use. Distributions list some that call themselves
+  /// unavailable until they are set up.
+  private static func isConfigured(_ source: String) -> Bool {
+    switch source {
+    case "files": access("/etc/netgroup", F_OK) == 0
+    case "db": ["/var/lib/misc", "/var/db"].contains { access($0 + "/netgroup.db", F_OK) == 0 }
+    case "sss": access("/etc/sssd/sssd.conf", F_OK) == 0
+    case "nis": !["", "(none)\n"].contains(text(of: "/proc/sys/kernel/domainname"))
+    default: true
+    }
+  }
+
+  /// innetgr(3) reports a failure as "not a member", so this lists the group instead.
+  /// - Returns: nil if the group does not exist, or if the name service fails.
   private static func members(of group: String) -> Set<String>? {
     defer { endnetgrent() }
     guard setnetgrent(group) == 1 else { return nil }
