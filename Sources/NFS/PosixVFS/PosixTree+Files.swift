@@ -20,6 +20,12 @@ extension PosixTree: FileReading {
     try opener.openShared(object, try object.regularFile(), writer: nil, extending: nil)
   }
 
+  public func mayUse(
+    _ file: PosixFile, of object: PosixObject, _ access: FileAccess, for caller: Caller
+  ) throws(Nfsstat4) -> Bool {
+    try permissions.mayUse(file, of: object, access, for: caller)
+  }
+
   public func keepAlive(_ object: PosixObject) -> PosixFile {
     guard case .file(let file) = object.backing else { preconditionFailure("\(object.type)") }
     return PosixFile(file.descriptor, object, file, access: [], writer: nil, opener: opener)

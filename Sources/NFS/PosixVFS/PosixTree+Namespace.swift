@@ -215,6 +215,7 @@ extension PosixTree {
     return file.export.rule(for: caller)
   }
 
+  /// Whether the entries of the object's export map the same user to different identities.
   public func mapsUsersByClient(_ object: PosixObject) -> Bool {
     guard case .file(let file) = object.backing else { return false }
     return file.export.mapsUsersByClient

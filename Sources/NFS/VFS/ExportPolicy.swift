@@ -16,9 +16,6 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Returns the options of the caller's entry in the object's export, if any. Never blocks.
   func clientOptions(of object: Object, for caller: Caller) -> ClientOptions?
 
-  /// Whether the entries of the object's export map the same user to different identities.
-  func mapsUsersByClient(_ object: Object) -> Bool
-
   /// Whether the entry of the host at an address depends on a lookup that is in progress.
   func isLookingUp(_ address: HostAddress) -> Bool
 
@@ -42,8 +39,6 @@ public protocol ExportPolicy<Object>: Sendable {
 /// The defaults share and delegate nothing. Who may use an export has no default.
 extension ExportPolicy {
   public func clientOptions(of object: Object, for caller: Caller) -> ClientOptions? { nil }
-
-  public func mapsUsersByClient(_ object: Object) -> Bool { false }
 
   public func isLookingUp(_ address: HostAddress) -> Bool { false }
 

@@ -3,6 +3,7 @@ import Glibc
 import NFSv4
 import Support
 import Testing
+import VFS
 
 @testable import PosixVFS
 @testable import TestTree
@@ -147,6 +148,33 @@ import Testing
         == .NFS4ERR_ACCESS)
     let friend = caller(0, 0, address: [10, 0, 0, 1])
     #expect(try tree.object(object.handle, for: friend) === object)
+  }
+
+  @Test(
+    "an open file follows a new mapping of its user, and a new mode unless the user owns it",
+    .needsRoot)
+  func openFiles() throws {
+    try fixture.file("export/secret", mode: 0o600)
+    try fixture.file("export/shared", mode: 0o666, uid: 1000)
+    var definition = export("/", isWritable: true)
+    definition.match = nil
+    let tree = try fixture.tree([definition])
+    let opens = try [("secret", rootCaller), ("shared", alice), ("shared", bob)].map { name, user in
+      let object = try tree.walk(name)
+      return (
+        try tree.open(object, access: [.read, .write], ownerOverride: false, for: user), object,
+        user
+      )
+    }
+    func usable(_ access: FileAccess) throws -> [Bool] {
+      try opens.map { try tree.mayUse($0, of: $1, access, for: $2) }
+    }
+    #expect(try usable(.write) == [true, true, true])
+    definition.clients[0].squash = .root
+    try tree.registry.reload([definition])
+    #expect(try usable(.read) == [false, true, true])
+    chmod(fixture.path("export/shared"), 0o004)
+    #expect(try [usable(.read), usable(.write)] == [[false, true, true], [false, true, false]])
   }
 
   @Test("each change increases the change attribute in an export that became writable")

@@ -29,8 +29,8 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Returns the open file through which a stateid lets this caller read or write.
   ///
-  /// The caller's own permissions are checked too, because one user's open does not authorize
-  /// another user on the same client.
+  /// The caller's current permissions decide, as with the kernel's server. An open authorizes
+  /// neither another user on the same client, nor its own user after a change of the export.
   /// - Returns: the file; whether the stateid is a special one, with no client state behind it; and
   ///   whether the file was opened for this request only.
   func fileForIO(
@@ -45,7 +45,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     var isSpecial = false
     switch use {
     case .open(let openFile, let opener):
-      if try isOpener(opener, of: object, access, context) {
+      if try isOpener(opener, of: openFile, object, access, context) {
         return (try lockedFile(for: openFile, of: file, stateid, context), false, false)
       }
       // The writer's identity affects set-user-ID bits and reserved space, so reopen the file as
@@ -54,7 +54,9 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     case .readDelegation(let openFile, let opener):
       // A delegation outlasts the replacement of its file system until the client returns it.
       guard !fileSystem.isReplaced(openFile) else { break }
-      if try isOpener(opener, of: object, access, context) { return (openFile, false, false) }
+      if try isOpener(opener, of: openFile, object, access, context) {
+        return (openFile, false, false)
+      }
       if try mayRead(object, context) { return (openFile, false, false) }
     case .delegation: break
     case .special:
@@ -73,17 +75,13 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     return (opened, isSpecial, true)
   }
 
-  /// Whether the caller may use a file with the rights with which `opener` has opened it.
-  ///
-  /// A host can join the session of a client of another entry, where the same user ID may have more
-  /// rights. Such exports check each request, as the kernel's server does.
+  /// Whether the caller has opened a file, and may still use it.
   func isOpener(
-    _ opener: RPCPrincipal?, of object: FileSystem.Object, _ access: FileAccess, _ context: Context
+    _ opener: RPCPrincipal?, of file: FileSystem.OpenFile, _ object: FileSystem.Object,
+    _ access: FileAccess, _ context: Context
   ) throws(Nfsstat4) -> Bool {
     guard opener == context.caller.principal else { return false }
-    guard fileSystem.mapsUsersByClient(object) else { return true }
-    if try access == .read ? mayRead(object, context) : mayModify(object, context) { return true }
-    return try capabilities.writing.isOwner(context.caller, of: object)
+    return try fileSystem.mayUse(file, of: object, access, for: context.caller)
   }
 
   /// Returns the file that holds the locks of a stateid if they can be revoked, or else `open`.

@@ -104,7 +104,7 @@ extension MetadataOperations {
     guard object.type == .NF4REG else { throw .NFS4ERR_INVAL }
     let use = try permissions.checkStateid(of: object, stateid, OPEN4.SHARE_ACCESS_WRITE, context)
     if case .open(let openFile, let opener) = use,
-      try permissions.isOpener(opener, of: object, .write, context)
+      try permissions.isOpener(opener, of: openFile, object, .write, context)
     {
       return try permissions.lockedFile(for: openFile, of: object.handle, stateid, context)
     }

@@ -239,6 +239,28 @@ final class AccessControl: Sendable {
     return try isGranted(X_OK, to: identity, object, file, seen: seen)
   }
 
+  /// See `FileReading.mayUse`.
+  func mayUse(
+    _ open: PosixFile, of object: PosixObject, _ access: FileAccess, for caller: Caller
+  ) throws(Nfsstat4) -> Bool {
+    guard case .file(let file) = object.backing else { return false }
+    let user: CallerIdentity
+    do throws(Nfsstat4) {
+      user = try identity(of: caller, in: file.export)
+    } catch {
+      // An outage of the name service must not fail a principal's cached writes.
+      throw error == .NFS4ERR_ACCESS && caller.usesKerberos ? .NFS4ERR_DELAY : error
+    }
+    if let opener = open.writer {
+      guard opener.uid == user.uid, opener.gid == user.gid else { return false }
+      // The descriptor has the user's credentials, so the filer decides.
+      if file.mount.type == .nfs, opener.groups == user.groups { return true }
+    }
+    let status = try host.lastSeenStatus(of: open.descriptor)
+    if status.uid == user.uid { return true }
+    return try isGranted(access, to: user, object, file, status)
+  }
+
   /// Returns the caller's permissions according to the kernel or the mode bits. A read-only export
   /// grants no write permissions. `open` allows reading a file that may be executed, but ACCESS
   /// reports only the mode bits. DELETE is the permission to remove a directory's entries, ignoring

@@ -21,6 +21,13 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
   /// - Throws: NFS4ERR_ISDIR, NFS4ERR_SYMLINK, NFS4ERR_WRONG_TYPE, or an I/O error.
   func openUnchecked(_ object: Object) throws(Nfsstat4) -> OpenFile
 
+  /// Whether the user who has opened a file may still do I/O through it: the export maps that user
+  /// as it did then, and the file's permissions allow it or the user owns the file. The default is
+  /// true.
+  /// - Throws: NFS4ERR_DELAY while the user's groups are unknown, or an I/O error.
+  func mayUse(_ file: OpenFile, of object: Object, _ access: FileAccess, for caller: Caller)
+    throws(Nfsstat4) -> Bool
+
   /// Returns a reference that grants no access, but keeps the object's filehandle valid while it is
   /// held, even after the object's last name is removed. Never blocks.
   func keepAlive(_ object: Object) -> OpenFile
@@ -78,6 +85,10 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
 /// The defaults suit a file system that has one export and no cache or access times.
 extension FileReading {
   public func keepAlive(removed handle: NfsFh4) -> OpenFile? { nil }
+
+  public func mayUse(_ file: OpenFile, of object: Object, _ access: FileAccess, for caller: Caller)
+    throws(Nfsstat4) -> Bool
+  { true }
 
   public func exportID(of file: OpenFile) -> UInt32 { 0 }
 
