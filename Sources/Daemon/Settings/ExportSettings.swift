@@ -16,7 +16,7 @@ public struct ExportSettings: Hashable, Sendable {
     case exclusive
     /// This export if it admits them, and otherwise the directory of the enclosing export.
     case innerFirst = "inner_first"
-    /// The directory of the enclosing export.
+    /// The directory of the enclosing export, unless a file system is mounted there.
     case outerFirst = "outer_first"
   }
 

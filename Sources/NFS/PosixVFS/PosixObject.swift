@@ -74,6 +74,16 @@ public final class PosixObject: FileObject {
     /// another object.
     var isRetired: Bool { export.isWithdrawn || mount.isRetired.load(ordering: .acquiring) }
 
+    func rules(for caller: Caller) -> Export.Rules { export.rules(on: mount, for: caller) }
+
+    func admits(_ caller: Caller) -> Bool { rules(for: caller).definition.admits(caller) }
+
+    func isWritable(for caller: Caller) -> Bool {
+      // Only a writable export has prepared its file systems for changes.
+      rules(for: caller).definition.rule(for: caller)?.access == .readWrite
+        && (mount.id == 0 || export.isWritable)
+    }
+
     var isExportRoot: Bool { identity == export.rootIdentity }
     /// Whether it is the root of a file system mounted below the export.
     var isMountRoot: Bool { mount.id != 0 && identity.inode == mount.rootInode }
@@ -106,6 +116,12 @@ public final class PosixObject: FileObject {
   public var isMetadataServedByPeers: Bool {
     guard case .file(let file) = backing else { return false }
     return file.export.definition.servesMetadata
+  }
+
+  /// See `Export.cedes`.
+  package var belongsToNestedExport: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.cedes(file.mount)
   }
 
   /// Whether the object can change without this kernel's knowledge.

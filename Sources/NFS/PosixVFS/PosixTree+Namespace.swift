@@ -37,10 +37,13 @@ extension PosixTree: NamespaceReading {
       return object
     }
     let export = try registry.servedExport(id: filehandle.exportID)
-    if let caller { try permissions.checkAdmitted(caller, to: export) }
+    let mount = try mountTracker.mount(id: filehandle.mountID, export)
+    if let caller {
+      try permissions.checkAdmitted(caller, by: export.rules(on: mount, for: caller))
+    }
     return try resolver.resolve(filehandle, handle, export) { () throws(Nfsstat4) in
       guard let caller else { return nil }
-      return try permissions.identity(of: caller, in: export)
+      return try permissions.identity(of: caller, on: mount, of: export)
     }
   }
 
@@ -52,7 +55,7 @@ extension PosixTree: NamespaceReading {
       // A pinned object may belong to a withdrawn export that has since been replaced.
       file.mount.isLocal, !file.isRetired,
       // Left to the slow path, which would otherwise count the refusal a second time.
-      caller.isPrivileged || file.export.admits(caller)
+      caller.isPrivileged || file.admits(caller)
     else { return nil }
     try permissions.checkAllowed(object, caller)
     return object
@@ -121,7 +124,7 @@ extension PosixTree: NamespaceReading {
     of directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> Int64? {
     guard directory.type == .NF4DIR, case .file(let file) = directory.backing, file.mount.isLocal,
-      file.export.admits(caller), registry.node(of: directory)?.children.isEmpty ?? true
+      file.admits(caller), registry.node(of: directory)?.children.isEmpty ?? true
     else { return nil }
     let changed = try host.liveStatus(of: directory, file).changed
     // Another change within the same clock tick would have the same ctime.
@@ -207,12 +210,12 @@ extension PosixTree {
     }
     if let node { return node.flavors(for: caller) }
     guard case .file(let file) = object.backing else { return [.sys] }
-    return file.export.definition.flavors(for: caller)
+    return file.rules(for: caller).definition.flavors(for: caller)
   }
 
   public func clientOptions(of object: PosixObject, for caller: Caller) -> ClientOptions? {
     guard case .file(let file) = object.backing else { return nil }
-    return file.export.rule(for: caller)
+    return file.rules(for: caller).definition.rule(for: caller)
   }
 
   /// Whether the entries of the object's export map the same user to different identities.
@@ -240,14 +243,14 @@ extension PosixTree {
     guard case .file(let file) = object.backing, object.exportID == directory.exportID else {
       throw .NFS4ERR_ACCESS
     }
-    try permissions.checkAdmitted(caller, to: file.export)
+    try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     let status = try host.liveStatus(of: object, file)
     let wanted = Access4(rawValue: .max).applicable(to: object.type)
     let access = Access4(rawValue: try access(to: object, wanted: wanted.rawValue, for: caller))
     let (value, isReachable) = try visibility.classify(
       file, status,
       at: object.handle == directory.handle ? above : Visibility.path(ofEntryIn: above),
-      for: permissions.identity(of: caller, in: file.export))
+      for: permissions.identity(of: caller, on: file))
     // The ACL must not be newer than the attributes, or the verdict could be for another class.
     if let age = file.mount.filerACLs?.age(of: status) { try host.revalidate(file, maxAge: age) }
     guard try host.status(of: file.descriptor).changed == status.changed else {
@@ -266,13 +269,14 @@ extension PosixTree {
     return admitting.filter { export in
       let names = export.pseudo.split(separator: "/")
       return export.nesting != .outerFirst
+        || registry.export(id: export.exportID)?.isMountPoint == true
         || !names.indices.contains { paths.contains(names[..<$0]) }
     }
   }
 
-  /// Whether other exports are nested in a directory, so that its listing depends on the caller.
+  /// Whether nested exports lie in a directory or include it, so that it depends on the caller.
   public func containsExports(_ directory: PosixObject) -> Bool {
-    registry.node(of: directory)?.children.isEmpty == false
+    directory.belongsToNestedExport || registry.node(of: directory)?.children.isEmpty == false
   }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {

@@ -69,8 +69,10 @@ import Testing
       limits: limits, problems: problems, failure: .groupLookupFailed, subject: { "\($0)" },
       lookup: { $0 == 1000 ? [0, 5] : nil })
     let accounts = NameService(problems: problems, keytab: nil, groups: groups)
-    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try export.identity(of: bob, accounts: accounts) }
-    let identity = try export.identity(of: alice, accounts: accounts)
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) {
+      try export.identity(of: bob, on: export.rootMount, accounts: accounts)
+    }
+    let identity = try export.identity(of: alice, on: export.rootMount, accounts: accounts)
     #expect(identity == CallerIdentity(uid: 1000, gid: 1000, groups: [78, 5]))
   }
 }

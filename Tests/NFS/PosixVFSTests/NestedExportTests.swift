@@ -50,6 +50,29 @@ import VFS
     }
   }
 
+  @Test(
+    "a file system follows its own export under the outer one's handles, whichever comes first",
+    .needsRoot, arguments: [ExportDefinition.Nesting.exclusive, .innerFirst, .outerFirst])
+  func laterExport(nesting: ExportDefinition.Nesting) throws {
+    let outer = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true)
+    var inner = ExportDefinition(
+      path: fixture.path("export/p/a"), pseudo: "/p/a", isClientAllowed: { $0.last != 1 })
+    inner.nesting = nesting
+    let tree = try fixture.tree(nesting == .outerFirst ? [outer, inner] : [outer])
+    let mount = try #require(TestMount("tmpfs", on: inner.path))
+    defer { mount.unmount() }
+    try fixture.file("export/p/a/secret", mode: 0o600)
+    let secret = try tree.walk("p/a/secret", for: host(2))
+    if nesting != .outerFirst { try tree.registry.reload([outer, inner]) }
+
+    #expect(secret.belongsToNestedExport)
+    #expect(tree.writer.isReadOnly(secret, for: host(2)))
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.content(secret, for: host(2)) }
+    #expect(((try? tree.content(secret, for: host(1))) == nil) == (nesting == .exclusive))
+    try tree.registry.reload([outer, inner])
+    #expect(try tree.walk("p/a", for: host(2)).exportID == inner.exportID)
+  }
+
   @Test("a user who may not search a directory does not reach the export in it")
   func closedDirectory() throws {
     try fixture.shell("chmod 700 \(fixture.path("export/p"))")

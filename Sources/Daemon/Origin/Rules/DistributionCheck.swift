@@ -64,6 +64,12 @@ public struct DistributionCheck: Sendable {
       guard isSuspect else { return source }
       source.checkedDay = today
     }
+    if export.hasNestedExport(at: source.path),
+      (try? tree.objectUnchecked(NfsFh4(ByteBuffer(bytes: source.handle))))?.belongsToNestedExport
+        == true
+    {
+      throw .NFS4ERR_ACCESS
+    }
     let visibility = tree.visibility
     // Try the path first, because resolving a handle displaces a cached object and pins its mount.
     if entry.pack.isEmpty, let named = try visibility.open(source.path, in: export),

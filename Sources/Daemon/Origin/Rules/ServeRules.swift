@@ -119,7 +119,9 @@ public final class ServeRules: Sendable {
 
   /// Whether `include`, `exclude` and `max_size` let peers serve a file.
   public func isSelected(_ object: PosixObject) -> Bool {
-    guard object.type == .NF4REG, case .file(let file) = object.backing else { return false }
+    guard object.type == .NF4REG, case .file(let file) = object.backing,
+      !object.belongsToNestedExport
+    else { return false }
     let definition = file.export.definition
     guard definition.hasServeRules else { return true }
     guard let status = try? host.status(of: file.descriptor) else { return false }

@@ -9,14 +9,25 @@ import VFS
 ///
 /// Once an export is withdrawn, requests for its objects fail with NFS4ERR_STALE.
 public final class Export: Sendable {
-  private final class Rules: Sendable {
+  final class Rules: Sendable {
     let definition: ExportDefinition
     let mapsUsersByClient: Bool
+    /// The exports of directories within this one, innermost first, with their relative paths.
+    let nested: [(path: [ArraySlice<UInt8>], rules: Rules)]
 
-    init(_ definition: ExportDefinition) {
+    init(_ definition: ExportDefinition, among others: [ExportDefinition] = []) {
       self.definition = definition
       let clients = definition.clients
       mapsUsersByClient = zip(clients, clients.dropFirst()).contains { !$0.mapsUsers(like: $1) }
+      nested = others.compactMap { other in definition.path(to: other).map { ($0, Rules(other)) } }
+        .sorted { $0.path.count > $1.path.count }
+    }
+
+    /// The nested exports that include a mount.
+    func owners(of mount: FileSystemMount) -> some Sequence<Rules> {
+      nested.lazy.filter { path, rules in
+        rules.definition.crossesMounts ? mount.path.starts(with: path) : mount.path == path
+      }.map(\.rules)
     }
   }
 
@@ -32,6 +43,8 @@ public final class Export: Sendable {
   let root: Descriptor
   let rootMount: FileSystemMount
   let rootIdentity: FileIdentity
+  /// Whether a file system is mounted exactly at its path.
+  let isMountPoint: Bool
   /// The counters of an export on an NFS mount; nil for other exports.
   public let filerTraffic: FilerTraffic?
   /// See ``ExportGenerations``. It is set before the export is published.
@@ -61,9 +74,12 @@ public final class Export: Sendable {
         throw Errno(EXDEV)
       }
       rootMount = FileSystemMount(
-        id: 0, root: root, status: status, coveredFileid: nil, forcesIndex: forcesIndex,
+        id: 0, path: [], root: root, status: status, coveredFileid: nil, forcesIndex: forcesIndex,
         isWritable: definition.isWritable, export: definition, generations: generations)
       rootIdentity = rootMount.rootIdentity
+      let descriptors = try Linux.open(path: "/proc/self/fd", flags: Linux.pathFlag | O_CLOEXEC)
+      let path = try? Linux.linkText("\(root.number)", in: descriptors.number)
+      isMountPoint = rootMount.info.map { $0.point == path && $0.effective.point == path } == true
     } catch {
       let hint =
         switch error.code {
@@ -91,6 +107,29 @@ public final class Export: Sendable {
 
   func admits(_ caller: Caller) -> Bool { rules.withLock { $0 }.definition.admits(caller) }
 
+  /// Returns the rules that decide a caller's request on one of the export's file systems.
+  ///
+  /// A handle names the export through which it was found. A nested export may have been added
+  /// since, or the file system may have been mounted at its path, and then that export decides.
+  func rules(on mount: FileSystemMount, for caller: Caller) -> Rules {
+    let own = rules.withLock { $0 }
+    guard mount.id != 0, !own.nested.isEmpty else { return own }
+    return own.owners(of: mount).first { $0.definition.claims(caller) } ?? own
+  }
+
+  /// Whether a nested export decides on a mount, at least for some clients. Peers do not serve it
+  /// under this export's handles then, because they know only of whole exports.
+  func cedes(_ mount: FileSystemMount) -> Bool {
+    mount.id != 0 && rules.withLock { $0 }.owners(of: mount).contains { _ in true }
+  }
+
+  /// Whether a relative path lies in the directory of a nested export.
+  package func hasNestedExport(at path: [UInt8]) -> Bool {
+    rules.withLock { $0 }.nested.contains {
+      path.split(separator: UInt8(ascii: "/")).starts(with: $0.path)
+    }
+  }
+
   /// Whether at least some clients may write.
   var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
 
@@ -100,16 +139,12 @@ public final class Export: Sendable {
 
   var mapsUsersByClient: Bool { rules.withLock { $0 }.mapsUsersByClient }
 
-  func rule(for caller: Caller) -> ClientOptions? {
-    rules.withLock { $0 }.definition.rule(for: caller)
-  }
-
-  func isWritable(for caller: Caller) -> Bool { rule(for: caller)?.access == .readWrite }
-
   /// The identity under which a caller's requests are carried out.
   /// - Throws: NFS4ERR_ACCESS if it has no entry, and the errors of `NameService.user`.
-  func identity(of caller: Caller, accounts: NameService) throws(Nfsstat4) -> CallerIdentity {
-    let rules = rules.withLock { $0 }
+  func identity(of caller: Caller, on mount: FileSystemMount, accounts: NameService)
+    throws(Nfsstat4) -> CallerIdentity
+  {
+    let rules = rules(on: mount, for: caller)
     guard let rule = rules.definition.rule(for: caller) else { throw .NFS4ERR_ACCESS }
     guard rule.squash != .all else { return identity(of: .none, rule) }
     let user = try accounts.user(caller, managesGroups: rules.definition.managesGroups)
@@ -123,11 +158,12 @@ public final class Export: Sendable {
   }
 
   /// Applies new rules.
-  func adopt(_ definition: ExportDefinition) {
+  /// - Parameter all: the configured exports.
+  func adopt(_ definition: ExportDefinition, among all: [ExportDefinition]) {
     if definition.isWritable, !self.definition.isWritable {
       for mount in knownMounts { mount.prepareForWriting() }
     }
-    rules.withLock { $0 = Rules(definition) }
+    rules.withLock { $0 = Rules(definition, among: all) }
   }
 
   var isWithdrawn: Bool { isWithdrawnFlag.load(ordering: .acquiring) }

@@ -111,6 +111,23 @@ public struct ExportDefinition: Sendable {
     return rule
   }
 
+  /// Whether the export, rather than an enclosing one, decides for a caller. Neither a refused port
+  /// nor an outage of the name service selects the other export.
+  func claims(_ caller: Caller) -> Bool {
+    nesting == .exclusive || match?(caller.address) != .known([])
+  }
+
+  /// Returns the path to another export if it lies within this one, on the disk and for clients.
+  func path(to inner: ExportDefinition) -> [ArraySlice<UInt8>]? {
+    func rest(of inner: String, below outer: String) -> [ArraySlice<UInt8>]? {
+      guard inner.hasPrefix(outer) else { return nil }
+      let names = [outer, inner].map { Array($0.utf8).split(separator: UInt8(ascii: "/")) }
+      return names[1].starts(with: names[0]) ? Array(names[1].dropFirst(names[0].count)) : nil
+    }
+    guard let found = rest(of: inner.path, below: path), !found.isEmpty else { return nil }
+    return found == rest(of: inner.pseudo, below: pseudo) ? found : nil
+  }
+
   /// Whether the caller's address, source port, transport and flavor may use the export.
   func admits(_ caller: Caller) -> Bool {
     guard let rule = rule(for: caller) else { return false }
@@ -135,7 +152,8 @@ extension ExportDefinition {
     case exclusive
     /// This export if it admits them, and otherwise the directory of the enclosing export.
     case innerFirst
-    /// The directory of the enclosing export.
+    /// The directory of the enclosing export, except on the file systems that are mounted at or
+    /// below it. That is what the kernel's server does.
     case outerFirst
   }
 }

@@ -148,6 +148,7 @@ public final class ExportRegistry: Sendable {
   /// Prepares the initial exports and logs their limitations.
   func start() {
     let exports = table.exports
+    for export in exports { export.adopt(export.definition, among: definitions) }
     for export in exports { _ = try? codec.rootHandle(of: export) }
     findAliases(exports)
     logModes(exports)
@@ -198,6 +199,7 @@ public final class ExportRegistry: Sendable {
       }
       try portability.publish(next.exports, unchanged: previous.exports)
       generations.record([export])
+      export.adopt(export.definition, among: next.definitions)
       findAliases(next.exports)
       served.withLock { $0 = next }
       reportWaitingExports(after: previous)
@@ -261,7 +263,9 @@ public final class ExportRegistry: Sendable {
     try portability.publish(next.exports, unchanged: kept)
     generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
-    for (entry, definition) in zip(next.entries, definitions) { entry.export?.adopt(definition) }
+    for (entry, definition) in zip(next.entries, definitions) {
+      entry.export?.adopt(definition, among: definitions)
+    }
     for export in kept { mountTracker.retireUnexportedMounts(of: export) }
     events.observer?.exportsWillChange()
     served.withLock { $0 = next }

@@ -132,12 +132,10 @@ package struct PseudoNode: Sendable {
     if let caller, !outer.admits(caller), !outer.definition.hasLookup(.pending, for: caller) {
       return false
     }
-    switch definition?.nesting {
-    case .exclusive: return false
-    // Neither a refused port nor an outage of the name service may select the other export.
-    case .innerFirst: return caller.flatMap { definition?.match?($0.address) } == .known([])
-    case .outerFirst, nil: return true
+    guard let definition, definition.nesting != .outerFirst || export?.isMountPoint == true else {
+      return true
     }
+    return caller.map(definition.claims) == false
   }
 
   /// The exports at and below this directory, except those whose directories are missing.

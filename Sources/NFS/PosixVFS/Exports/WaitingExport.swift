@@ -96,12 +96,10 @@ extension ExportDefinition {
     else { return false }
     if status.device != directory.device { return true }
     let mounts = MountInfo.all()
-    guard let outer = mounts.first(where: { $0.kernelID == status.mnt_id }),
-      let inner = mounts.first(where: { $0.kernelID == directory.mnt_id })
-    else { return false }
-    func names(_ path: [UInt8]) -> [ArraySlice<UInt8>] { path.split(separator: UInt8(ascii: "/")) }
-    let covered = names(outer.root) + names(inner.point).dropFirst(names(outer.point).count)
-    return names(inner.root) != covered
+    let effective = [status.mnt_id, directory.mnt_id].map { id in
+      mounts.first { $0.kernelID == id }?.effective
+    }
+    return !effective.contains(nil) && effective[0] != effective[1]
   }
 }
 

@@ -147,7 +147,8 @@ public final class MountTracker: Sendable {
       throw .NFS4ERR_ACCESS
     }
     return FileSystemMount(
-      id: id, root: root, status: status, coveredFileid: covered,
+      id: id, path: relativePath(of: info.effective, export) ?? [], root: root, status: status,
+      coveredFileid: covered,
       forcesIndex: options.forcesIndex, isWritable: isWritable, export: export.definition,
       generations: fileSystemGenerations)
   }

@@ -24,6 +24,22 @@ struct MountInfo: Hashable {
     superblockOptions.last { $0.hasPrefix(name + "=") }.map { String($0.dropFirst(name.count + 1)) }
   }
 
+  /// This mount, or the one that contains it if it only binds a directory to itself, as systemd
+  /// does for `ReadWritePaths=`.
+  var effective: MountInfo {
+    func names(_ path: [UInt8]) -> [ArraySlice<UInt8>] { path.split(separator: UInt8(ascii: "/")) }
+    let all = Self.all()
+    var inner = self
+    while let outer = all.first(where: { $0.kernelID == inner.parentID }),
+      outer.kernelID != inner.kernelID, outer.device == inner.device,
+      names(inner.root) == names(outer.root)
+        + names(inner.point).dropFirst(names(outer.point).count)
+    {
+      inner = outer
+    }
+    return inner
+  }
+
   /// Whether several machines can mount the file system at once and get the same kernel handles.
   var isSharedBetweenHosts: Bool {
     ["nfs", "nfs4", "ceph", "lustre", "gpfs", "gfs2", "ocfs2"].contains(type)

@@ -51,13 +51,13 @@ final class DirectoryReader: Sendable {
       cookie = 0
     }
     guard case .file(let file) = directory.backing else { return true }
-    guard file.export.admits(caller) else {
+    guard file.admits(caller) else {
       // The caller may see only the nested exports, which have been listed.
       if let node, node.isVisible(to: caller) { return true }
       throw .NFS4ERR_ACCESS
     }
     guard cookie == 0 || cookie >= Self.cookieOffset else { throw .NFS4ERR_BAD_COOKIE }
-    let identity = try permissions.identity(of: caller, in: file.export)
+    let identity = try permissions.identity(of: caller, on: file)
     let status = try host.liveStatus(of: directory, file)
     try host.checkInExport(directory, file)
     let key = DirectoryStreams.Key(

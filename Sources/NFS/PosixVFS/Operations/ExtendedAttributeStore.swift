@@ -112,10 +112,10 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
   ) throws(Nfsstat4) -> (PosixObject.File, CallerIdentity, FileStatus) {
     try permissions.checkAllowed(object, caller)
     guard case .file(let file) = object.backing else { throw .NFS4ERR_NOTSUPP }
-    try permissions.checkAdmitted(caller, to: file.export)
+    try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     let status = try host.liveStatus(of: object, file)
     guard file.mount.hasExtendedAttributes else { throw .NFS4ERR_NOTSUPP }
-    return (file, try permissions.identity(of: caller, in: file.export), status)
+    return (file, try permissions.identity(of: caller, on: file), status)
   }
 
   /// Checks that the object may have user attributes. On a sticky directory only the file's owner

@@ -46,8 +46,8 @@ final class FileOpener: Sendable {
   ) throws(Nfsstat4) -> PosixFile {
     let file = try object.regularFile()
     try permissions.checkAllowed(object, caller)
-    if access.contains(.write), !file.export.isWritable(for: caller) { throw .NFS4ERR_ROFS }
-    let identity = try permissions.identity(of: caller, in: file.export)
+    if access.contains(.write), !file.isWritable(for: caller) { throw .NFS4ERR_ROFS }
+    let identity = try permissions.identity(of: caller, on: file)
     // A filer checks the permissions itself, and its reply has the file's current attributes.
     if file.mount.type == .nfs, case .switching = host.callers {
       do throws(Nfsstat4) {
@@ -95,11 +95,11 @@ final class FileOpener: Sendable {
   ) throws -> PosixFile? {
     // The name may lead to a device, which must not be opened.
     guard case .file(let parent) = directory.backing, parent.mount.isNFSv3,
-      parent.mount.info?.options.contains("nodev") == true, parent.export.admits(caller),
+      parent.mount.info?.options.contains("nodev") == true, parent.admits(caller),
       !parent.export.isWithdrawn, name != RemovedFiles.directoryName, case .switching = host.callers
     else { return nil }
     try NFS4.checkName(name)
-    let user = try permissions.identity(of: caller, in: parent.export)
+    let user = try permissions.identity(of: caller, on: parent)
     let opened = try host.callers.attempt(as: user) { () throws(Errno) in
       try Linux.open(name, in: parent.descriptor, flags: O_RDONLY | O_NOFOLLOW | Self.openFlags)
     }

@@ -25,12 +25,12 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
 
   func isReadOnly(_ object: PosixObject, for caller: Caller) -> Bool {
     guard case .file(let file) = object.backing else { return true }
-    return !file.export.isWritable(for: caller)
+    return !file.isWritable(for: caller)
   }
 
   func isOwner(_ caller: Caller, of object: PosixObject) throws(Nfsstat4) -> Bool {
     guard case .file(let file) = object.backing else { return false }
-    let identity = try permissions.identity(of: caller, in: file.export)
+    let identity = try permissions.identity(of: caller, on: file)
     let owner = try host.liveStatus(of: object, file).uid
     return identity.uid == 0 || identity.uid == owner
   }

@@ -49,8 +49,8 @@ final class NameResolver: Sendable {
     guard case .file(let file) = directory.backing, name != RemovedFiles.directoryName else {
       throw .NFS4ERR_NOENT
     }
-    try permissions.checkAdmitted(caller, to: file.export)
-    let identity = try permissions.identity(of: caller, in: file.export)
+    try permissions.checkAdmitted(caller, by: file.rules(for: caller))
+    let identity = try permissions.identity(of: caller, on: file)
     let now = HostClock.realtimeNanoseconds
     let above = try host.liveStatus(of: directory, file)
     let key = LookupKey(
@@ -86,7 +86,9 @@ final class NameResolver: Sendable {
     let found = try resolver.object(
       child, status, file.export, mount,
       seenAs: PathIndex.Location(parent: file.identity, name: name))
-    if file.mount.isLocal {
+    if mount !== file.mount, file.export.cedes(mount) {
+      try permissions.checkAllowed(found, caller)
+    } else if file.mount.isLocal {
       lookups.withLock {
         $0.insert(found.handle, for: key, changed: above.changed, now: now, since: began)
       }
@@ -112,13 +114,13 @@ final class NameResolver: Sendable {
   ) throws(Nfsstat4) -> PosixObject? {
     guard directory.type == .NF4DIR, registry.node(of: directory)?.child(name) == nil,
       case .file(let file) = directory.backing, file.mount.isLocal,
-      file.export.admits(caller)
+      file.admits(caller)
     else { return nil }
     let now = HostClock.realtimeNanoseconds
     let above = try host.liveStatus(of: directory, file)
     let key = LookupKey(
       directory: file.identity, device: above.device, exportID: file.export.id,
-      caller: try permissions.identity(of: caller, in: file.export), name: name)
+      caller: try permissions.identity(of: caller, on: file), name: name)
     guard let found = recentObject(key, above, now: now),
       case .file(let child) = found.backing, child.mount.isLocal
     else { return nil }
@@ -136,9 +138,9 @@ final class NameResolver: Sendable {
       return try object(at: above, for: caller)
     }
     guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
-    try permissions.checkAdmitted(caller, to: file.export)
+    try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     try host.checkInExport(directory, file)
-    let identity = try permissions.identity(of: caller, in: file.export)
+    let identity = try permissions.identity(of: caller, on: file)
     if case .checking = host.callers {
       let status = try host.liveStatus(of: directory, file)
       guard identity.isGranted(X_OK, by: status) else { throw .NFS4ERR_ACCESS }
@@ -155,8 +157,8 @@ final class NameResolver: Sendable {
 
   /// The mode of a directory also guards the exports in it against the clients of its own export.
   private func checkSearchable(_ directory: PosixObject, for caller: Caller) throws(Nfsstat4) {
-    guard case .file(let file) = directory.backing, file.export.admits(caller) else { return }
-    let identity = try permissions.identity(of: caller, in: file.export)
+    guard case .file(let file) = directory.backing, file.admits(caller) else { return }
+    let identity = try permissions.identity(of: caller, on: file)
     guard try permissions.isGranted(X_OK, to: identity, directory, file) else {
       throw .NFS4ERR_ACCESS
     }

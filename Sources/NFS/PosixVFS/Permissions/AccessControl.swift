@@ -23,9 +23,15 @@ final class AccessControl: Sendable {
     self.problems = problems
   }
 
-  /// The credentials under which the caller's requests run in an export.
-  func identity(of caller: Caller, in export: Export) throws(Nfsstat4) -> CallerIdentity {
-    let user = try export.identity(of: caller, accounts: accounts)
+  /// The credentials under which the caller's requests on a file run.
+  func identity(of caller: Caller, on file: PosixObject.File) throws(Nfsstat4) -> CallerIdentity {
+    try identity(of: caller, on: file.mount, of: file.export)
+  }
+
+  func identity(of caller: Caller, on mount: FileSystemMount, of export: Export) throws(Nfsstat4)
+    -> CallerIdentity
+  {
+    let user = try export.identity(of: caller, on: mount, accounts: accounts)
     if let group = CredentialSalt.displacedGroup(of: user) {
       problems.report(Problem(.groupNotSent, subject: "uid \(user.uid)", detail: "gid \(group)"))
     }
@@ -45,31 +51,33 @@ final class AccessControl: Sendable {
       guard node.isRoot else { throw .NFS4ERR_ACCESS }
     case .file(let file):
       guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
-      if file.export.admits(caller) { return }
-      if file.export.definition.hasLookup(.pending, for: caller) { throw .NFS4ERR_DELAY }
+      let rules = file.rules(for: caller)
+      if rules.definition.admits(caller) { return }
+      if rules.definition.hasLookup(.pending, for: caller) { throw .NFS4ERR_DELAY }
       // Clients must pass through the root export's root to reach the other exports.
       if let node = registry.node(of: object), node.isRoot,
         node.exports.contains(where: { $0.admits(caller) })
       {
         return
       }
-      try checkAdmitted(caller, to: file.export)
+      try checkAdmitted(caller, by: rules)
     }
   }
 
   /// - Throws: NFS4ERR_ACCESS if the export does not admit the caller's address, port or transport,
   ///   or NFS4ERR_WRONGSEC if it would admit the caller with another flavor. NFS4ERR_DELAY while
   ///   its entry is unknown, because a refusal would lose the writes that it has cached.
-  func checkAdmitted(_ caller: Caller, to export: Export) throws(Nfsstat4) {
-    if export.admits(caller) { return }
-    if [.pending, .failed].contains(where: { export.definition.hasLookup($0, for: caller) }) {
+  func checkAdmitted(_ caller: Caller, by rules: Export.Rules) throws(Nfsstat4) {
+    if rules.definition.admits(caller) { return }
+    let export = rules.definition
+    if [.pending, .failed].contains(where: { export.hasLookup($0, for: caller) }) {
       throw .NFS4ERR_DELAY
     }
     // The lookup may have ended since the first check.
     if export.admits(caller) { return }
     if export.admits(caller.withAnyFlavor) { throw .NFS4ERR_WRONGSEC }
-    try checkPort(of: caller, for: [export.definition])
-    try checkTransport(of: caller, for: [export.definition], else: .NFS4ERR_ACCESS)
+    try checkPort(of: caller, for: [export])
+    try checkTransport(of: caller, for: [export], else: .NFS4ERR_ACCESS)
     throw .NFS4ERR_ACCESS
   }
 
@@ -105,9 +113,9 @@ final class AccessControl: Sendable {
   ) throws(Nfsstat4) -> (PosixObject.File, CallerIdentity) {
     try checkAllowed(object, caller)
     guard case .file(let file) = object.backing else { throw .NFS4ERR_ROFS }
-    try checkAdmitted(caller, to: file.export)
-    guard file.export.isWritable(for: caller) else { throw .NFS4ERR_ROFS }
-    return (file, try identity(of: caller, in: file.export))
+    try checkAdmitted(caller, by: file.rules(for: caller))
+    guard file.isWritable(for: caller) else { throw .NFS4ERR_ROFS }
+    return (file, try identity(of: caller, on: file))
   }
 
   /// Returns a directory's file and the caller's identity if the export lets the caller modify its
@@ -246,7 +254,7 @@ final class AccessControl: Sendable {
     guard case .file(let file) = object.backing else { return false }
     let user: CallerIdentity
     do throws(Nfsstat4) {
-      user = try identity(of: caller, in: file.export)
+      user = try identity(of: caller, on: file)
     } catch {
       // An outage of the name service must not fail a principal's cached writes.
       throw error == .NFS4ERR_ACCESS && caller.usesKerberos ? .NFS4ERR_DELAY : error
@@ -274,10 +282,10 @@ final class AccessControl: Sendable {
     case .pseudo:
       return wanted & (Access.read | Access.lookup)
     case .file(let file):
-      if !file.export.admits(caller) { return wanted & (Access.read | Access.lookup) }
+      if !file.admits(caller) { return wanted & (Access.read | Access.lookup) }
       let seen = try host.liveStatus(of: object, file)
-      let identity = try identity(of: caller, in: file.export)
-      let isWritable = file.export.isWritable(for: caller)
+      let identity = try identity(of: caller, on: file)
+      let isWritable = file.isWritable(for: caller)
       var modes: Int32?
       if file.mount.isLocal, case .switching = host.callers {
         modes = try grantedModes(R_OK | X_OK | (isWritable ? W_OK : 0), to: identity, file, seen)
