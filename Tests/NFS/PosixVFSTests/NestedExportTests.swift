@@ -73,6 +73,21 @@ import VFS
     #expect(try tree.walk("p/a", for: host(2)).exportID == inner.exportID)
   }
 
+  @Test("no other name of a nested export's directory has the outer export's rights")
+  func otherName() throws {
+    let outer = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true)
+    let inner = ExportDefinition(path: fixture.path("export/p/a"), pseudo: "/p/a")
+    let tree = try fixture.tree([outer, inner])
+    // To the server, this looks like a file system that ignores case.
+    try fixture.shell("mv export/p/a export/p/A; mv export/p export/P")
+    let above = try tree.walk("P")
+    #expect(try tree.walk("P/A").exportID == inner.exportID)
+    #expect(
+      try tree.list(above, mask: Bitmap4(.max, .max)).map(\.name).contains(bytes("A")) == false)
+    #expect(tree.registry.isCovered(bytes("A"), in: above))
+    #expect(try tree.registry.isCovered(bytes("P"), in: tree.root()))
+  }
+
   @Test("a user who may not search a directory does not reach the export in it")
   func closedDirectory() throws {
     try fixture.shell("chmod 700 \(fixture.path("export/p"))")

@@ -43,6 +43,8 @@ public final class Export: Sendable {
   let root: Descriptor
   let rootMount: FileSystemMount
   let rootIdentity: FileIdentity
+  /// Its root and the directories above it, as many as the pseudo path has.
+  let lineage: [ExportTable.Place]
   /// Whether a file system is mounted exactly at its path.
   let isMountPoint: Bool
   /// The counters of an export on an NFS mount; nil for other exports.
@@ -77,6 +79,11 @@ public final class Export: Sendable {
         id: 0, path: [], root: root, status: status, coveredFileid: nil, forcesIndex: forcesIndex,
         isWritable: definition.isWritable, export: definition, generations: generations)
       rootIdentity = rootMount.rootIdentity
+      lineage = sequence(first: root) {
+        try? Linux.open([0x2e, 0x2e], in: $0, flags: Linux.pathFlags)
+      }
+      .prefix(definition.pseudo.count { $0 == "/" } + 1)
+      .compactMap { try? ExportTable.Place(Linux.status(of: $0, asLastSeen: true)) }
       let descriptors = try Linux.open(path: "/proc/self/fd", flags: Linux.pathFlag | O_CLOEXEC)
       let path = try? Linux.linkText("\(root.number)", in: descriptors.number)
       isMountPoint = rootMount.info.map { $0.point == path && $0.effective.point == path } == true

@@ -109,9 +109,15 @@ public final class ExportRegistry: Sendable {
     case .pseudo(let node): return node
     case .file(let file):
       if file.isExportRoot { return table.node(of: file.export) }
-      guard object.type == .NF4DIR, file.export.hasDeepExports.load(ordering: .acquiring),
-        let path = file.export.relativePath(of: file.descriptor, procFD)
-      else { return nil }
+      guard object.type == .NF4DIR, file.export.hasDeepExports.load(ordering: .acquiring) else {
+        return nil
+      }
+      if let status = try? Linux.status(of: file.descriptor, asLastSeen: true),
+        let node = table.node(at: status, in: file.export)
+      {
+        return node
+      }
+      guard let path = file.export.relativePath(of: file.descriptor, procFD) else { return nil }
       return path.split(separator: UInt8(ascii: "/"))
         .reduce(table.node(of: file.export)) { $0?.child(Array($1)) }
     }
@@ -133,7 +139,17 @@ public final class ExportRegistry: Sendable {
 
   /// Whether a name leads to a nested export, so that clients must not change it.
   func isCovered(_ name: [UInt8], in directory: PosixObject) -> Bool {
-    node(of: directory)?.child(name) != nil
+    guard let node = node(of: directory), !node.directory.children.isEmpty else { return false }
+    if node.child(name) != nil { return true }
+    guard case .file(let file) = directory.backing else { return false }
+    if let status = try? Linux.status(of: name, in: file.descriptor) {
+      return table.node(at: status, in: file.export) != nil
+    }
+    // An export whose directory is missing would start with what a client creates there.
+    func folded(_ name: [UInt8]) -> String { String(decoding: name, as: UTF8.self).lowercased() }
+    return node.children.contains {
+      $0.entry?.isMissing == true && folded($0.directory.name) == folded(name)
+    }
   }
 
   /// Authenticates and decodes a filehandle under the current generation of its export.

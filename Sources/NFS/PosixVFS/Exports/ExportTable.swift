@@ -26,6 +26,17 @@ final class ExportTable: Sendable {
     }
   }
 
+  /// A directory as a lookup finds it, under whatever name.
+  struct Place: Hashable {
+    private let mount: UInt64
+    private let inode: InodeKey
+
+    init(_ status: FileStatus) {
+      mount = status.mnt_id
+      inode = InodeKey(status)
+    }
+  }
+
   let pseudo: PseudoFileSystem
   /// The configured exports, with their IDs and states in the same order.
   let definitions: [ExportDefinition]
@@ -35,6 +46,8 @@ final class ExportTable: Sendable {
   let exports: [Export]
   /// For each export ID, the index of the export and of its directory in the pseudo file system.
   private let byID: [UInt32: (export: Int, node: Int)]
+  /// For each export ID, the pseudo directories of the nested exports and of the way to them.
+  private let places: [UInt32: [Place: Int]]
 
   /// - Parameters:
   ///   - previous: the table that this one replaces, and the time of the reload as a change
@@ -67,6 +80,18 @@ final class ExportTable: Sendable {
     ids = definitions.map(\.exportID)
     exports = entries.compactMap(\.export)
     self.byID = byID
+    var places: [UInt32: [Place: Int]] = [:]
+    for inner in entries.compactMap(\.export) {
+      let nodes = Array(
+        sequence(first: byID[inner.id]?.node ?? 0) { pseudo.directories[$0].parent })
+      for (depth, (place, node)) in zip(inner.lineage, nodes).enumerated().dropFirst() {
+        guard let outer = pseudo.directories[node].export.flatMap({ entries[$0].export }),
+          outer.lineage.first == place
+        else { continue }
+        places[outer.id, default: [:]].merge(zip(inner.lineage, nodes).prefix(depth)) { $1 }
+      }
+    }
+    self.places = places
     for export in exports where node(of: export)?.children.allSatisfy(\.children.isEmpty) == false {
       export.hasDeepExports.store(true, ordering: .releasing)
     }
@@ -85,6 +110,12 @@ final class ExportTable: Sendable {
     let signed = Int(truncatingIfNeeded: fileid)
     let index = signed < 0 ? signed : pseudo.index(ofFileid: fileid)
     return index.map { PseudoNode(table: self, index: $0) }
+  }
+
+  /// Returns the pseudo directory that a directory of an export is. A name cannot tell, because a
+  /// file system may ignore case, normalize names or have short ones.
+  func node(at directory: FileStatus, in export: Export) -> PseudoNode? {
+    places[export.id]?[Place(directory)].map { PseudoNode(table: self, index: $0) }
   }
 
   /// Returns the pseudo directory of an export; nil if it is no longer served.

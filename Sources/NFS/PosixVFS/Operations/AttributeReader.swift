@@ -102,7 +102,7 @@ final class AttributeReader: Sendable {
   /// - Parameter placeholder: returns the object that is shown instead of the entry, if any.
   func attributes(
     of record: DirectoryRecord, _ name: [UInt8], in directory: PosixObject.File, mask: Bitmap4,
-    seen: inout [PathIndex.Entry], placeholder: (FileStatus) -> PosixObject?
+    seen: inout [PathIndex.Entry], placeholder: (FileStatus) throws(Nfsstat4) -> PosixObject?
   ) throws(Nfsstat4) -> FileAttributes {
     guard !mask.isSubset(of: Self.withoutStatus) else {
       var attributes = FileAttributes()
@@ -120,7 +120,7 @@ final class AttributeReader: Sendable {
       }
     }
     let first = try read()
-    if let empty = placeholder(first) {
+    if let empty = try placeholder(first) {
       return try self.attributes(of: empty, mask: mask, asLastSeen: true)
     }
     let mount = try mountTracker.mount(of: first, directory.export, near: directory.mount)

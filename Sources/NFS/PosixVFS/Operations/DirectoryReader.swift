@@ -72,7 +72,7 @@ final class DirectoryReader: Sendable {
       stream = try openStream(file, at: cookie, as: identity)
     }
     var listing = Listing(
-      reader: self, file: file, mask: mask, hidden: covering.map(\.directory.name),
+      reader: self, file: file, caller: caller, mask: mask, hidden: covering.map(\.directory.name),
       isSearchable: try permissions.isGranted(X_OK, to: identity, directory, file), cookie: cookie)
     let isEnd = try listing.run(&stream, body)
     // Do not cache the stream of a recently changed directory, where another change could go
@@ -139,6 +139,7 @@ final class DirectoryReader: Sendable {
   private struct Listing {
     let reader: DirectoryReader
     let file: PosixObject.File
+    let caller: Caller
     let mask: Bitmap4
     /// The names that nested exports cover.
     let hidden: [[UInt8]]
@@ -186,7 +187,16 @@ final class DirectoryReader: Sendable {
         guard isSearchable else { throw .NFS4ERR_ACCESS }
         attributes = try reader.attributeReader.attributes(
           of: record, name, in: file, mask: mask, seen: &seen
-        ) { reader.resolver.placeholder(for: name, $0, in: file) }
+        ) { status throws(Nfsstat4) in
+          // A nested export has been listed under the spelling in its pseudo path.
+          if status.isDirectory,
+            reader.registry.table.node(at: status, in: file.export)?.yields(
+              to: file.export, for: caller) == false
+          {
+            throw .NFS4ERR_NOENT
+          }
+          return reader.resolver.placeholder(for: name, status, in: file)
+        }
       } catch {
         // The entry was removed after the directory was read.
         if error == .NFS4ERR_NOENT { return nil }

@@ -36,15 +36,7 @@ final class NameResolver: Sendable {
     if let child = registry.node(of: directory)?.child(name),
       registry.covers(child, in: directory, for: caller)
     {
-      try checkSearchable(directory, for: caller)
-      try child.checkLookups(.pending, for: caller)
-      try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
-      guard child.isVisible(to: caller) else {
-        try permissions.checkPort(of: caller, for: child.exports)
-        try permissions.checkTransport(of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)
-        throw .NFS4ERR_NOENT
-      }
-      return try resolver.objectAt(child, for: caller)
+      return try enter(child, from: directory, for: caller)
     }
     guard case .file(let file) = directory.backing, name != RemovedFiles.directoryName else {
       throw .NFS4ERR_NOENT
@@ -81,6 +73,10 @@ final class NameResolver: Sendable {
       child = try host.open(name, file, as: identity, flags: O_DIRECTORY)
       status = try host.status(of: child)
     }
+    let nested = status.isDirectory ? registry.table.node(at: status, in: file.export) : nil
+    if let nested, !nested.yields(to: file.export, for: caller) {
+      return try enter(nested, from: directory, for: caller)
+    }
     if let empty = resolver.placeholder(for: name, status, in: file) { return empty }
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     let found = try resolver.object(
@@ -88,12 +84,27 @@ final class NameResolver: Sendable {
       seenAs: PathIndex.Location(parent: file.identity, name: name))
     if mount !== file.mount, file.export.cedes(mount) {
       try permissions.checkAllowed(found, caller)
-    } else if file.mount.isLocal {
+    } else if file.mount.isLocal, nested == nil {
       lookups.withLock {
         $0.insert(found.handle, for: key, changed: above.changed, now: now, since: began)
       }
     }
     return found
+  }
+
+  /// Returns what the caller finds at a pseudo directory or a nested export.
+  private func enter(_ child: PseudoNode, from directory: PosixObject, for caller: Caller)
+    throws(Nfsstat4) -> PosixObject
+  {
+    try checkSearchable(directory, for: caller)
+    try child.checkLookups(.pending, for: caller)
+    try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
+    guard child.isVisible(to: caller) else {
+      try permissions.checkPort(of: caller, for: child.exports)
+      try permissions.checkTransport(of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)
+      throw .NFS4ERR_NOENT
+    }
+    return try resolver.objectAt(child, for: caller)
   }
 
   /// Returns the cached result of a lookup if it is still valid.
