@@ -44,6 +44,8 @@ package final class FileSystemMount: Sendable {
   let linkLimit: UInt32
   /// Whether it supports POSIX ACLs.
   let hasACLs: Bool
+  /// Whether lookups in its root ignore case.
+  let ignoresCase: Bool
   /// Whether it supports user extended attributes.
   let hasExtendedAttributes: Bool
   /// Whether inotify reports its changes.
@@ -96,6 +98,7 @@ package final class FileSystemMount: Sendable {
     (generation, servedSince) = generations.generation(
       of: probe, subvolume: subvolume, export: export, mountID: id)
     overlayProblems = probe.type == .overlay ? Self.overlayProblems(root, status, probe.info) : []
+    ignoresCase = Self.ignoresCase(root, probe)
     hasACLs = Self.hasAttribute(PosixACL.accessName, root)
     hasExtendedAttributes = Self.hasAttribute(Array("user.p2pnfs".utf8), root)
     cloneBlockBytes = probe.type == .xfs || probe.type == .btrfs ? Self.blockBytes(root) : nil
@@ -136,6 +139,21 @@ package final class FileSystemMount: Sendable {
 
   private static func blockBytes(_ root: Descriptor) -> UInt32? {
     (try? Linux.fileSystemStatus(of: root)).map { UInt32(clamping: $0.block_bytes) }
+  }
+
+  private static func ignoresCase(_ root: Descriptor, _ probe: MountProbe) -> Bool {
+    let words = [probe.info?.type ?? ""] + (probe.info?.superblockOptions ?? [])
+    let signs = ["vfat", "msdos", "exfat", "cifs", "smb3", "nocase", "caseinsensitive"]
+    if words.contains(where: signs.contains) { return true }
+    guard [.xfs, .ext4, .f2fs, .tmpfs].contains(probe.type),
+      let opened = try? Linux.open([0x2e], in: root, flags: O_RDONLY | O_CLOEXEC)
+    else { return false }
+    // XFS_IOC_FSGEOMETRY_V1 has XFS_FSOP_GEOM_FLAGS_DIRV2CI; FS_IOC_GETFLAGS has FS_CASEFOLD_FL.
+    let (request, word, flag): (UInt, Int, UInt32) =
+      probe.type == .xfs ? (0x8070_5864, 23, 1 << 12) : (0x8008_6601, 0, 1 << 30)
+    var result = [UInt32](repeating: 0, count: 28)
+    return withExtendedLifetime(opened) { ioctl(opened.number, request, &result) } == 0
+      && result[word] & flag != 0
   }
 
   /// Whether the file system supports this kind of attribute, even if the root does not have it.

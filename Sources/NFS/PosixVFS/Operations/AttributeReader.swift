@@ -200,6 +200,8 @@ final class AttributeReader: Sendable {
       attributes.timeCreate = status.btime.nfsTime
     }
     attributes.maxlink = mount.linkLimit
+    // A client then caches no missing names, which it could not match with later ones.
+    attributes.caseInsensitive = mount.ignoresCase
     attributes.maxfilesize = mount.maxFileBytes
     attributes.aclsupport =
       mount.hasACLs ? ACE4.SUPPORT_ALLOW_ACL | ACE4.SUPPORT_DENY_ACL : 0
