@@ -344,10 +344,11 @@ extension NamespaceMutator {
       () throws(Nfsstat4) in
       try make(node, name, parent, new, as: identity)
     }
-    let mount = try mountTracker.mount(
-      of: try host.status(of: made), parent.export, near: parent.mount)
+    let status = try host.status(of: made)
+    let mount = try mountTracker.mount(of: status, parent.export, near: parent.mount)
+    if status.isDirectory, mount.remote == nil { changes.recordNew(status, mount) }
     let object = try resolver.object(
-      made, try host.status(of: made), parent.export, mount,
+      made, status, parent.export, mount,
       seenAs: PathIndex.Location(parent: parent.identity, name: name))
     if case .file(let file) = object.backing {
       try storage.synchronize(file, node.type, for: caller)

@@ -11,8 +11,8 @@ import VFS
 /// the kernel exposes it only to nfsd. Fine-grained timestamps are sufficient. With coarse ones, a
 /// change that would leave the attribute the same advances the mtime by a nanosecond if the mtime
 /// is in the same tick, and otherwise waits for the next tick. Changes by local processes within
-/// one coarse tick share a value; see `ContentVersion.isSettled`. On a remote mount, an object has
-/// a `RemoteMount.transientChange` until it has settled.
+/// one coarse tick share a value; see `ContentVersion.isSettled` and `mayRepeat`. On a remote
+/// mount, an object has a `RemoteMount.transientChange` until it has settled.
 final class ChangeTracker: Sendable {
   private let host: HostFiles
   private let options: PosixTree.Options
@@ -28,6 +28,12 @@ final class ChangeTracker: Sendable {
     names = NameWatch(limit: options.watchedDirectoryLimit, problems: problems)
     closes = CloseWatch(replacesLeases: options.isTrial)
     settling.record(options.now(), uptime: HostClock.uptime)
+  }
+
+  /// Whether the kernel can give a change a timestamp between two ticks. A tick can end during one
+  /// attempt, but not during three.
+  private static let hasFineTimestamps = (0..<3).allSatisfy { _ in
+    TimeFloor().raise(above: HostClock.change()) != nil
   }
 
   /// How long to keep trying, once a millisecond, to advance a change attribute. A few ticks of 10
@@ -83,7 +89,27 @@ final class ChangeTracker: Sendable {
     }
     names.check(status, mount)
     names.recordReport(of: status, mount)
-    return (status, reported)
+    let isProvisional =
+      status.isDirectory && mount.remote == nil && mayRepeat(status, mount)
+      && !inFlight.isOwn(reported, InodeKey(status))
+    return (status, isProvisional ? reported &- 1 : reported)
+  }
+
+  /// Whether a local program's next change could leave the ctime as it is, as before Linux 6.13.
+  /// Until that time is over, a directory has a lower change attribute than its final one, so that
+  /// a client that lists it meanwhile lists it again. ``NameWatch`` covers clients' own changes.
+  private func mayRepeat(_ status: FileStatus, _ mount: FileSystemMount) -> Bool {
+    let now = HostClock.coarse
+    // Without nanoseconds, the file system may count in steps of two seconds.
+    guard status.ctime.nanoseconds != 0 else { return status.ctime.seconds >= now.seconds &- 2 }
+    guard (status.ctime.seconds, status.ctime.nanoseconds) >= now else { return false }
+    return !Self.hasFineTimestamps || !["ext4", "xfs", "btrfs", "tmpfs"].contains(mount.info?.type)
+  }
+
+  /// Records a client's new directory, whose change attribute is then final at once.
+  func recordNew(_ directory: FileStatus, _ mount: FileSystemMount) {
+    inFlight.begin(InodeKey(directory))
+    _ = inFlight.end(InodeKey(directory), at: directory.change(mount.timeGrain), isForced: true)
   }
 
   /// Returns a status whose ctime no later change can repeat. See `TimeFloor`.

@@ -24,6 +24,8 @@ final class ChangesInFlight: Sendable {
     var highest: Changeid4 = 0
     /// The kernel's latest value, if it is below `highest` because the clock was set back.
     var late: Changeid4?
+    /// The value of `highest` when the last change ended.
+    var own: Changeid4 = 0
     /// When the last change ended. Meaningless while a change is in progress.
     var endedAt = ContinuousClock.now
 
@@ -96,6 +98,11 @@ final class ChangesInFlight: Sendable {
     }
   }
 
+  /// Whether a change attribute stems from a change by this server, or one is in progress.
+  func isOwn(_ change: Changeid4, _ key: InodeKey) -> Bool {
+    state.withLock { $0.entries[key].map { $0.count > 0 || $0.own == change } == true }
+  }
+
   /// Whether any of these inodes is being modified or was within the last second. Also returns true
   /// if there are too many changes to check quickly.
   /// - Parameter inodes: in ascending order.
@@ -133,6 +140,7 @@ final class ChangesInFlight: Sendable {
       }
       entry.count -= 1
       entry.highest = max(entry.highest, change)
+      entry.own = entry.highest
       if entry.count == 0 {
         entry.endedAt = .now
         state.ended.append((key, entry.endedAt))
