@@ -285,25 +285,17 @@ extension PosixTree {
     }
   }
 
+  public func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32)
+    -> Bool
+  {
+    registry.keepsRights(of: client, through: peer, in: export)
+  }
+
   public func hasWriters(_ export: UInt32) -> Bool { registry.hasWriters(export) }
 
   public func referralPaths(
     of object: PosixObject, foundIn directory: PosixObject, for caller: Caller
   ) -> ReferralPaths? {
-    // A client that mounts its peer could not enter a nested export that needs Kerberos.
-    func isReferred(_ node: PseudoNode) -> Bool {
-      guard let export = node.definition, export.isReferred, export.admits(caller) else {
-        return false
-      }
-      return node.exports.allSatisfy { $0.admits(caller) || !$0.admits(caller.withAnyFlavor) }
-    }
-    guard !object.isBelowExportRoot, object.exportID != 0, let node = registry.node(of: object),
-      let definition = node.definition, isReferred(node),
-      let above = registry.node(of: directory), !above.directory.isDirect,
-      // A client that has stayed here for an enclosing export may have come through "/.direct".
-      !sequence(first: above, next: \.parent).contains(where: isReferred)
-    else { return nil }
-    let path = definition.pseudo.split(separator: "/").map(String.init)
-    return ReferralPaths(path: path, directPath: [PseudoFileSystem.directName] + path)
+    registry.referralPaths(of: object, foundIn: directory, for: caller)
   }
 }

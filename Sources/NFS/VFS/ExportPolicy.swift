@@ -26,6 +26,10 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Never blocks.
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32]
 
+  /// Whether a client has exactly its own rights if a peer relays its calls, in an export and in
+  /// those within it. Never blocks.
+  func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32) -> Bool
+
   /// Whether an export is writable or shares directories with a writable one. It only selects the
   /// length of leases, so an error costs time but not consistency. Never blocks.
   func hasWriters(_ export: UInt32) -> Bool
@@ -45,6 +49,10 @@ extension ExportPolicy {
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }
+
+  public func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32)
+    -> Bool
+  { true }
 
   public func hasWriters(_ export: UInt32) -> Bool { true }
 

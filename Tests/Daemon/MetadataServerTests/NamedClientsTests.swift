@@ -159,6 +159,19 @@ import VFS
     }
   }
 
+  @Test(
+    "a client keeps its rights only through a peer that has all of them",
+    arguments: [
+      "access: ro": false, "access: rw, squash: all": false, "access: rw, squash: none": true,
+    ])
+  func keptRights(peer: String, isKept: Bool) throws {
+    let export = try export("{host: 10.0.0.1, access: rw}, {host: 10.0.0.2, \(peer)}")
+    let tree = try fixture.tree([export])
+    #expect(
+      tree.keepsRights(of: root(1).address, through: root(2).address, in: export.exportID) == isKept
+    )
+  }
+
   @Test("a relayed client does not gain its peer's anonymous account", arguments: [1000, 65534])
   func relayedAccount(uid: Int) throws {
     let export = try export("10.0.0.1, {host: 10.0.0.2, squash: all, anonuid: \(uid)}")

@@ -83,7 +83,8 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     return withState { state in near.compactMap { state.devices.servers[$0.id] } }
       .compactMap { server in
         guard server.isSelectable, let origin = server.origin,
-          fileSystem.metadataExports(forPeerAt: origin).contains(root.exportID)
+          fileSystem.metadataExports(forPeerAt: origin).contains(root.exportID),
+          fileSystem.keepsRights(of: address, through: origin, in: root.exportID)
         else { return nil }
         let hosts = zip(server.addresses, server.addressStates).filter(\.1.isUsable)
           .compactMap { Uaddr($0.0) }.map(\.host)

@@ -12,6 +12,7 @@ public struct UnreferredMount: Hashable, Sendable {
     case noPeer = "its node has no peer"
     case peerAbsent = "the peer on its node was not running, or had not reached the MDS"
     case peerNotAllowed = "the export's 'clients' or 'serve.peers' excludes the peer on its node"
+    case peerHasFewerRights = "the peer on its node has an entry in 'clients' with fewer rights"
     case peerNotAccepting = "the peer on its node did not accept mounts"
     case peerNotReached = "it was referred, but could not mount the peer"
   }
@@ -191,6 +192,8 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     if local.isEmpty { return .noPeer }
     local.removeAll { !serverState.fileSystem.metadataExports(forPeerAt: $0).contains(export) }
     if local.isEmpty { return .peerNotAllowed }
+    local.removeAll { !serverState.fileSystem.keepsRights(of: address, through: $0, in: export) }
+    if local.isEmpty { return .peerHasFewerRights }
     return local.allSatisfy { hosts(at: $0).isEmpty } ? .peerAbsent : .peerNotAccepting
   }
 

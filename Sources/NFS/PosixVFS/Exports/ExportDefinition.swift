@@ -89,14 +89,20 @@ public struct ExportDefinition: Sendable {
   /// Returns the options for a caller's requests, whether or not they accept its port, transport
   /// and flavor; nil if it has no entry.
   func rule(for caller: Caller) -> ClientOptions? {
-    let flavor = caller.flavor
-    let own = options(at: caller.address)
+    rule(at: caller.address, through: caller.relay?.address, caller.flavor)
+  }
+
+  /// - Parameter peer: the address of the peer that relays the requests.
+  func rule(at address: HostAddress, through peer: HostAddress?, _ flavor: SecurityFlavor)
+    -> ClientOptions?
+  {
+    let own = options(at: address)
     guard var rule = own.first(where: { $0.flavors.contains(flavor) }) ?? own.first else {
       return nil
     }
-    guard let relay = caller.relay, relay.address != caller.address else { return rule }
+    guard let peer, peer != address else { return rule }
     // A peer can forge its client's address, so the client gets no more than the peer would.
-    guard let limit = options(at: relay.address).first(where: { $0.flavors.contains(flavor) })
+    guard let limit = options(at: peer).first(where: { $0.flavors.contains(flavor) })
     else { return nil }
     if limit.access == .readOnly { rule.access = .readOnly }
     if rule.mapsUsers(within: limit) { return rule }

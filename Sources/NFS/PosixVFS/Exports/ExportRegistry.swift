@@ -159,6 +159,37 @@ public final class ExportRegistry: Sendable {
     return try codec.decode(handle, generation: generation)
   }
 
+  // MARK: Referrals
+
+  /// See `ExportPolicy.keepsRights`.
+  func keepsRights(of client: HostAddress, through peer: HostAddress, in id: UInt32) -> Bool {
+    let table = table
+    return table.export(id: id).flatMap(table.node(of:))?.exports.allSatisfy {
+      $0.rule(at: client, through: peer, .sys) == $0.rule(at: client, through: nil, .sys)
+    } == true
+  }
+
+  /// See `ExportPolicy.referralPaths`.
+  func referralPaths(of object: PosixObject, foundIn directory: PosixObject, for caller: Caller)
+    -> ReferralPaths?
+  {
+    // A client that mounts its peer could not enter a nested export that needs Kerberos.
+    func isReferred(_ node: PseudoNode) -> Bool {
+      guard let export = node.definition, export.isReferred, export.admits(caller) else {
+        return false
+      }
+      return node.exports.allSatisfy { $0.admits(caller) || !$0.admits(caller.withAnyFlavor) }
+    }
+    guard !object.isBelowExportRoot, object.exportID != 0, let node = self.node(of: object),
+      let definition = node.definition, isReferred(node),
+      let above = self.node(of: directory), !above.directory.isDirect,
+      // A client that has stayed here for an enclosing export may have come through "/.direct".
+      !sequence(first: above, next: \.parent).contains(where: isReferred)
+    else { return nil }
+    let path = definition.pseudo.split(separator: "/").map(String.init)
+    return ReferralPaths(path: path, directPath: [PseudoFileSystem.directName] + path)
+  }
+
   // MARK: Starting and reloading
 
   /// Prepares the initial exports and logs their limitations.
