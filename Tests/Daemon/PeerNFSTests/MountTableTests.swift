@@ -317,6 +317,22 @@ import VFS
     }
   }
 
+  @Test("the journal does not keep the contents of a closed file")
+  func erasure() throws {
+    try withTemporaryDirectory { directory in
+      store.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
+      try close(open(byteCount: 5000))
+      save()
+      let file = URL(fileURLWithPath: directory + "/mounts")
+      try #require(try Data(contentsOf: file).count > 5000)
+      store.maintain(now: MonotonicClock.now() + MountStore.erasureDelay)
+      // A further change is written after the maintenance.
+      _ = try open(byteCount: 3)
+      save()
+      #expect(try Data(contentsOf: file).count < 5000)
+    }
+  }
+
   @Test("a journal of format 2 is restored, and written again with the same bytes")
   func journalSample() throws {
     // One record of each kind. Never change a released sample.

@@ -39,12 +39,17 @@ final class MountStore: Sendable {
     var descriptor: Int32 = -1
     /// The number of bytes that may be appended before it is rewritten.
     var spareBytes = 0
+    /// When it must be rewritten, because it has the contents of a file that is no longer pinned.
+    var erasesAt: Instant?
   }
 
   /// The start of a journal, whose last two bytes are the version of its format.
   private static let magic: UInt64 = 0x7032_706d_6f75_0002
   /// The journal is rewritten when it has this many bytes beyond twice its initial size.
   static let slackBytes = 4 << 20
+  /// How long the journal keeps the contents of a file after its pin, since they may be private. A
+  /// shorter time rewrites the journal more often.
+  static let erasureDelay = Duration.seconds(5)
   /// How long replies wait for a write. After that, a restart could close the mounts' files.
   private static let stallTime = Duration.seconds(1)
   private static let tmpfsMagic: UInt64 = 0x0102_1994
@@ -126,7 +131,7 @@ final class MountStore: Sendable {
       )
     }
     for waiter in stalled { waiter.resume() }
-    if isIdle { queue.async { self.write(verifies: true) } }
+    if isIdle { queue.async { self.write(maintainingAt: now) } }
     guard let journal, let failure else { return }
     journal.problems.report(
       Problem(
@@ -135,9 +140,10 @@ final class MountStore: Sendable {
   }
 
   /// Appends the table's changes to the journal, or replaces it, and resumes the waiting replies.
-  /// - Parameter verifies: whether to check that the journal still exists.
-  private func write(verifies: Bool = false) {
+  /// - Parameter now: if given, it also erases old contents and checks that the journal exists.
+  private func write(maintainingAt now: Instant? = nil) {
     var file = file.withLock { $0 }
+    if let now, let due = file.erasesAt, now >= due { file.spareBytes = 0 }
     let (path, changes, whole) = state.withLock { state in
       state.writing = (exchange(&state.waiters, with: []), MonotonicClock.now())
       let isWhole =
@@ -156,7 +162,7 @@ final class MountStore: Sendable {
       if !isSaved { failure = errno }
       // An incomplete journal would restore wrong stateids.
       if !isSaved { _ = Self.replace(&file, at: path, with: []) }
-      if verifies, access(path, F_OK) != 0 { file.spareBytes = 0 }
+      if now != nil, access(path, F_OK) != 0 { file.spareBytes = 0 }
     }
     self.file.withLock { [file] in $0 = file }
     let waiters = state.withLock { [failure] state in
@@ -187,6 +193,9 @@ final class MountStore: Sendable {
     if let header { encoder.uint64(header) }
     encoder.array(changes) { $0.encode(to: &$1) }
     file.spareBytes -= encoder.byteCount
+    for case .pin(_, nil) in changes where file.erasesAt == nil {
+      file.erasesAt = MonotonicClock.now() + erasureDelay
+    }
     // A short write sets no errno.
     errno = ENOSPC
     return encoder.finish().allSatisfy { [descriptor = file.descriptor] in
