@@ -13,7 +13,7 @@ import Testing
 
   init() throws { fixture = try TreeFixture() }
 
-  @Test("a handle with any byte changed gets NFS4ERR_BADHANDLE", arguments: Mode.allCases)
+  @Test("a handle with any byte changed gets NFS4ERR_STALE", arguments: Mode.allCases)
   func forgery(mode: Mode) throws {
     try fixture.file("export/a")
     let tree = try fixture.tree(nil, mode.options)
@@ -23,12 +23,12 @@ import Testing
         let forged = handle.flipped(at: index, by: 1 << UInt8(bit))
         #expect(
           tree.status { () throws(Nfsstat4) in try tree.object(forged, for: rootCaller) }
-            == .NFS4ERR_BADHANDLE)
+            == .NFS4ERR_STALE)
       }
     }
   }
 
-  @Test("a handle of any wrong length gets NFS4ERR_BADHANDLE")
+  @Test("a handle of any wrong length is refused")
   func lengths() throws {
     let tree = try fixture.tree()
     let good = Array(try tree.root().handle.bytes.readableBytesView)
@@ -37,11 +37,11 @@ import Testing
       let handle = NfsFh4(ByteBuffer(bytes: bytes))
       #expect(
         tree.status { () throws(Nfsstat4) in try tree.object(handle, for: rootCaller) }
-          == .NFS4ERR_BADHANDLE)
+          == (count < 30 ? .NFS4ERR_BADHANDLE : .NFS4ERR_STALE))
     }
   }
 
-  @Test("a handle made with another key gets NFS4ERR_BADHANDLE")
+  @Test("a handle made with another key gets NFS4ERR_STALE")
   func otherKey() throws {
     try fixture.file("export/a")
     let handle = try fixture.tree().walk("a").handle
@@ -50,7 +50,7 @@ import Testing
       stateDirectory: fixture.path("other"), logger: .init(label: "test"))
     #expect(
       other.status { () throws(Nfsstat4) in try other.object(handle, for: rootCaller) }
-        == .NFS4ERR_BADHANDLE)
+        == .NFS4ERR_STALE)
   }
 
   @Test("handles survive a restart, and are at most 120 bytes", arguments: Mode.allCases)

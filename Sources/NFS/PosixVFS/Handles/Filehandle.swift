@@ -70,7 +70,8 @@ package struct Filehandle: Hashable {
   }
 
   /// Decodes a filehandle that a client sent.
-  /// - Throws: NFS4ERR_BADHANDLE unless it was encoded with the same key and generation.
+  /// - Throws: NFS4ERR_STALE unless it was encoded with the same key and generation, because Linux
+  ///   has no errno for NFS4ERR_BADHANDLE. That remains for a handle that is malformed.
   init(_ handle: NfsFh4, hmac: HMAC<SHA256>, generation: UInt32) throws(Nfsstat4) {
     var buffer = handle.bytes
     let bodyBytes = buffer.readableBytes - Self.headerBytes - Self.macBytes
@@ -83,7 +84,8 @@ package struct Filehandle: Hashable {
     for (ours, theirs) in zip(Self.mac(of: signed, hmac, generation), proof) {
       difference |= ours ^ theirs
     }
-    guard difference == 0,
+    guard difference == 0 else { throw .NFS4ERR_STALE }
+    guard
       let (version, kind, exportID, mountID, incarnation) = buffer.readMultipleIntegers(
         as: (UInt8, UInt8, UInt32, UInt32, UInt32).self),
       version == Self.version

@@ -69,18 +69,8 @@ final class FilehandleCodec: Sendable {
   func encode(_ filehandle: Filehandle) -> NfsFh4 { filehandle.encoded(with: hmac) }
 
   /// Verifies and decodes a handle that a client sent.
-  /// - Throws: NFS4ERR_BADHANDLE if this server did not issue it; NFS4ERR_STALE if it belongs to a
-  ///   directory that was previously exported at this pseudo path.
+  /// - Throws: the errors of `Filehandle.init`.
   func decode(_ handle: NfsFh4, generation: UInt32) throws(Nfsstat4) -> Filehandle {
-    do {
-      return try Filehandle(handle, hmac: hmac, generation: generation)
-    } catch {
-      for previous in 0..<min(generation, 1024) {
-        if (try? Filehandle(handle, hmac: hmac, generation: previous)) != nil {
-          throw .NFS4ERR_STALE
-        }
-      }
-      throw error
-    }
+    try Filehandle(handle, hmac: hmac, generation: generation)
   }
 }

@@ -5,7 +5,7 @@ import NFSv4
 /// The secret that makes filehandles unforgeable: 32 random bytes in the ``StateStore``.
 ///
 /// It must survive restarts. If it is lost, all filehandles that clients hold fail with
-/// NFS4ERR_BADHANDLE.
+/// NFS4ERR_STALE.
 struct FilehandleKey {
   static let byteCount = 32
   static let document = "filehandle.key"

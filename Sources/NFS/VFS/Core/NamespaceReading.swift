@@ -7,7 +7,7 @@ public protocol NamespaceReading<Object, OpenFile>: FileSystemTypes {
   func root() throws(Nfsstat4) -> Object
 
   /// Resolves a filehandle.
-  /// - Throws: NFS4ERR_BADHANDLE for a handle that this server did not issue, NFS4ERR_STALE for an
+  /// - Throws: NFS4ERR_BADHANDLE for a malformed handle, NFS4ERR_STALE for an
   ///   object that no longer exists, NFS4ERR_ACCESS for an export that the caller's address may not
   ///   use.
   func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object
