@@ -71,6 +71,7 @@ extension PosixTree: FileReading {
     let count = Int(min(Int64(buffer.count), .max - start))
     // Linux would return cached pages, which another reader may have fetched after the loss.
     if remoteLocks.check(file) == .lost { throw .NFS4ERR_IO }
+    if options.isTrial { _ = silentChanges.watch(forClient: file, mayBlock: true) }
     opener.dropOutdatedPages(of: file)
     let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
     if file.isExecuteOnly, let programs = file.backing.mount.programs, let user = file.writer {
@@ -95,6 +96,7 @@ extension PosixTree: FileReading {
     _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
     if file.isExecuteOnly { return nil }
+    if options.isTrial, !silentChanges.watch(forClient: file, mayBlock: false) { return nil }
     guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))

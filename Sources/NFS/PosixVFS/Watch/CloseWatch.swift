@@ -7,9 +7,9 @@ import Synchronization
 /// timestamp. A version therefore lasts only while an inotify watch on its file is unbroken. The
 /// watch holds no descriptor, and ends with the version or the file.
 ///
-/// A trial cannot test for writers, so it watches the files of every local file system, and also
-/// ends a version after each write. That covers a write that was in progress during the hashing,
-/// and one under a delegation of nfsd, which moves no ctime.
+/// A trial cannot test for writers, so it watches every local file that a peer or a client reads,
+/// and also ends a version after each write. That covers a write that was in progress during the
+/// hashing, and one under a delegation of nfsd, which moves no ctime.
 final class CloseWatch: Sendable {
   private struct Entry {
     let watch: InodeWatch.Watch
@@ -63,6 +63,9 @@ final class CloseWatch: Sendable {
       return true
     }
   }
+
+  /// Frees a watch by ending the version of some other file.
+  func evictOne() { state.withLock { state in state.keys.first.map { state.end($0.value) } ?? () } }
 
   /// Ends a file's version if it is watched, and has a writer or has had one.
   func check(_ status: FileStatus, hasWriter: () -> Bool = { false }) {

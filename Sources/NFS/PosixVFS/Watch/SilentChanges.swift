@@ -92,6 +92,27 @@ public final class SilentChanges: Sendable {
     }
   }
 
+  /// In a trial, ensures that a client notices any later write to a file that it is about to read.
+  /// - Returns: false if that must block on the state store, and `mayBlock` forbids it.
+  func watch(forClient file: PosixFile, mayBlock: Bool) -> Bool {
+    let mount = file.backing.mount
+    guard mount.showsWriters else { return true }
+    let ended = mount.generation.ended
+    // A restart loses the watches, and ends their versions only if this is stored.
+    if !ended.table.isShared {
+      guard mayBlock else { return false }
+      ended.update { $0.isShared = true }
+      save()
+    }
+    if closes.add(file) { return true }
+    _ = refusal(of: file, "no inotify watch is left, so clients read some files again")
+    closes.evictOne()
+    if !closes.add(file), let status = try? host.status(of: file.descriptor) {
+      ended.update { $0.end(inode: status.ino, ctime: status.change) }
+    }
+    return true
+  }
+
   /// Returns the error that `protect` is expected to throw, without watching, flushing, storing or
   /// reporting anything. Failures of the disk or the state store are not predicted.
   /// - Parameter file: open for reading.
