@@ -27,13 +27,25 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
     self.init(network: address, prefixLength: length)
   }
 
-  /// Parses `text` and clears its host bits, to suggest a correction in an error message.
-  static func masked(_ text: String) -> CIDR? {
-    guard let (address, length) = parse(text), length <= address.bitCount else { return nil }
-    return CIDR(
-      network: IPAddress(
-        isIPv4: address.isIPv4, number: address.number & mask(address, length)),
-      prefixLength: length)
+  /// Parses `ADDRESS/LENGTH` or `ADDRESS/NETMASK`, and clears the host bits.
+  public init?(masking text: String) {
+    var parts = text.split(separator: "/").map { String($0) }
+    guard parts.count == 2 else { return nil }
+    if let mask = IPAddress(parts[1]) {
+      let length = mask.number.nonzeroBitCount
+      guard IPAddress(parts[0])?.isIPv4 == mask.isIPv4,
+        CIDR(network: mask, prefixLength: length) != nil
+      else { return nil }
+      parts[1] = "\(length)"
+    }
+    guard let (address, length) = Self.parse(parts.joined(separator: "/")) else { return nil }
+    let number = address.number & Self.mask(address, length)
+    self.init(network: IPAddress(isIPv4: address.isIPv4, number: number), prefixLength: length)
+  }
+
+  /// Whether the range contains all of another one.
+  public func covers(_ other: CIDR) -> Bool {
+    prefixLength <= other.prefixLength && contains(other.network)
   }
 
   /// Whether the range contains `address`. An IPv4-mapped IPv6 address counts as IPv4.

@@ -135,7 +135,7 @@ extension Kind<CIDR> {
     Kind(expected: "a range such as 10.0.0.0/8 or 2001:db8::/32, or one address") {
       text throws(InvalidValue) in
       if let range = CIDR(text) { return range }
-      if let meant = CIDR.masked(text) {
+      if let meant = CIDR(masking: text) {
         throw InvalidValue(expected: "a network address without host bits, such as \(meant)")
       }
       return nil
