@@ -17,9 +17,10 @@ listen: 0.0.0.0:2049
 # Another port at that address, for nodes that joined when listen had this port. Default: none.
 # second_port: 2051
 
-# true while the kernel's NFS server exports the same files. All exports are then read-only, and
-# this server takes no kernel lease, which would delay the other's writers. false accepts those
-# delays. Default: like false, but a shared directory is reported as a problem.
+# true while the kernel's NFS server exports the same files. All exports are then read-only and
+# have that server's clients, and this one takes no kernel lease, which would delay the other's
+# writers. false accepts those delays.
+# Default: like false, but a shared directory is reported as a problem.
 # trial: false
 
 # The ADDRESS or ADDRESS:PORT at which peers reach this server, if it is behind NAT or has several

@@ -74,6 +74,15 @@ def test_the_trial_follows_an_nfsv3_writer_and_never_makes_it_retry(hosts):
     node.run("umount /direct")
 
 
+def test_the_trial_follows_exportfs(hosts):
+    server, node = hosts
+    read = "dd if=/mnt/p2pnfs/large iflag=direct bs=4k count=1 of=/dev/null"
+    server.run("cp /etc/exports /root; sed -i 's, [^(]*, 192.0.2.1,' /etc/exports; exportfs -ra")
+    wait_until(lambda: not node.succeeds(read), "the refusal", timeout=30)
+    server.run("cp /root/exports /etc; exportfs -ra")
+    wait_until(lambda: node.succeeds(read + "; p2pnfs status --ready"), "the admission")
+
+
 def test_the_takeover_names_mounted_clients_and_changed_exports(hosts):
     server, node = hosts
     assert f"{node.address}\n  {node.address} (NFSv3)" in refusal(server, step("3."))

@@ -6,6 +6,9 @@ extension Problem.Kind {
     "kernel_server_stopped",
     summary: "this MDS is a read-only trial, and the kernel's NFS server is not running",
     remedy: "run 'p2pnfs init --take-over' to serve its clients, or 'systemctl start nfs-server'")
+  static let trialOutdated = Self(
+    "trial_outdated", summary: "this trial cannot follow the exports of the kernel's NFS server",
+    remedy: "run 'p2pnfs init --force' after each change of /etc/exports")
   static let kernelServerDelayed = Self(
     "kernel_server_delayed",
     summary: "the kernel's NFS server exports the same files, and this MDS can delay its writers",
@@ -13,16 +16,31 @@ extension Problem.Kind {
 }
 
 extension KernelServer {
-  /// The number of seconds between two checks.
+  /// The number of seconds between two checks, except in a trial.
   static let checkSeconds: Int64 = 5
 
   /// Reports where the settings do not suit the state of the kernel's server. Blocks on the disk.
-  static func check(against settings: MetadataServerSettings, _ problems: ProblemTracker) {
+  /// - Parameter follow: applies that server's exports to a trial.
+  static func check(
+    against settings: MetadataServerSettings, _ problems: ProblemTracker,
+    follow: (KernelServer) throws -> Void
+  ) {
     guard settings.trial != false else { return }
     let kernel = KernelServer()
     if settings.isTrial {
-      guard kernel == nil else { return problems.resolve(.kernelServerStopped) }
-      problems.report(Problem(.kernelServerStopped, subject: "port 2049"))
+      guard let kernel else {
+        return problems.report(Problem(.kernelServerStopped, subject: "port 2049"))
+      }
+      problems.resolve(.kernelServerStopped)
+      do {
+        guard kernel.table != nil else { throw StartError("it cannot be read") }
+        // A server that is stopping withdraws its exports, but its clients only wait.
+        if KernelServer() != nil { try follow(kernel) }
+      } catch {
+        problems.report(
+          Problem(.trialOutdated, subject: "/var/lib/nfs/etab", detail: "\(error)"),
+          for: Problem.recurrence)
+      }
     } else if let export = settings.exports.first(where: { kernel?.shares($0.path) == true }) {
       problems.report(Problem(.kernelServerDelayed, subject: export.path))
     } else {

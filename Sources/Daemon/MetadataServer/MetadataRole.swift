@@ -87,11 +87,12 @@ public struct MetadataRole: Service {
     let named = NamedClients(
       names: HostNames(problems: problems, metrics: metrics, now: MonotonicClock.now),
       now: MonotonicClock.now)
+    let exports = ExportLoader(settings, store: store, named: named)
     let tree: PosixTree
     do throws(PosixTreeError) {
       tree = try PosixTree(
-        exports: settings.exports.map { ExportDefinition($0, named: named) },
-        stateDirectory: settings.stateDirectory, store: store, logger: logger, options: options)
+        exports: exports.initial, stateDirectory: settings.stateDirectory, store: store,
+        logger: logger, options: options)
     } catch {
       throw StartError(error.description)
     }
@@ -165,25 +166,13 @@ public struct MetadataRole: Service {
       service.diagnostics.localitiesChanged(
         isOutside: service.operations.selector.isOutsideLocalities)
     }
-    let applied = Mutex(settings.exports)
-    live.onReload(of: ["exports"]) { settings, isChanged in
+    live.onReload(of: ["exports"]) { settings, _ in
       guard case .mds(let settings) = settings else { return }
       guard settings.isTrial == self.settings.isTrial else {
         throw StartError("a change of 'trial' needs a restart; run 'p2pnfs init'")
       }
-      tree.accounts.invalidate()
-      named.names.invalidate()
       applyFlavors(of: settings, to: kerberos)
-      let exports = settings.exports.map { ExportDefinition($0, named: named) }
-      service.operations.fileSystem.monitor.retireReplacedMounts()
-      let previous = applied.withLock { $0 }
-      // The new definitions do not know which hosts the names have matched so far.
-      let changed = zip(settings.exports, exports).filter {
-        !previous.contains($0.0) || ClientList($0.0.clients).hasNames
-      }
-      guard isChanged || !changed.isEmpty || !tree.registry.serves(exports) else { return }
-      try service.maintenance.reload(exports, changed: Set(changed.map(\.1.exportID)))
-      applied.withLock { $0 = settings.exports }
+      try exports.reload(settings.exports, in: service)
     }
     let port = listener.localAddress?.port ?? settings.listen.port
     let nfs = Endpoint(host: settings.listen.host, port: port).description
@@ -208,10 +197,11 @@ public struct MetadataRole: Service {
     }
     let loop = group.next()
     let kernelChecks = loop.scheduleRepeatedAsyncTask(
-      initialDelay: .zero, delay: .seconds(KernelServer.checkSeconds)
+      initialDelay: .zero, delay: .seconds(settings.isTrial ? 1 : KernelServer.checkSeconds)
     ) { [live] _ in
       pool.runIfActive(eventLoop: loop) {
-        if case .mds(let now) = live.settings { KernelServer.check(against: now, problems) }
+        guard case .mds(let now) = live.settings else { return }
+        KernelServer.check(against: now, problems) { try exports.follow($0, in: service) }
       }
     }
     // Stores what the next leader would otherwise lack. It runs before a planned handover.

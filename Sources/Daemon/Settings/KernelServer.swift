@@ -1,16 +1,36 @@
+import Glibc
 import Support
 
 /// The kernel's NFS server (nfsd) on this machine, while it is running.
 public struct KernelServer: Sendable {
   /// The directories that it exports, according to exportfs(8).
   public let paths: Set<String>
+  /// The lines of /var/lib/nfs/etab, with absolute paths; nil if that file is unreadable.
+  public let table: [UInt8]?
 
   /// Returns nil if the server has no threads. Blocks on the disk.
   public init?() {
     guard let threads = Self.rows(of: "/proc/net/rpc/nfsd").first(where: { $0.first == "th" }),
       threads.dropFirst().first != "0"
     else { return nil }
-    paths = Set(Self.rows(of: "/var/lib/nfs/etab").compactMap(\.first))
+    let root = Self.rootDirectory
+    let lines = try? FileContents.read("/var/lib/nfs/etab", limit: 64 << 20).bytes
+      .split(separator: UInt8(ascii: "\n"))
+    table = lines.map { $0.flatMap { root.utf8 + $0 + [UInt8(ascii: "\n")] } }
+    paths = Set(Self.rows(in: table ?? []).compactMap(\.first))
+  }
+
+  /// `rootdir` of nfs.conf(5), to which the exported paths are relative.
+  private static var rootDirectory: String {
+    var found = glob_t()
+    defer { globfree(&found) }
+    glob("/etc/nfs.conf.d/*.conf", 0, nil, &found)
+    let others = (0..<Int(found.gl_pathc)).compactMap {
+      found.gl_pathv[$0].map { String(cString: $0) }
+    }
+    let line = (["/etc/nfs.conf"] + others).flatMap(rows(of:)).map { $0.joined() }
+      .last { $0.hasPrefix("rootdir=") }
+    return (line?.dropFirst("rootdir=".count).split(separator: "/") ?? []).map { "/" + $0 }.joined()
   }
 
   /// Whether it exports a directory, or one above or below it.
@@ -44,8 +64,11 @@ public struct KernelServer: Sendable {
   }
 
   private static func rows(of file: String) -> [[String]] {
-    let bytes = (try? FileContents.read(file, limit: 64 << 20).bytes) ?? []
-    return bytes.split(separator: UInt8(ascii: "\n")).map { line in
+    rows(in: (try? FileContents.read(file, limit: 64 << 20).bytes) ?? [])
+  }
+
+  static func rows(in bytes: [UInt8]) -> [[String]] {
+    bytes.split(separator: UInt8(ascii: "\n")).map { line in
       line.split { $0 <= UInt8(ascii: " ") }
         .map { String(decoding: $0.octalUnescaped, as: UTF8.self) }
     }

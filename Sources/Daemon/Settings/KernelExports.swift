@@ -1,0 +1,117 @@
+import Glibc
+import Support
+
+/// The exports that the kernel's server has now, according to exportfs(8). A trial takes its
+/// clients from them, so that it admits no host that the site has removed.
+public struct KernelExports: Sendable {
+  private struct Line {
+    let host: ClientPattern?
+    let options: [ClientOptions]
+    let crossesMounts: Bool
+  }
+
+  /// The entries by directory, in the order of the file.
+  private var lines: [String: [Line]] = [:]
+
+  /// - Parameter table: the result of `KernelServer.table`.
+  public init(table: [UInt8]) {
+    for row in KernelServer.rows(in: table) where row.count == 2 {
+      let client = String(row[1].prefix { $0 != "(" })
+      let words = row[1].dropFirst(client.count + 1).dropLast().split(separator: ",")
+      let host = CIDR(masking: client).map(ClientPattern.range) ?? ClientPattern(client)
+      guard !client.hasPrefix("gss/") else { continue }
+      let path = "/" + row[0].split(separator: "/").joined(separator: "/")
+      lines[path, default: []].append(
+        Line(host: host, options: Self.options(words), crossesMounts: words.contains("crossmnt")))
+    }
+  }
+
+  /// exportfs writes every option. The flags after each `sec=` apply to its flavors.
+  private static func options(_ words: [Substring]) -> [ClientOptions] {
+    var runs = [ClientOptions()]
+    for word in words {
+      let name = word.prefix { $0 != "=" }
+      let values = word.dropFirst(name.count + 1).split(separator: ":").map(String.init)
+      let id = values.first.flatMap { Int64($0) }.map { UInt32(truncatingIfNeeded: $0) } ?? 65534
+      if name == "sec" { runs.append(runs[0]) }
+      let last = runs.count - 1
+      switch name {
+      case "sec": runs[last].flavors = values.compactMap(SecurityFlavor.init)
+      case "secure", "insecure": runs[last].isSecure = name == "secure"
+      case "root_squash": runs[last].squash = .root
+      case "no_root_squash": runs[last].squash = .none
+      case "all_squash": runs[last].squash = .all
+      case "anonuid": for index in runs.indices { runs[index].anonymousUID = id }
+      case "anongid": for index in runs.indices { runs[index].anonymousGID = id }
+      case "xprtsec":
+        for index in runs.indices {
+          runs[index].transports = values.compactMap(TransportSecurity.init)
+        }
+      case "refer": return []
+      default: break
+      }
+    }
+    return runs.dropFirst(runs.count > 1 ? 1 : 0).filter { !$0.flavors.isEmpty }
+  }
+
+  /// Returns read-only exports with the kernel's clients, and adds its exports within them. It
+  /// blocks on their file systems.
+  public func applied(to configured: [ExportSettings]) -> [ExportSettings] {
+    var all = configured.map { (path: Self.realPath($0.path), export: $0) }
+    for path in lines.keys.sorted() where !all.contains(where: { $0.path == path }) {
+      let enclosing = all.filter { path.hasPrefix($0.path == "/" ? "/" : $0.path + "/") }
+      guard let (top, outer) = enclosing.max(by: { $0.path < $1.path }) else { continue }
+      var export = outer
+      let rest = path.dropFirst(top == "/" ? 0 : top.count)
+      export.path = (export.path == "/" ? "" : export.path) + rest
+      export.pseudo = (export.pseudo == "/" ? "" : export.pseudo) + rest
+      export.nesting = .outerFirst
+      export.mountPoint = nil
+      if !all.contains(where: { $0.export.pseudo == export.pseudo }) { all.append((path, export)) }
+    }
+    return all.map { path, configured in
+      var export = configured
+      let found = entries(for: path)
+      export.clients = Self.clients(found)
+      export.crossesMounts = export.crossesMounts && found.allSatisfy(\.crossesMounts)
+      return export
+    }
+  }
+
+  /// The entries of a directory, or else those of the nearest export that reaches it.
+  private func entries(for path: String) -> [Line] {
+    if let own = lines[path] { return own }
+    guard let top = lines.keys.filter({ path.hasPrefix($0 == "/" ? "/" : $0 + "/") }).max() else {
+      return []
+    }
+    let isSameDevice = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }.run {
+      var (outer, inner) = (stat(), stat())
+      return stat(top, &outer) == 0 && stat(path, &inner) == 0 && outer.st_dev == inner.st_dev
+    }
+    return lines[top]?.filter { $0.crossesMounts || isSameDevice == true } ?? []
+  }
+
+  private static func clients(_ lines: [Line]) -> [ClientEntry] {
+    var entries: [ClientEntry] = []
+    var networks: [CIDR] = []
+    for line in lines {
+      // The later entries have a lower precedence, and could admit the hosts of this one.
+      guard let host = line.host, !line.options.isEmpty else { break }
+      // The kernel takes the first network that matches, and not the narrowest one.
+      if case .range(let range) = host {
+        if networks.contains(where: { $0.covers(range) }) { continue }
+        networks.append(range)
+      }
+      entries += line.options.map { ClientEntry(host: host, options: $0) }
+    }
+    return entries
+  }
+
+  private static func realPath(_ path: String) -> String {
+    TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }.run { () -> String in
+      guard let real = realpath(path, nil) else { return path }
+      defer { free(real) }
+      return String(cString: real)
+    } ?? path
+  }
+}

@@ -1,0 +1,54 @@
+import Settings
+import Testing
+
+@Suite struct KernelExportsTests {
+  /// Returns the exports of a trial of /none/data, given lines as exportfs 2.6.2 writes them.
+  private func exports(_ lines: String...) throws -> [String] {
+    let text =
+      "{role: mds, state_dir: /s, trial: true, exports: [{path: /none/data, clients: ['*']}]}"
+    guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml") else {
+      return []
+    }
+    let table = Array(lines.joined(separator: "\n").utf8)
+    return KernelExports(table: table).applied(to: settings.exports).map { export in
+      ([export.pseudo] + export.clients.map { $0.text(defaults: export.defaults) }).joined(
+        separator: " ")
+    }
+  }
+
+  private func line(
+    _ path: String, _ client: String,
+    _ flavors: String = "sec=sys,rw,secure,root_squash,no_all_squash"
+  ) -> String {
+    "\(path)\t\(client)(rw,sync,wdelay,hide,nocrossmnt,secure,root_squash,no_all_squash,"
+      + "no_subtree_check,secure_locks,acl,no_pnfs,anonuid=65534,anongid=65534,\(flavors))"
+  }
+
+  @Test("a directory that the kernel's server no longer exports admits no host")
+  func removed() throws {
+    #expect(try exports(line("/none/other", "*")) == ["/none/data"])
+  }
+
+  @Test("each flavor has its own flags, and none is writable")
+  func flavors() throws {
+    let flavors =
+      "sec=krb5,rw,secure,no_root_squash,no_all_squash,sec=sys,ro,insecure,root_squash,all_squash"
+    let entries =
+      "{host: a.lan, squash: none, sec: [krb5]} {host: a.lan, squash: all, secure: false}"
+    #expect(try exports(line("/none/data", "a.lan", flavors)) == ["/none/data " + entries])
+  }
+
+  @Test("the first network decides, and an unusable entry admits nobody through a later one")
+  func precedence() throws {
+    let found = try exports(
+      line("/none/data", "10.0.0.0/255.0.0.0"), line("/none/data", "10.1.0.0/16"),
+      line("/none/data", "@old", "sec=none,rw"), line("/none/data", "*"))
+    #expect(found == ["/none/data 10.0.0.0/8"])
+  }
+
+  @Test("a new export within the trial's is added")
+  func nested() throws {
+    let found = try exports(line("/none/data", "a.lan"), line("/none/data/a\\040b", "b.lan"))
+    #expect(found == ["/none/data a.lan", "/none/data/a b b.lan"])
+  }
+}
