@@ -14,6 +14,13 @@ fi
 if lines=$(grep -s '^[^#]*x-p2pnfs.added' /etc/fstab); then
   printf '%s\n' "These lines stay in /etc/fstab, and mount the server without a peer:" "$lines"
 fi
+if grep -qs '^second_port:' /etc/p2pnfs/mds.yml && grep -qs '^[^#]' /etc/exports /etc/exports.d/*.exports &&
+  ! systemctl is-enabled --quiet nfs-server 2>/dev/null; then
+  cat >&2 <<END
+Warning: p2pnfs had replaced the kernel's NFS server, so this host now has no NFS server.
+Check that /etc/exports is still right, and then run: systemctl enable --now nfs-server
+END
+fi
 if [ -d /run/systemd/system ]; then
   systemctl stop p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service
   /usr/sbin/nft delete table inet p2pnfs 2>/dev/null

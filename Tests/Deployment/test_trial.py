@@ -119,6 +119,16 @@ def test_a_node_keeps_working_through_the_takeover(hosts):
     assert server.output(STATE) == before
 
 
+def test_enabling_the_kernels_server_again_is_reported(hosts):
+    server, node = hosts
+    server.run("systemctl enable --now nfs-server", check=False)
+    wait_until(lambda: "kernel_server_enabled" in server.output("p2pnfs status"), "the problem")
+    # At boot, both are started in one transaction.
+    server.run("systemctl stop nfs-server p2pnfs-mds; systemctl start nfs-server p2pnfs-mds", check=False)
+    server.run("ss -ltnp sport = :2049 | grep p2pnfsd; systemctl disable --now nfs-server")
+    assert node.output("cat /data/new") == "written"
+
+
 def test_mounts_keep_working_when_metadata_is_switched_off(hosts):
     server, node = hosts
     assert "mount it again" in server.output("p2pnfs init --no-metadata")
@@ -187,6 +197,10 @@ def test_each_client_keeps_its_access_after_a_separate_import(network, deb):
         touch -d 2020-01-01 b; rm d; cd; umount /mnt""")
     written = server.output("cd /srv/outer/inner; stat -c %u:%g:%a a b; cat b")
     assert written.split() == ["7:8:644", "9:8:4755", "text"]
+    server.run("mv /etc/p2pnfs /root; cp -a /root/p2pnfs /etc; systemctl stop p2pnfs-mds")
+    assert "now has no NFS server" in server.run("dpkg --purge p2pnfs").stderr
+    server.install(deb)
+    server.run("cp -aT /root/p2pnfs /etc/p2pnfs; p2pnfs init")
     server.run(step("Switch back"))
     assert access() == expected
 

@@ -6,6 +6,10 @@ extension Problem.Kind {
     "kernel_server_stopped",
     summary: "this MDS is a read-only trial, and the kernel's NFS server is not running",
     remedy: "run 'p2pnfs init --take-over' to serve its clients, or 'systemctl start nfs-server'")
+  static let kernelServerEnabled = Self(
+    "kernel_server_enabled",
+    summary: "the kernel's NFS server is enabled again, and takes port 2049 if the MDS frees it",
+    remedy: "run 'systemctl disable --now nfs-server', and correct what has enabled it")
   static let trialOutdated = Self(
     "trial_outdated", summary: "this trial cannot follow the exports of the kernel's NFS server",
     remedy: "run 'p2pnfs init --force' after each change of /etc/exports")
@@ -25,6 +29,10 @@ extension KernelServer {
     against settings: MetadataServerSettings, _ problems: ProblemTracker,
     follow: (KernelServer) throws -> Void
   ) {
+    if settings.hasTakenOver, isEnabled {
+      problems.report(
+        Problem(.kernelServerEnabled, subject: "nfs-server.service"), for: Problem.recurrence)
+    }
     guard settings.trial != false else { return }
     let kernel = KernelServer()
     if settings.isTrial {

@@ -33,6 +33,15 @@ public struct KernelServer: Sendable {
     return (line?.dropFirst("rootdir=".count).split(separator: "/") ?? []).map { "/" + $0 }.joined()
   }
 
+  /// Whether systemd will start it at the next boot.
+  public static var isEnabled: Bool {
+    let folder = "/etc/systemd/system/"
+    var unit = stat()
+    let isMasked =
+      stat(folder + "nfs-server.service", &unit) == 0 && unit.st_mode & S_IFMT != S_IFREG
+    return access(folder + "multi-user.target.wants/nfs-server.service", F_OK) == 0 && !isMasked
+  }
+
   /// Whether it exports a directory, or one above or below it.
   public func shares(_ directory: String) -> Bool {
     let names = directory.split(separator: "/")

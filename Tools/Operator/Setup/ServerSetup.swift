@@ -258,7 +258,9 @@ public struct ServerSetup {
     return ServiceUnit.dropIn(
       paths: server.exports.filter { $0.mountPoint == nil }.map(\.path) + state,
       writable: writable + state,
-      mounts: server.exports.compactMap(\.mountPoint).filter { $0.isWithin(FilerMount.parent) })
+      mounts: server.exports.compactMap(\.mountPoint).filter { $0.isWithin(FilerMount.parent) },
+      // The MDS keeps its port at boot if something enables the kernel's server again.
+      precedes: server.hasTakenOver ? "nfs-server.service" : nil)
   }
 
   /// Prefers an address in the clients' own network, because a server often has several.

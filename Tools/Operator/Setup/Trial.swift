@@ -42,6 +42,7 @@ public enum Trial {
       p2pnfs now serves port 2049. Run 'mount -a' on the clients.
       Nodes that have joined need no other change. Their trial mounts stay read-only.
       From now on, change the exports in \(ServerFile.path).
+      If configuration management enables \(kernelUnit), change that too.
       'p2pnfs init --switch-back' returns to the kernel's server.
       """)
   }
