@@ -201,6 +201,9 @@ public struct PeerSetup: Sendable {
     ).discoverCA()
   }
 
+  /// Returns the addresses of a host; none if it is unknown. It blocks.
+  public static func addresses(of host: String) -> [IPAddress] { LocalHost.resolve(host) }
+
   /// Where the peer keeps copies of its configuration and its identity.
   static let runtimeDirectory = "/run/p2pnfs"
 

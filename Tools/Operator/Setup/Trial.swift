@@ -133,7 +133,8 @@ public enum Trial {
     if !clients.isEmpty {
       lines.append(
         "these clients must unmount, because the two servers have different filehandles. A mount "
-          + "that stays loses its open files and unwritten data. p2pnfs needs NFSv4.1 or 4.2.")
+          + "that stays loses its open files and unwritten data. p2pnfs needs NFSv4.1 or 4.2; "
+          + "'p2pnfs doctor' on a client lists what does not use them.")
       lines += clients.sorted().map { "  " + $0 }
     }
     if !differences.isEmpty {

@@ -5,6 +5,7 @@ import Doctor
 import FoundationEssentials
 import Glibc
 import Settings
+import Setup
 import Telemetry
 
 /// `p2pnfs doctor`
@@ -125,6 +126,11 @@ struct DoctorCommand: AsyncParsableCommand {
       }.first
       let servers = server.map { [Endpoint($0) ?? Endpoint(host: $0, port: 2049)] } ?? []
       findings += await KerberosCheck.findings(.this, peer: peer, servers: servers)
+      let resolve = PeerSetup.addresses(of:)
+      let addresses = Set((servers + (peer?.mds ?? [])).flatMap { resolve($0.host) })
+      if !addresses.isEmpty {
+        findings += VersionCheck.findings(.this) { !addresses.isDisjoint(with: resolve($0)) }
+      }
     }
     findings += await MountCheck.findings(.this)
     findings += NetworkCheck.findings(.this) + ClockCheck.findings()

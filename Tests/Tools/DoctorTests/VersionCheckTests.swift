@@ -1,0 +1,43 @@
+import Testing
+
+@testable import Doctor
+
+@Suite struct VersionCheckTests {
+  private func findings(_ files: [String: String]) -> [String] {
+    let machine = Machine(
+      read: { files[$0] },
+      list: { folder in
+        files.keys.filter { $0.hasPrefix(folder + "/") }.map {
+          String($0.dropFirst(folder.count + 1))
+        }
+      })
+    return VersionCheck.findings(machine) { $0 == "mds" }.map(\.text)
+  }
+
+  @Test(
+    "each place that selects NFSv3 for the server is named",
+    arguments: [
+      ["/etc/fstab": "mds:/a /a nfs noauto,nfsvers=3 0 0"],
+      ["/etc/fstab": "mds:/a /a nfs mountport=20048"],
+      ["/etc/systemd/system/a.mount": "[Mount]\nWhat=mds:/a\nOptions=vers=4.0"],
+      ["/etc/auto.master": "/home auto.home", "/etc/auto.home": "* -rw \\\n mds:/home/&"],
+      ["/etc/auto.master.d/a.autofs": "/- file:/etc/a -vers=3", "/etc/a": "/a other,mds:/a"],
+      ["/etc/auto.master": "/net -hosts"],
+      ["/etc/nfsmount.conf": "[ NFSMount_Global_Options ]\nDefaultvers = 3"],
+      ["/etc/nfsmount.conf.d/a.conf": "[ Server \"mds\" ]\nNfsvers=3"],
+    ])
+  func named(files: [String: String]) {
+    #expect(findings(files).count == 1)
+  }
+
+  @Test("other servers, comments and NFSv4 are left alone")
+  func leftAlone() {
+    let found = findings([
+      "/etc/fstab": "other:/a /a nfs vers=3\n#mds:/a /a nfs vers=3\nmds:/b /b nfs vers=4.2,hard",
+      "/etc/auto.master": "#/net -hosts\n/home /etc/auto.home",
+      "/etc/auto.home": "a -fstype=nfs4 mds:/a\nb other:/b",
+      "/etc/nfsmount.conf": "# Defaultvers=3\n[ Server \"other\" ]\nNfsvers=3",
+    ])
+    #expect(found == [])
+  }
+}
