@@ -23,3 +23,35 @@ def test_loading_again_replaces_the_rules_and_keeps_the_owners(network, suite):
     assert "4001" in before and "jump handshake" in before
     load()
     assert nft("list ruleset") == before
+
+
+FORGER = """
+import os, socket
+def udp(address=None):
+    result = socket.socket(type=socket.SOCK_DGRAM)
+    result.bind(address or ("", 0))
+    return result
+quota = udp()
+for user in 4000, 4002:
+    os.seteuid(user)
+    with udp(("127.80.0.1", 2050)) as listener, udp() as other:
+        listener.settimeout(30)
+        quota.sendto(b"call", ("127.80.0.1", 111))
+        caller = listener.recvfrom(9)[1]
+        other.sendto(b"no RPC message", caller)
+        for sender in listener, other:
+            try:
+                print(user, sender.sendto(b"xid.\\0\\0\\0\\1\\0\\0\\0\\0", caller))
+            except PermissionError:
+                print(user, "dropped")
+    os.seteuid(0)
+"""
+
+
+def test_only_the_peers_user_can_reply_to_quota(network):
+    rules = "".join((REPOSITORY / "Configs/mounts" / name).read_text()
+                    for name in ("mount-port.nft", "quota.rules"))
+    script = 'ip link set lo up; nft -f -; exec /usr/bin/python3 -c "$0"'
+    replies = network.run(["unshare", "--net", "sh", "-ec", script, FORGER],
+                          input=rules.replace('"p2pnfs"', "4000")).stdout.splitlines()
+    assert replies == ["4000 12"] * 2 + ["4002 dropped"] * 2

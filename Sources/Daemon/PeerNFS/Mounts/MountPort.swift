@@ -17,7 +17,7 @@ extension Problem.Kind {
       + "addresses; then restart the peer")
   static let quotaPortTaken = Problem.Kind(
     "quota_port_taken",
-    summary: "another program has UDP port 2050, so quota(1) is unreliable on this peer's mounts",
+    summary: "another program has UDP port 2050, so quota(1) fails on this peer's mounts",
     remedy: "find it with 'ss -ulpn sport = 2050', and stop it")
   static let mountPortUnprotected = Problem.Kind(
     "mount_port_unprotected",
