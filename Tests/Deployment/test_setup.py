@@ -163,8 +163,15 @@ def test_no_other_user_can_answer_on_port_2049_while_the_peer_is_stopped(node):
     node.run("systemctl start p2pnfs-peer")
 
 
+def test_a_node_recognizes_a_rebuilt_server_without_a_visit(server, node):
+    server.run("systemctl stop p2pnfs-mds; rm -r /var/lib/p2pnfs; p2pnfs init")
+    assert "state_restored" in server.output("p2pnfs status --json", check=False)
+    wait_until(lambda: '"serving"' in server.output("p2pnfs peers --json"), "the peer")
+
+
 def test_a_node_moves_to_a_new_cluster_only_with_force(server, node):
-    server.run(f"systemctl stop p2pnfs-mds; rm -r {KEY} /var/lib/p2pnfs; p2pnfs init")
+    server.run(f"systemctl stop p2pnfs-mds; rm -r {KEY} /etc/p2pnfs/mds.secrets /var/lib/p2pnfs")
+    server.run("p2pnfs init")
     join = f"p2pnfs join {server.address} --key {server.output(f'cat {KEY}')}"
     assert "another cluster" in refusal(node, join)
     # Doctor fails on a kernel without an NFS client.

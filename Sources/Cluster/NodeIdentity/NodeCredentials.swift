@@ -181,6 +181,13 @@ public final class NodeCredentials: ConnectionSecurity {
 
   public func handshakeFailed(_ failure: HandshakeFailure, for use: TLSUse, remote: SocketAddress?)
   {
+    // This alert is all that a server learns from a caller that does not accept its certificate.
+    if use == .acceptMember, local?.role == .mds,
+      failure.description.hasSuffix("CERTIFICATE_UNKNOWN")
+    {
+      let subject = "peer \(remote?.ipAddress ?? "unknown")"
+      problems?.report(Problem(.certificateRefused, subject: subject), for: .seconds(30))
+    }
     record(failure, remote: remote)
   }
 
@@ -252,6 +259,10 @@ extension Problem.Kind {
   static let handshakeFailed = Problem.Kind(
     "tls_handshake_failed", summary: "a TLS handshake failed",
     remedy: "stop the node if it was revoked; otherwise check both hosts' certificates and clocks")
+  static let certificateRefused = Problem.Kind(
+    "certificate_refused", summary: "a peer does not accept the certificate of this MDS",
+    remedy: "if state_dir was lost, restore /etc/p2pnfs/mds.secrets from a backup and restart the "
+      + "MDS; otherwise see 'p2pnfs status' on that node")
   static let certificateExpiring = Problem.Kind(
     "certificate_expiring", summary: "a certificate has expired or expires soon",
     remedy: "replace a certificate of your own CA and send SIGHUP, or check the clock and the "

@@ -30,6 +30,7 @@ public struct MetadataRole: Service {
   private let settings: MetadataServerSettings
   private let live: LiveSettings
   private let keys: KeyRing
+  private let secretsDirectory: String?
   private let adminAccess: AdminAccess
   private let events: EventLog
   private let problems: ProblemTracker
@@ -43,13 +44,15 @@ public struct MetadataRole: Service {
   ///   - live: the reloadable settings. Changes to `exports` and `localities` are applied while
   ///     serving.
   ///   - keys: the cluster keys. Without one, no peer can register.
+  ///   - secretsDirectory: if it exists, it keeps a copy of the CA and the filehandle key.
   ///   - adminAccess: the tokens and the certificate of the admin API.
   ///   - events: collects log messages and peer events.
   ///   - onBeat: called once a second while the server is healthy, for a watchdog.
   ///   - onReady: called once with a line that lists the server's addresses.
   public init(
     settings: MetadataServerSettings, live: LiveSettings? = nil, keys: KeyRing,
-    adminAccess: AdminAccess = AdminAccess(), events: EventLog = EventLog(),
+    secretsDirectory: String? = nil, adminAccess: AdminAccess = AdminAccess(),
+    events: EventLog = EventLog(),
     problems: ProblemTracker? = nil, logger: Logger,
     onBeat: @escaping @Sendable () -> Void = {},
     onReady: @escaping @Sendable (String) -> Void
@@ -57,6 +60,7 @@ public struct MetadataRole: Service {
     self.settings = settings
     self.live = live ?? LiveSettings(.mds(settings))
     self.keys = keys
+    self.secretsDirectory = secretsDirectory
     self.adminAccess = adminAccess
     self.events = events
     self.problems = problems ?? ProblemTracker(logger: logger)
@@ -73,6 +77,10 @@ public struct MetadataRole: Service {
       leadership?.store ?? DirectoryStateStore(directory: settings.stateDirectory)
     try StateFormat.check(directory: settings.stateDirectory)
     if !store.isShared { try EtcdStorage.requireCurrent(stateDirectory: settings.stateDirectory) }
+    let secrets = ServerSecrets(
+      directory: store.isShared ? nil : secretsDirectory, stateDirectory: settings.stateDirectory,
+      problems: problems)
+    try secrets?.restore()
     let epoch = leadership?.epoch ?? 0
     var options = PosixTree.Options()
     options.problems = problems
@@ -105,6 +113,7 @@ public struct MetadataRole: Service {
     let certificate = try ServerCertificate(
       settings: settings, live: live, memberID: tree.memberID, store: store, problems: problems,
       logger: logger)
+    secrets?.save()
     let credentials = certificate.credentials
     let memberID = certificate.memberID
     let documents = try ClusterDocuments(store: store, logger: logger)

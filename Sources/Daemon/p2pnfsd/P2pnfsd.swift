@@ -214,7 +214,9 @@ struct P2pnfsd: AsyncParsableCommand {
             onBeat: { Heartbeat.inherited?.beat() }, onReady: onReady)
         } else {
           MetadataRole(
-            settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
+            settings: settings, live: live, keys: keys,
+            secretsDirectory: "\(config.dropLast(config.hasSuffix(".yml") ? 4 : 0)).secrets",
+            adminAccess: adminAccess, events: events,
             problems: problems, logger: logger, onBeat: { ServiceManager.beat() }, onReady: onReady)
         }
       case .peer(let settings):

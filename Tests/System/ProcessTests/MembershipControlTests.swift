@@ -4,6 +4,7 @@ import Foundation
 import GossipCipher
 import Lab
 import Logging
+import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity
@@ -229,6 +230,36 @@ extension ProcessTests {
       }
       try await waitUntil("the other CA is refused") { peer.log.contains("new state_dir") }
       #expect(try await registered(at: mds) == 0)
+    }
+
+    @Test(
+      "a server with an empty state_dir is recognized by its secrets, and says if they are missing")
+    func rebuiltServer() async throws {
+      let cluster = try await Cluster.create()
+      let secrets = cluster.directory + "/mds.secrets"
+      try FileManager.default.createDirectory(atPath: secrets, withIntermediateDirectories: false)
+      try await cluster.mds.start()
+      let peer = try await cluster.peer.start()
+      func smallHandle() async throws -> NfsFh4 {
+        try await cluster.stranger.inside {
+          try RawClient(to: cluster.mdsNode.address, owner: "client").lookup("small")
+        }
+      }
+      func lists(_ kind: String, _ daemon: Daemon) async throws {
+        try await waitUntil(kind) {
+          try await daemon.status().problems.contains { $0.kind == kind }
+        }
+      }
+      let handle = try await smallHandle()
+
+      try FileManager.default.moveItem(atPath: secrets, toPath: secrets + ".backup")
+      try await lists("certificate_refused", cluster.mds.start { $0.stateDirectory += "-new" })
+      try await lists("mds_not_trusted", peer)
+      try FileManager.default.moveItem(atPath: secrets + ".backup", toPath: secrets)
+      try await lists("secrets_not_copied", cluster.mds.start())
+      try await lists("state_restored", cluster.mds.start { $0.stateDirectory += "-empty" })
+      try await cluster.waitUntilRegistered(cluster.peer)
+      #expect(try await smallHandle() == handle)
     }
 
     @Test("a peer whose identity is unusable accepts no other CA")

@@ -243,6 +243,7 @@ public struct ServerSetup {
       Firewalls must allow TCP port \(server.listen.port)\(second) and UDP port \
       \(server.gossip.listen.port) to this server.
       The nodes need their own ports open too. With firewalld, add the service p2pnfs everywhere.
+      Back up /etc/p2pnfs. With its mds.secrets, the nodes recognize a rebuilt server.
       'p2pnfs peers' lists the nodes that have joined, and 'p2pnfs init' prints this again.
       """)
   }

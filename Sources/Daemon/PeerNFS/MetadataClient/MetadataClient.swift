@@ -190,13 +190,17 @@ package final class MetadataClient: Sendable {
   /// failure of an outage is a warning.
   func complain(of error: any Error, at address: Endpoint, isNews: Bool) {
     if error is JoinRefusal1 || error is HandshakeFailure { state.withLock { $0.isRefused = true } }
+    if (error as? HandshakeFailure)?.cause == .foreign {
+      configuration.problems?.report(
+        Problem(.mdsNotTrusted, subject: "\(address)"), for: .seconds(30))
+    }
     let text: Logger.Message =
       switch error {
       case is JoinRefusal1: "cannot join the cluster, trying again"
       case let failure as HandshakeFailure where failure.cause == .foreign:
         """
-        the MDS's certificate is not from this peer's CA; if the MDS has a new state_dir, stop the \
-        peer, remove the file 'identity' from cache.path and /run/p2pnfs, and start it
+        the MDS's certificate is not from this peer's CA; if the MDS has a new state_dir, restore \
+        its secrets there
         """
       case is HandshakeFailure:
         "the TLS handshake with the MDS failed, trying again; check the certificates of both nodes"
