@@ -3,8 +3,12 @@ import NodeIdentity
 import Support
 
 /// The file `identity` in a peer's cache directory. Its first line identifies the machine and its
-/// second lists the excluded members. The key, the certificate and the CA follow in PEM format.
+/// second lists the excluded members, and says whether the node has joined. The key, the
+/// certificate and the CA follow in PEM format.
 public struct IdentityFile: Sendable {
+  /// Keeps a file that has lost its certificates from passing for that of a new node.
+  private static let joinedMark = " joined"
+
   /// The machine that wrote the file, to detect a cache that was cloned with a disk image.
   public let machine: String
   /// The node's key. A peer with a site certificate does not use it.
@@ -32,7 +36,7 @@ public struct IdentityFile: Sendable {
     key = try NodeKey(pem: pem)
     let numbers = parts[1].split(separator: " ").compactMap { UInt64($0, radix: 16) }
     excluded = Set(numbers.map { MemberID($0) })
-    guard pem != key.pem else { return }
+    guard pem != key.pem || parts[1].hasSuffix(Self.joinedMark) else { return }
     let list = try NodeCertificate.list(pem: pem)
     guard list.count == 2 else { throw CertificateError("the file 'identity' is incomplete") }
     issued = (list[0], list[1])
@@ -53,9 +57,10 @@ public struct IdentityFile: Sendable {
   /// - Throws: `CertificateError`.
   public func write(cacheDirectory: String) throws {
     let members = excluded.sorted().map(\.description).joined(separator: " ")
+    let mark = issued == nil ? "" : Self.joinedMark
     let certificates = issued.map { $0.certificate.pem + $0.ca.pem } ?? ""
     try PrivateFile.write(
-      "\(machine)\n\(members)\n\(key.pem)\(certificates)", to: cacheDirectory + "/identity")
+      "\(machine)\n\(members)\(mark)\n\(key.pem)\(certificates)", to: cacheDirectory + "/identity")
   }
 
   /// Makes `credentials` use the certificate, if there is one.

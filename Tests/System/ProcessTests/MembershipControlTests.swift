@@ -273,6 +273,7 @@ extension ProcessTests {
       try await cluster.mds.start { $0.stateDirectory = cluster.directory + "/other" }
       for (damaged, complaint) in [
         (String(text.dropLast(100)), "identity_corrupt"), ("other host" + text, "new state_dir"),
+        (text.components(separatedBy: "-----BEGIN CERTIFICATE")[0], "identity_corrupt"),
         (text.replacing("PRIVATE KEY", with: "?"), "new state_dir"),
       ] {
         try PrivateFile.write(damaged, to: cache + "/identity")

@@ -98,7 +98,9 @@ extension ProcessTests {
       #expect(member.id.description == "bab1967fe1b0f99e")
       #expect(member.id == MemberID(keyDigest: file.key.digest))
       try file.write(cacheDirectory: directory)
-      #expect(try String(contentsOfFile: path, encoding: .utf8) == files["identity"])
+      // Version 0.1.0 ignores this word.
+      let written = try String(contentsOfFile: path, encoding: .utf8)
+      #expect(written.replacing(" joined\n", with: "\n") == files["identity"])
     }
 
     @Test("a report and its reply need no keys beyond those of protocol 9")

@@ -87,6 +87,13 @@ public struct PeerSetup: Sendable {
     let previous =
       try IdentityFile(cacheDirectory: peer.cache.path)?.issued?.ca
       ?? former.flatMap(Self.identity)?.issued?.ca
+    if !force, previous == nil, let former, Self.identity(of: former) == nil,
+      LocalHost.exists(former.cache.path + "/identity")
+    {
+      throw SetupError(
+        "\(former.cache.path)/identity is corrupt, so this node cannot tell whether the server is "
+          + "its former one. Nothing was changed. Add --force to trust the cluster key.")
+    }
     let changesCluster = previous != nil && previous != authority
     if changesCluster, former != nil,
       table.contains(where: \.isAdded) || !ClusterMounts(includesMDS: false).devices.isEmpty
