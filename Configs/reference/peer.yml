@@ -1,5 +1,5 @@
 # A peer caches the blocks that are read through it and serves them to clients and other peers.
-# Start it with:              RUNTIME_DIRECTORY=/run/p2pnfs p2pnfsd --config peer.yml
+# Start it with:              p2pnfsd --config peer.yml
 # Check a configuration with: p2pnfs config check FILE
 #
 # This file lists every key. Keys marked "Required" must be set; the others have the stated default.
@@ -175,6 +175,11 @@ admin:
     # cert_file: /etc/p2pnfs/admin.crt
     # The certificate's unencrypted key. Default: none.
     # key_file: /etc/p2pnfs/admin.key
+
+# A directory in RAM, of this peer alone, in which the state of its mounts outlasts a restart. In a
+# container it must be a volume. The unit's RuntimeDirectory= takes precedence. Default: /run/p2pnfs
+# for /etc/p2pnfs/peer.yml, and otherwise a name in /run or /dev/shm that depends on this file's path.
+# runtime_dir: /run/p2pnfs
 
 # trace, debug, info, notice, warning, error or critical. "debug" adds a line for every connection,
 # "trace" one for every operation. Default notice.

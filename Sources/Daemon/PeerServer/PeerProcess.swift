@@ -22,13 +22,6 @@ import Swarm
 import Synchronization
 import Telemetry
 
-extension Problem.Kind {
-  static let runtimeDirectoryMissing = Self(
-    "runtime_directory_missing",
-    summary: "the peer has no place for the state of mounts, so this node's clients mount the MDS",
-    remedy: "start it with RUNTIME_DIRECTORY=/run/p2pnfs, which in a container must be a volume")
-}
-
 /// Creates the components of a peer, connects them and runs them.
 struct PeerProcess {
   /// The lease of the peer's clients, which is at least the maximum MDS lease. Linux clients renew
@@ -44,7 +37,6 @@ struct PeerProcess {
   private let credentials: NodeCredentials
   private let problems: ProblemTracker
   private let kerberos: GSSServer
-  private let allowsMounts: Bool
   private let logger: Logger
   private let group: MultiThreadedEventLoopGroup
   private let downloads: MultiThreadedEventLoopGroup
@@ -68,7 +60,7 @@ struct PeerProcess {
     settings: PeerSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog,
     store: BlockStore, savedIn: String, threads: NIOThreadPool, group: MultiThreadedEventLoopGroup,
     downloads: MultiThreadedEventLoopGroup, control: ControlLoop, problems: ProblemTracker,
-    credentials: NodeCredentials, live: LiveSettings, allowsMounts: Bool, logger: Logger,
+    credentials: NodeCredentials, live: LiveSettings, logger: Logger,
     onListening: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
   ) {
     self.settings = settings
@@ -88,7 +80,6 @@ struct PeerProcess {
     // Clients may arrive before the MDS says that it uses Kerberos.
     kerberos.enable()
     kerberos.keys.tick()
-    self.allowsMounts = allowsMounts
     self.logger = logger
     identity = PeerIdentity(
       node: settings.locality.node, cacheDirectory: settings.cache.path, savedIn: savedIn,
@@ -220,8 +211,7 @@ struct PeerProcess {
       onDropped: { [grants] in grants.drop(localClients: $0.map(\.clientid)) })
     return MountServer(
       member: member, sessions: sessions, client: client, reader: reader,
-      directory: settings.cache.path, threads: threads, problems: problems, logger: logger,
-      allowsMounts: allowsMounts)
+      directory: settings.cache.path, threads: threads, problems: problems, logger: logger)
   }
 
   private func listenOnConfiguredPort(_ server: DataServer) async throws -> MountPort.Listening {
@@ -294,7 +284,7 @@ struct PeerProcess {
     }
     let mountPort = MountPort(
       mounts: server.mounts, keeper: keeper, problems: problems,
-      listenHost: settings.listen.host, mayServe: settings.serve && !isMapped && allowsMounts,
+      listenHost: settings.listen.host, mayServe: settings.serve && !isMapped,
       isDrained: { [.draining, .off].contains(reporter.status.service.reported) },
       listen: { try await listen(server, host: $0, port: $1) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -345,9 +335,6 @@ struct PeerProcess {
         cacheDirectory.tick()
         reporter.status.monitor.tick()
         mountPort.tick()
-        if settings.serve, !allowsMounts, server.mounts.lease.exports?.isEmpty == false {
-          problems.report(Problem(.runtimeDirectoryMissing, subject: "RUNTIME_DIRECTORY"))
-        }
         ready.tick(now: MonotonicClock.now())
         credentials.tick()
         // While the MDS is away, the peer may know only its wildcard address.

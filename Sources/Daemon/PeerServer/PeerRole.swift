@@ -33,7 +33,6 @@ public struct PeerRole: Service {
   private let adminAccess: AdminAccess
   private let events: EventLog
   private let problems: ProblemTracker
-  private let allowsMounts: Bool
   private let logger: Logger
   private let onListening: @Sendable () -> Void
   private let onReady: @Sendable (String) -> Void
@@ -50,7 +49,6 @@ public struct PeerRole: Service {
   ///   - keys: the cluster keys, which may be replaced while the peer runs.
   ///   - adminAccess: the tokens and the certificate of the admin API.
   ///   - events: the log of recent events that the admin API exposes.
-  ///   - allowsMounts: false if the peer lacks the runtime directory that mounts need.
   ///   - onListening: called once, when the ports are open. The peer is healthy from then on, even
   ///     if the MDS is unavailable.
   ///   - onReady: called once, when the MDS has registered and probed the peer and answered its
@@ -60,7 +58,7 @@ public struct PeerRole: Service {
   public init(
     settings: PeerSettings, live: LiveSettings? = nil, keys: KeyRing,
     adminAccess: AdminAccess = AdminAccess(),
-    events: EventLog = EventLog(), problems: ProblemTracker? = nil, allowsMounts: Bool = true,
+    events: EventLog = EventLog(), problems: ProblemTracker? = nil,
     logger: Logger, onListening: @escaping @Sendable () -> Void = {},
     onReady: @escaping @Sendable (String) -> Void
   ) {
@@ -70,7 +68,6 @@ public struct PeerRole: Service {
     self.adminAccess = adminAccess
     self.events = events
     self.problems = problems ?? ProblemTracker(logger: logger)
-    self.allowsMounts = allowsMounts
     self.logger = logger
     self.onListening = onListening
     self.onReady = onReady
@@ -127,7 +124,7 @@ public struct PeerRole: Service {
           settings: settings, keys: keys, adminAccess: adminAccess, events: events, store: store,
           savedIn: savedIn, threads: threads, group: group, downloads: downloads, control: control,
           problems: problems, credentials: credentials,
-          live: live, allowsMounts: allowsMounts, logger: logger,
+          live: live, logger: logger,
           onListening: onListening, onReady: onReady
         ).run(unmounts: unmounts)
         result = .success(())

@@ -77,7 +77,7 @@ extension PeerSettings {
   fileprivate var values: [String: String] {
     var values: [String: String?] = [
       "role": "peer", "mds": mdsText, "listen": "\(listen)", "advertise": list(advertise),
-      "serve": "\(serve)", "cache.path": cache.path,
+      "serve": "\(serve)", "cache.path": cache.path, "runtime_dir": runtimeDirectory,
       "cache.bytes": "\(ByteSize(bytes: cache.bytes))",
       "cache.block_bytes": "\(ByteSize(bytes: cache.blockBytes))",
       "cache.memory_bytes": "\(ByteSize(bytes: cache.memoryBytes))",

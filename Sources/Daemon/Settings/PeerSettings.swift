@@ -48,6 +48,8 @@ public struct PeerSettings: Hashable, Sendable {
   public var serve: Bool
   /// The settings of the disk and memory caches.
   public var cache: Cache
+  /// The directory in RAM for the state of mounts (key `runtime_dir`); nil for the default.
+  public var runtimeDirectory: String?
   /// The settings for choosing block sources.
   public var placement: PlacementSettings
   /// The location of this node in the network topology.
@@ -71,7 +73,7 @@ public struct PeerSettings: Hashable, Sendable {
 
   static let keys = [
     "role", "mds", "listen", "advertise", "serve", "cache", "placement", "locality", "limits",
-    "gossip", "tls", "kerberos", "admin", "log_level", "log_format",
+    "gossip", "tls", "kerberos", "admin", "log_level", "log_format", "runtime_dir",
   ]
 
   init(_ root: Section) {
@@ -88,6 +90,8 @@ public struct PeerSettings: Hashable, Sendable {
     advertise = root.list("advertise", .advertised, orOne: true, mayBeEmpty: true, limit: 8) ?? []
     serve = root.optional("serve", .boolean) ?? true
     cache = Cache(root.section("cache", keys: Cache.keys))
+    runtimeDirectory = root.optional(
+      "runtime_dir", .absolutePath("the absolute path of a directory, such as /run/p2pnfs"))
     placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
     limits = Limits(root.section("limits", keys: Limits.keys))
@@ -111,6 +115,7 @@ public struct PeerSettings: Hashable, Sendable {
       ("advertise", advertise != other.advertise), ("serve", serve != other.serve),
       ("cache", cache != other.cache), ("placement", placement.values != other.placement.values),
       ("locality", locality != other.locality),
+      ("runtime_dir", runtimeDirectory != other.runtimeDirectory),
       ("limits", limits != other.limits), ("gossip", gossip != other.gossip),
       ("tls", tls != other.tls), ("kerberos", kerberos != other.kerberos),
       ("admin", admin != other.admin),

@@ -1,4 +1,6 @@
 import Foundation
+import NIOCore
+import Settings
 import Support
 
 /// The directory in RAM in which a peer leaves what its next process needs to continue the node's
@@ -13,12 +15,50 @@ import Support
 ///
 /// Any other file may be on one of those mounts or on a failed disk, where reading it never ends.
 package enum RuntimeDirectory {
-  /// Nil if the service manager provides no such directory.
-  package static let path = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) }
+  /// The variable in which systemd names it, and the supervisor passes it on.
+  private static let variable = "RUNTIME_DIRECTORY"
 
-  /// Whether clients may mount this peer. Without the directory, their locks would depend
-  /// on `cache.path`, and a restart on its disk and the name service. Test clusters accept that.
-  package static let allowsMounts = path != nil || getenv("P2PNFSD_MOUNTS_IN_CACHE") != nil
+  /// Nil in an MDS that systemd has not started. Call `prepare` first.
+  package static let path = getenv(variable).map { String(cString: $0) }
+
+  /// Chooses and creates the directory. It blocks.
+  /// - Parameter file: the daemon's configuration, which need not be readable.
+  /// - Throws: if another user could change the directory.
+  package static func prepare(for file: String) throws(StartError) {
+    if let given = getenv(variable) {
+      mkdir(given, 0o700)
+      return
+    }
+    var chosen = standardPath(for: file)
+    switch within(.seconds(5), { try? NodeSettings.load(file: file) }) ?? nil {
+    case .mds: return
+    case .peer(let peer): chosen = peer.runtimeDirectory ?? chosen
+    // A peer whose mounts wait starts with the configuration that it has left there.
+    case nil: if access(chosen, F_OK) != 0 { return }
+    }
+    var status = stat()
+    mkdir(chosen, 0o700)
+    guard lstat(chosen, &status) == 0, status.st_mode & (S_IFMT | 0o022) == S_IFDIR,
+      status.st_uid == geteuid()
+    else {
+      throw StartError(
+        "runtime_dir \(chosen): it must be a directory in RAM that only this user can change")
+    }
+    setenv(variable, chosen, 1)
+  }
+
+  /// The default. It depends on the configuration's path, so that several peers can share a host.
+  static func standardPath(for file: String) -> String {
+    let packaged = "/run/p2pnfs"
+    let isRunWritable = access("/run", W_OK) == 0
+    if file == "/etc/p2pnfs/peer.yml", isRunWritable || access(packaged, W_OK) == 0 {
+      return packaged
+    }
+    let absolute =
+      file.hasPrefix("/") ? file : FileManager.default.currentDirectoryPath + "/" + file
+    let hash = xxh3Hash64(ByteBuffer(string: "\(geteuid()) \(absolute)"), seed: 0)
+    return (isRunWritable ? packaged : "/dev/shm/p2pnfs") + "-" + String(hash, radix: 16)
+  }
 
   /// Whether a previous process has left mounts, which wait until this one serves.
   package static let hasWaitingMounts = hasMounts

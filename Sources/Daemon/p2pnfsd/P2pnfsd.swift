@@ -37,9 +37,8 @@ struct P2pnfsd: AsyncParsableCommand {
       the line ends with `missing=STEP`.
 
       A peer runs as a child process under a watchdog. If the peer hangs, the watchdog kills and \
-      restarts it, so that its clients fail over instead of waiting. Mounts are referred to a \
-      peer only if $RUNTIME_DIRECTORY names a directory of its own, such as /run/p2pnfs, in which \
-      their state outlasts a restart.
+      restarts it, so that its clients fail over instead of waiting. The state of its mounts \
+      outlasts that in runtime_dir, or in $RUNTIME_DIRECTORY if the service manager sets it.
 
       An MDS with a failover section also runs as a child process. It prints `ready role=standby \
       admin=HOST:PORT`, and the usual line when it is elected. When its leadership ends, the child \
@@ -77,13 +76,13 @@ struct P2pnfsd: AsyncParsableCommand {
 
   func run() async throws {
     let isSupervised = Heartbeat.inherited != nil
-    if !check, let path = RuntimeDirectory.path { mkdir(path, 0o700) }
     if isSupervised { Self.restoreProcessName() }
     let watch = autoReload ? ConfigurationWatch(file: config) : nil
     let settings: NodeSettings
     let keys: [[UInt8]]
     let adminAccess: AdminAccess
     do {
+      if !check { try RuntimeDirectory.prepare(for: config) }
       (settings, keys, adminAccess) =
         try check
         ? Self.loadFiles(of: NodeSettings.load(file: config))
@@ -160,7 +159,7 @@ struct P2pnfsd: AsyncParsableCommand {
         bytes: BlockMemory.Budget(configuredBytes: peer.cache.memoryBytes).poolBytes)
     }
     let logger = Self.logger(settings)
-    if settings.role == .peer, !noWatchdog, RuntimeDirectory.path != nil,
+    if settings.role == .peer, !noWatchdog,
       case let error = csocket_closer_start(), error != 0
     {
       logger.warning(
@@ -222,7 +221,7 @@ struct P2pnfsd: AsyncParsableCommand {
       case .peer(let settings):
         PeerRole(
           settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
-          problems: problems, allowsMounts: RuntimeDirectory.allowsMounts, logger: logger,
+          problems: problems, logger: logger,
           onListening: {
             started.yield(true)
             ServiceManager.waitForRegistration()

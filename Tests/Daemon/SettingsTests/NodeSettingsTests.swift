@@ -419,7 +419,7 @@ import Testing
         "exports: []",
         "exports: unknown key, expected one of 'role', 'mds', 'listen', 'advertise', "
           + "'serve', 'cache', 'placement', 'locality', 'limits', 'gossip', 'tls', 'kerberos', "
-          + "'admin', 'log_level', 'log_format'"
+          + "'admin', 'log_level', 'log_format', 'runtime_dir'"
       ),
     ])
   func badPeerValue(_ line: String, _ expected: String) {

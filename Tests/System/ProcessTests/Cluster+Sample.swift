@@ -168,7 +168,7 @@ extension Cluster.Server {
     defer { configuration = original }
     change(&configuration)
     let path = try writeConfiguration()
-    let command = try prefix + [Daemon.program("p2pnfsd"), "--config", path] + options
+    let command = try launcher + [Daemon.program("p2pnfsd"), "--config", path] + options
     guard let text else { return try await node.attempt(command) }
     let script = #"""
       log=$1; text=$2; shift 2

@@ -224,21 +224,20 @@ extension ProcessTests {
       }
     }
 
-    @Test("a peer without a runtime directory gets no mounts, and says so")
-    func noRuntimeDirectory() async throws {
-      let (cluster, _) = try await Cluster.startMDS { $0.serveMetadata() }
-      cluster.peer.prefix = ["env", "-u", "P2PNFSD_MOUNTS_IN_CACHE"]
-      let peer = try await cluster.peer.start()
-      try #require(try await Self.referral(from: cluster.mdsNode, cluster) == [])
-      try await eventually("the peer lists the problem") {
-        try await Self.problems(of: peer).contains("runtime_directory_missing")
+    @Test(
+      "a peer that is started by hand keeps its mounts across a restart", arguments: [false, true])
+    func withoutSystemd(hasSetting: Bool) async throws {
+      let (cluster, address, client) = try await Self.startMounted { cluster in
+        let run = cluster.directory + "/run"
+        if hasSetting { cluster.peer.configuration.merge("runtime_dir: \(run)/own") }
+        let script = #"mount --bind $0 /run && unset RUNTIME_DIRECTORY && exec "$@""#
+        cluster.peer.prefix = ["unshare", "--mount", "sh", "-c", script, run]
       }
-      let address = cluster.peerNode.address
-      let isMounted = try await cluster.peerNode.inside {
-        let connection = try RawConnection(to: address)
-        return (try? RawClient(connection).lookup("env")) != nil
-      }
-      #expect(!isMounted)
+      await cluster.peer.kill()
+      try await cluster.peer.start()
+      try await Self.resume(client, at: address, cluster)
+      let names = try FileManager.default.contentsOfDirectory(atPath: cluster.directory + "/run")
+      #expect(names.count == 1 && (names == ["own"]) == hasSetting)
     }
 
     @Test("a mount keeps its lock if the cache is erased while the peer is stopped")

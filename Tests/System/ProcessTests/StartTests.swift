@@ -64,7 +64,7 @@ extension ProcessTests {
       }
     }
 
-    @Test("a state or cache directory that cannot be made is reported, with exit status 1")
+    @Test("a state or cache directory that cannot be made is reported")
     func directories() async throws {
       let cluster = try await Cluster.create()
       func expect(_ ended: CommandOutput, _ words: String...) {
@@ -76,9 +76,13 @@ extension ProcessTests {
         cluster.mds.run { $0.stateDirectory = "/nowhere/x/y" }, "state_dir /nowhere/x/y", "create")
       try await expect(
         cluster.mds.run { $0.stateDirectory = file }, "state_dir \(file)", "directory")
-      try await expect(
-        cluster.peer.run { $0.cache.path = "/nowhere/x/y" }, "/nowhere/x/y", "create", "cache.path")
-      try await expect(cluster.peer.run { $0.cache.path = file }, file, "cache.path")
+      // A peer serves without its disk cache.
+      for path in ["/nowhere/x/y", file] {
+        let run = try await cluster.peer.run(until: "cache_directory_unusable") {
+          $0.cache.path = path
+        }
+        #expect(run.text.contains(path))
+      }
     }
 
     @Test("a cache that another peer has open causes exit status 1 and an error with its PID")
@@ -98,8 +102,7 @@ extension ProcessTests {
       cluster.peer.prefix = unprivileged
       let cache = cluster.cachePath
       try FileManager.default.createDirectory(atPath: cache, withIntermediateDirectories: false)
-      let denied = try await cluster.peer.run()
-      #expect(denied.status == 1)
+      let denied = try await cluster.peer.run(until: "cache_directory_unusable")
       #expect(denied.text.contains(cache) && denied.text.contains("uid 65534"))
       chown(cache, 65534, 65534)
       let low = try await cluster.peer.run { $0.listen = "0.0.0.0:111" }

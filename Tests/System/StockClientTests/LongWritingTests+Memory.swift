@@ -49,7 +49,6 @@ extension LongWritingTests {
         _ = try guest.start(
           """
           install -o 990 -m 600 \(guest.put(copyOf: cluster.keyFile, as: "key")) /tmp/key
-          export P2PNFSD_MOUNTS_IN_CACHE=1
           exec setpriv --reuid 990 --regid 990 --clear-groups --no-new-privs \
             --inh-caps \(capabilities) --ambient-caps \(capabilities) \(guest.install("p2pnfsd")) \
             --config \(guest.put(Array(peer.yaml().utf8), as: "peer")) > /tmp/log 2>&1

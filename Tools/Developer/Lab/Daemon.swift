@@ -114,7 +114,6 @@ public final class Daemon: Sendable {
       "SWIFT_BACKTRACE":
         "enable=yes,threads=crashed,registers=none,images=none,color=no,limit=24,interactive=no"
     ]
-    command.environment["P2PNFSD_MOUNTS_IN_CACHE"] = "1"
     let process = try await ChildProcess(command, log: logPath)
     node.network.adopt(process)
     let deadline = ContinuousClock.now + limit

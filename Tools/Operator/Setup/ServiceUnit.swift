@@ -68,8 +68,7 @@ enum ServiceUnit: String {
     guard isAvailable else {
       LocalHost.report(
         "systemd is not running or has no \(name).service. Start the daemon with:\n"
-          + (self == .peer ? "  RUNTIME_DIRECTORY=\(PeerSetup.runtimeDirectory) " : "  ")
-          + "p2pnfsd --config \(configurationFile)")
+          + "  p2pnfsd --config \(configurationFile)")
       return false
     }
     guard starts else {

@@ -255,7 +255,6 @@ package final class DataServer: RPCService {
   private func isForMount(_ run: CompoundRun) -> Bool {
     guard run.remainingOperations > 0, !isForLayout(run) else { return false }
     let first = run.decoder.nextUInt32.flatMap(NfsOpnum4.init)
-    guard mounts.allowsMounts else { return first == .OP_PUTFH }
     // A mount can outlast `serve.metadata`, but no new one starts without it.
     return first == .OP_PUTFH
       || [.OP_PUTROOTFH, .OP_PUTPUBFH].contains(first) && mounts.lease.exports?.isEmpty != true

@@ -65,8 +65,6 @@ package final class MountServer: Sendable {
   let reader: ObjectReader
   let operations: MountOperations
   let gate: MountGate
-  /// False if the peer has no safe place for the state of mounts, and so accepts no new ones.
-  let allowsMounts: Bool
   package let counters = MountCounters()
   /// The COMPOUNDs that the peer has sent to the MDS on behalf of mounts.
   package let relayed: Fallbacks<RelayReason>
@@ -81,8 +79,7 @@ package final class MountServer: Sendable {
   ///   - threads: for decoding directory objects.
   package init(
     member: MemberID, sessions: SessionService, client: MetadataClient, reader: ObjectReader,
-    directory: String, threads: NIOThreadPool, problems: ProblemTracker, logger: Logger,
-    allowsMounts: Bool = true
+    directory: String, threads: NIOThreadPool, problems: ProblemTracker, logger: Logger
   ) {
     self.member = member
     self.sessions = sessions
@@ -90,7 +87,6 @@ package final class MountServer: Sendable {
     lease = client.directories
     self.reader = reader
     self.threads = threads
-    self.allowsMounts = allowsMounts
     operations = MountOperations(lease: lease, reader: reader, now: MonotonicClock.now)
     gate = MountGate(client: client)
     relayed = Fallbacks(
@@ -129,7 +125,7 @@ package final class MountServer: Sendable {
     guard isExpected || !arguments.flags.contains(.USE_PNFS_DS) else { return completion(false) }
     let isKnown =
       isExpected || store.withTable { $0.clients.values.contains { $0.owner.ownerid == name } }
-    guard isKnown || allowsMounts && lease.exports?.isEmpty == false else {
+    guard isKnown || lease.exports?.isEmpty == false else {
       return completion(false)
     }
     check(connection, otherwise: isKnown, completion)

@@ -44,6 +44,14 @@ extension Cluster {
       set { state.withLock { $0.prefix = newValue } }
     }
 
+    /// The directory in which a peer keeps the state of its mounts. A reboot would empty it.
+    public var runtimeDirectory: String { "\(node.network.directory)/run-\(name)" }
+
+    /// What precedes the daemon's command. Like the package, it names a peer's runtime directory.
+    public var launcher: [String] {
+      (mds == nil ? [] : ["env", "RUNTIME_DIRECTORY=" + runtimeDirectory]) + prefix
+    }
+
     /// The most recently started process, which may have exited.
     /// - Throws: ``LabError`` if the server has never been started.
     public var daemon: Daemon {
@@ -85,7 +93,8 @@ extension Cluster {
       let command = [
         try program ?? Daemon.program("p2pnfsd"), "--config", try writeConfiguration(),
       ]
-      let daemon = try await Daemon.start(name, on: node, command: prefix + command, within: limit)
+      let daemon = try await Daemon.start(
+        name, on: node, command: launcher + command, within: limit)
       state.withLock { $0.daemon = daemon }
       if configuration.listen.hasSuffix(":0"), let nfs = daemon.ready.nfs {
         configuration.listen = nfs.description
