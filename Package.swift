@@ -211,7 +211,7 @@ let package = Package(
     .tests("Tests/System/SmokeTests", ["LabTraits", "LoadGenerator"]),
     .tests(
       "Tests/System/StockClientTests", ["LabTraits", "RawNFS", "TestHistory"],
-      exclude: ["compare-exports.py"]),
+      exclude: ["compare-exports.py", "export-histories.py"]),
   ],
   swiftLanguageModes: [.v6]
 )

@@ -11,6 +11,10 @@ extension StockClients {
     private static let samples = folder + "/../../Tools/SetupTests/Samples/"
     private static let program = "python3 -S /run/lab/file-compare"
 
+    private static let modules = [
+      "nfsd", "loop", "vfat", "nls_cp437", "nls_ascii", "nls_iso8859-1",
+    ]
+
     /// Returns what the users of all clients may do.
     /// - Parameter route: gives a client's server, its port, and the address that must serve it.
     private func rights(of clients: [Guest], to paths: String, route: (Guest) -> String)
@@ -30,11 +34,12 @@ extension StockClients {
     /// Starts the servers and the peers. One further export keeps admitting all peers.
     private func start(_ cluster: Cluster) async throws -> (server: Guest, clients: [Guest]) {
       async let booting = Guest.boot(
-        "server", on: cluster.mds.node, userland: .whole, memoryMiB: 768, modules: ["nfsd"])
+        "server", on: cluster.mds.node, userland: .whole, memoryMiB: 768, modules: Self.modules)
       let clients = try await cluster.bootGuests(userland: .whole, sharesNodeAddress: true)
       let server = try await booting
       for guest in clients + [server] {
         _ = try guest.put(copyOf: Self.folder + "/compare-exports.py", as: "compare")
+        _ = try guest.put(copyOf: Self.folder + "/export-histories.py", as: "histories")
       }
       let programs = URL(filePath: try Daemon.program("p2pnfsd")).deletingLastPathComponent()
       let directory = cluster.network.directory
@@ -46,7 +51,9 @@ extension StockClients {
       cluster.mds.configuration.exports = [
         Export(path: "/lab", pseudo: "/lab", servesMetadata: true)
       ]
-      let words = [try cluster.mds.writeConfiguration()] + cluster.nodes.map(\.address)
+      cluster.mds.configuration.leaseSeconds = 10
+      let hosts = cluster.nodes.map(\.address) + ["192.0.2.2", "192.0.2.3"]
+      let words = [try cluster.mds.writeConfiguration()] + hosts.prefix(3)
       try await server.check(
         "\(Self.program) start \(words.joined(separator: " "))", within: .seconds(180))
       for (peer, client) in zip(cluster.peers, clients) {
@@ -55,6 +62,23 @@ extension StockClients {
         try await client.unmount("/tmp/lab")
       }
       return (server, clients)
+    }
+
+    @Test("after no change of the exports does p2pnfs allow what the kernel's server refuses")
+    func histories() async throws {
+      let (seed, count) = TestLength.isLong ? (UInt32.random(in: 1 ... .max), 500) : (1, 2)
+      try await Network.temporary { network in
+        let (server, clients) = try await start(try await Cluster(on: network, nodeCount: 1))
+        let program = "python3 -S /run/lab/file-histories"
+        let changes = try server.start("\(program) server \(seed) \(count)")
+        let limit = Duration.seconds(300 + 10 * count)
+        async let output = clients[0].check(
+          "\(program) client \(server.address) \(clients[0].address)", within: limit)
+        _ = try await changes.check(within: limit)
+        let lines = try await output.split(separator: "\n")
+        for line in lines.dropLast() { Issue.record("seed \(seed), \(line)") }
+        #expect(lines.last?.split(separator: " ").last.flatMap { Int($0) } ?? 0 > 10 * count)
+      }
     }
 
     @Test("each client and user may do the same, at the MDS and through a peer's mount")

@@ -53,7 +53,7 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter 'MountHistoryTests|LongWritingTests'",
     "the load on a filer, and a reboot of the MDS's host":
         "Tools/test --all --long --filter LongFilerTests",
-    "ten more exports files, compared with the kernel's server":
+    "ten more exports files and 500 random changes, compared with the kernel's server":
         "Tools/test --all --long --filter ExportsComparisonTests",
     "lost locks and further changes of rights at a filer":
         "Tools/test --all --long --filter 'FilerLockTests|FilerRightsTests|FilerFailoverTests'",

@@ -13,7 +13,7 @@ struct ExportOptions {
   /// Options that concern only older protocols or the kernel's implementation.
   private static let needless: Set<String> = [
     "wdelay", "no_wdelay", "hide", "nohide", "secure_locks", "auth_nlm", "insecure_locks",
-    "no_auth_nlm", "acl", "no_acl", "nordirplus", "reexport",
+    "no_auth_nlm", "acl", "no_acl", "nordirplus", "reexport", "sign_fh",
   ]
   /// Options without which an entry still gives its clients the same access, with the reasons why
   /// they are refused.
