@@ -22,10 +22,12 @@ Check that /etc/exports is still right, and then run: systemctl enable --now nfs
 END
 fi
 if [ -d /run/systemd/system ]; then
-  systemctl stop p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service
+  systemctl stop p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service p2pnfs-watchdog.service
   /usr/sbin/nft delete table inet p2pnfs 2>/dev/null
 fi
-if command -v systemctl >/dev/null; then systemctl disable p2pnfs-mds.service p2pnfs-peer.service; fi
+if command -v systemctl >/dev/null; then
+  systemctl disable p2pnfs-mds.service p2pnfs-peer.service p2pnfs-watchdog.service
+fi
 # firewalld rejects a configuration that names an unknown service.
 service=/etc/firewalld/services/p2pnfs.xml
 if [ ! -e $service ] && grep -qs '"p2pnfs"' /etc/firewalld/*/*.xml; then

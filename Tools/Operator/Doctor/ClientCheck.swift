@@ -48,7 +48,7 @@ public enum ClientCheck {
     let seconds = timeo * (retrans + 1) / 10
     let setting = "dataserver_timeo=\(timeo) dataserver_retrans=\(retrans)"
     guard seconds > timeoutLimitSeconds else {
-      return Finding(.good, "\(setting): a call to a dead peer ends after \(seconds) s")
+      return Finding(.good, "\(setting): a session with a dead peer ends after \(seconds) s")
     }
     return Finding(
       .advice,
