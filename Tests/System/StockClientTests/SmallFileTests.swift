@@ -57,7 +57,9 @@ extension StockClients {
         md5sum <&5
         """)
       try await guest.wait(for: "/tmp/opened")
-      try await cluster.onHost("rm removed; chmod 0 hidden", in: "held")
+      // As with the kernel's server, only the owner may go on reading against the mode.
+      let hide = Prerequisites.hasOtherUsers ? "chown 65534 hidden; chmod 0" : "chmod 444"
+      try await cluster.onHost("rm removed; \(hide) hidden", in: "held")
       try await eventually("the delegations are recalled") {
         try await guest.operationCounts()["DELEGRETURN"] ?? 0 >= returned + 2
       }
