@@ -70,9 +70,9 @@ struct Reload: Sendable {
     do {
       current = try NodeSettings.read(text, file: file)
     } catch {
-      // A file that is not even YAML is rejected whole.
+      // A file in which no list of exports can be found is rejected whole.
       if case .mds(let partial)? = settings.settings.adoptingExports(of: text),
-        error.problems.contains(where: { $0.key != nil })
+        !error.problems.contains(where: { [nil, "role", "exports"].contains($0.key) })
       {
         _ = try? settings.replace(with: .mds(partial))
       }
