@@ -60,7 +60,8 @@ import Testing
       let writer = try client(of: cluster.mds, uid: geteuid())
       func chmod(_ file: RawClient.File) throws {
         var attributes = FileAttributes()
-        attributes.mode = 0o600
+        // As with the kernel's server, a mode that excluded the reader would end its access.
+        attributes.mode = 0o444
         let arguments = SETATTR4args(stateid: .anonymous, objAttributes: Fattr4(attributes))
         try cluster.wait(for: "the chmod") {
           try nfsStatus { try writer.perform(SETATTR.self, arguments, on: file.handle) } == .NFS4_OK
