@@ -10,6 +10,7 @@ extension Laboratory {
       let network = try await Network.create()
       let one = try await network.node("one")
       let two = try await network.node("two")
+      for node in [one, two] { try await node.waitForLink() }
       try await one.run(["busybox", "ping", "-c", "1", "-w", "5", two.address])
       try await two.cut()
       await #expect(throws: LabError.self) {

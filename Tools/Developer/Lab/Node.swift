@@ -56,10 +56,25 @@ public final class Node: Sendable {
     try await network.ip(network.switchNamespace, "link set \(port) down")
   }
 
-  /// Brings the node's link up again.
+  /// Brings the node's link up again, and returns when it carries packets.
   /// - Throws: ``LabError`` if ip(8) fails.
   public func restore() async throws {
     try await network.ip(network.switchNamespace, "link set \(port) up")
+    try await waitForLink()
+  }
+
+  /// Waits until both bridges forward over the node's link. The kernel tells them about a new
+  /// carrier in the background, a second later or more, and they drop packets until then.
+  /// - Throws: ``LabError`` if that takes 20 seconds.
+  public func waitForLink() async throws {
+    let ends = [(network.switchNamespace, port), (try requireNamespace(), "eth0")]
+    for (namespace, interface) in ends {
+      try await eventually("the link of \(name) is up") {
+        let show = ["ip", "-d", "-n", namespace, "link", "show"]
+        return try await ChildProcess.check(show + [interface]).contains("state forwarding")
+          ? ChildProcess.check(show + ["br0"]).contains("state UP") : false
+      }
+    }
   }
 
   /// Limits the link's bandwidth in each direction.
