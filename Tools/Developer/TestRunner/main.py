@@ -67,7 +67,7 @@ def main():
     report.print_slowest_suites(run.jobs)
     report.print_stages(options.finished, run.jobs, run.skipped_stages, seconds)
     failed_jobs = [job for job in run.jobs if job.has_failed]
-    report.print_reasons("Failed", [(f"{job.name} ({job.stage})", job.repeat) for job in failed_jobs])
+    report.print_failures(failed_jobs)
 
     failed = [name for name, _, status in options.finished if status != "0"] + [job.name for job in failed_jobs]
     if skipped and os.environ.get("CI"):

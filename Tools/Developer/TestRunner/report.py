@@ -80,6 +80,19 @@ def print_reasons(title, reasons):
             print("   ", name)
 
 
+def print_failures(jobs):
+    """Repeats the first reasons of each failure, because a CI service may show only the last lines."""
+    if jobs:
+        heading("Failed")
+    for job in jobs:
+        print(f"  {job.name} ({job.stage})")
+        reasons = [f"{failure.test}: {reason}" for failure in job.failures for reason in failure.reasons]
+        for reason in list(filter(None, [job.fault, *reasons]))[:3]:
+            for line in reason.splitlines()[:6]:
+                print("     ", line[:300])
+        print("   ", job.repeat)
+
+
 def print_slowest_suites(jobs, count=15):
     times = Counter()
     for job in jobs:
