@@ -81,7 +81,7 @@ extension ProcessTests {
         let run = try await cluster.peer.run(until: "cache_directory_unusable") {
           $0.cache.path = path
         }
-        #expect(run.text.contains(path))
+        #expect(run.text.contains(path) && run.text.contains("cache.path"), "\(run.text)")
       }
     }
 
