@@ -64,14 +64,17 @@ extension StockClients {
       return (server, clients)
     }
 
-    @Test("after no change of the exports does p2pnfs allow what the kernel's server refuses")
-    func histories() async throws {
-      let (seed, count) = TestLength.isLong ? (UInt32.random(in: 1 ... .max), 500) : (1, 2)
+    // One history of 500 changes would exceed the time limit.
+    @Test(
+      "after no change of the exports does p2pnfs allow what the kernel's server refuses",
+      arguments: TestLength.isLong ? (0..<5).map { _ in UInt32.random(in: 1 ... .max) } : [1])
+    func histories(seed: UInt32) async throws {
+      let count = TestLength.isLong ? 100 : 2
       try await Network.temporary { network in
         let (server, clients) = try await start(try await Cluster(on: network, nodeCount: 1))
         let program = "python3 -S /run/lab/file-histories"
         let changes = try server.start("\(program) server \(seed) \(count)")
-        let limit = Duration.seconds(300 + 10 * count)
+        let limit = Duration.seconds(300 + 14 * count)
         async let output = clients[0].check(
           "\(program) client \(server.address) \(clients[0].address)", within: limit)
         _ = try await changes.check(within: limit)
