@@ -22,15 +22,9 @@ public struct KernelServer: Sendable {
 
   /// `rootdir` of nfs.conf(5), to which the exported paths are relative.
   private static var rootDirectory: String {
-    var found = glob_t()
-    defer { globfree(&found) }
-    glob("/etc/nfs.conf.d/*.conf", 0, nil, &found)
-    let others = (0..<Int(found.gl_pathc)).compactMap {
-      found.gl_pathv[$0].map { String(cString: $0) }
-    }
-    let line = (["/etc/nfs.conf"] + others).flatMap(rows(of:)).map { $0.joined() }
-      .last { $0.hasPrefix("rootdir=") }
-    return (line?.dropFirst("rootdir=".count).split(separator: "/") ?? []).map { "/" + $0 }.joined()
+    var settings = KernelServerSettings()
+    try? settings.read("/etc/nfs.conf")
+    return (settings["exports.rootdir"]?.text.split(separator: "/") ?? []).map { "/" + $0 }.joined()
   }
 
   /// Whether systemd will start it at the next boot.

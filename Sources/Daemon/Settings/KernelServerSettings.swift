@@ -1,9 +1,9 @@
-import NodeIdentity
+import Glibc
 
 /// The settings of nfs.conf(5) that affect what the kernel's server exports.
-struct KernelServerSettings {
+package struct KernelServerSettings {
   /// A value, and its place as `FILE:LINE`.
-  typealias Value = (text: String, source: String)
+  package typealias Value = (text: String, source: String)
 
   private static let includeDepthLimit = 8
 
@@ -11,7 +11,9 @@ struct KernelServerSettings {
   private var values: [String: Value] = [:]
   private var section = ""
 
-  subscript(key: String) -> Value? {
+  package init() {}
+
+  package subscript(key: String) -> Value? {
     guard var value = values[key] else { return nil }
     if value.text.hasPrefix("$") {
       value.text = values["environment." + value.text.dropFirst().lowercased()]?.text ?? ""
@@ -19,11 +21,11 @@ struct KernelServerSettings {
     return value.text.isEmpty ? nil : value
   }
 
-  func isOn(_ key: String) -> Bool {
+  package func isOn(_ key: String) -> Bool {
     ["1", "t", "true", "y", "yes", "on"].contains(self[key]?.text.lowercased())
   }
 
-  var managesGroups: Bool {
+  package var managesGroups: Bool {
     let arguments = self[".rpcmountdopts"]?.text.split(separator: " ") ?? []
     return isOn("mountd.manage-gids") || isOn("exportd.manage-gids")
       || arguments.contains { $0 == "--manage-gids" || $0 == "-g" }
@@ -31,17 +33,32 @@ struct KernelServerSettings {
 
   /// Reads `file` and `FILE.d/*.conf`. Without the former, it reads the file of shell variables
   /// that Debian 11 and Ubuntu 20.04 use instead.
-  mutating func read(_ file: String) throws {
-    let main = LocalHost.exists(file) ? file : file.parentPath + "/default/nfs-kernel-server"
-    let others = try LocalHost.names(in: file + ".d")
-      .filter { $0.hasSuffix(".conf") && !$0.hasPrefix(".") }
-    for path in [main] + others.map({ "\(file).d/\($0)" }) {
-      try parse(PrivateFile.read(path) ?? "", file: path)
+  package mutating func read(_ file: String) throws {
+    let main = FileContents.exists(file) ? file : Self.path("default/nfs-kernel-server", by: file)
+    var found = glob_t()
+    defer { globfree(&found) }
+    glob(file + ".d/*.conf", 0, nil, &found)
+    let others = (0..<Int(found.gl_pathc)).compactMap {
+      found.gl_pathv[$0].map { String(cString: $0) }
     }
+    for path in [main] + others { try include(path, depth: 0) }
   }
 
-  mutating func parse(_ text: String, file: String, depth: Int = 0) throws {
-    guard depth < Self.includeDepthLimit else { throw SetupError("\(file) includes itself") }
+  private static func path(_ name: String, by file: String) -> String {
+    guard !name.hasPrefix("/"), let slash = file.lastIndex(of: "/") else { return name }
+    return file[...slash] + name
+  }
+
+  private mutating func include(_ file: String, depth: Int) throws {
+    guard depth < Self.includeDepthLimit else {
+      throw ConfigurationError(problems: [.init(file: file, .other("the file includes itself"))])
+    }
+    guard FileContents.exists(file) else { return }
+    let bytes = try FileContents.configuration(file, limit: 1 << 20)
+    try parse(String(decoding: bytes, as: UTF8.self), file: file, depth: depth)
+  }
+
+  package mutating func parse(_ text: String, file: String, depth: Int = 0) throws {
     for (number, whole) in zip(1..., text.split(separator: "\n", omittingEmptySubsequences: false))
     {
       let line = whole.split(whereSeparator: \.isWhitespace)
@@ -52,10 +69,8 @@ struct KernelServerSettings {
       if line.hasPrefix("[") {
         section = key
       } else if key == "include" {
-        let name = String(value.drop { $0 == "-" })
-        let path = name.hasPrefix("/") ? name : file.parentPath + "/" + name
         let current = section
-        try parse(PrivateFile.read(path) ?? "", file: path, depth: depth + 1)
+        try include(Self.path(String(value.drop { $0 == "-" }), by: file), depth: depth + 1)
         section = current
       } else {
         values["\(section).\(key)"] = (String(value), "\(file):\(number)")
