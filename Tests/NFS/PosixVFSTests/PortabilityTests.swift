@@ -59,6 +59,32 @@ extension TreeFixture {
     _ = try fixture.leader(of: "export/b")
   }
 
+  @Test("a directory that was removed or replaced keeps no server from leading")
+  func removedDirectory() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    try fixture.shell("mkdir -p export/a/b")
+    let old = try fixture.leader(of: "export/a/b").walk("data").handle
+    fixture.expectRefusal(of: "export/a/typo", because: "cannot be opened")
+    try fixture.shell("mv export/a/b export/a/old; mkdir export/a/b")
+    let successor = try fixture.leader(of: "export/a/b")
+    _ = try successor.walk("data")
+    #expect(throws: Nfsstat4.NFS4ERR_STALE) { try successor.object(old, for: rootCaller) }
+    try fixture.shell("rm -r export/a")
+    try PosixTree.checkPortability(
+      of: fixture.definitions("export/a/b"), store: SharedDirectory(fixture))
+    #expect(try fixture.leader(of: "export/a/b").registry.unavailable.count == 1)
+  }
+
+  @Test("a server does not lead if a directory is missing because it has mounted something else")
+  func otherMount() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    try fixture.shell("mkdir -p export/a/b export/empty")
+    _ = try fixture.leader(of: "export/a/b")
+    try fixture.shell("mount --bind export/empty export/a")
+    defer { try? fixture.shell("umount -l export/a") }
+    fixture.expectRefusal(of: "export/a/b", because: "cannot be opened")
+  }
+
   @Test("a local file system is refused on another machine, and gets a new generation at a reboot")
   func localFileSystem() throws {
     let fixture = try TreeFixture(on: .tmpfs)

@@ -3,8 +3,8 @@ import Glibc
 /// Ensures that all servers of a failover cluster export the same directories.
 ///
 /// The leader publishes a `PortableRoot` for each export, and every other MDS compares its own
-/// mounts with those before it serves. Only a reload at the leader can replace a directory. Nothing
-/// is checked unless the store is shared.
+/// mounts with those before it serves. Only a reload at the leader can change an export's path.
+/// Nothing is checked unless the store is shared.
 struct ExportPortability: Sendable {
   private static let document = "export-roots.json"
 
@@ -18,7 +18,8 @@ struct ExportPortability: Sendable {
   }
 
   /// Checks that this machine can serve the exports under the filehandles that clients hold. It
-  /// skips those that the leader has left out, so that they keep no server from leading.
+  /// skips those that the leader has left out, and those whose directory has been removed or
+  /// replaced in the leader's own file system, so that they keep no server from leading.
   /// - Returns: the file system generations inherited from a leader on another host, by export ID.
   @discardableResult
   func verify(
@@ -27,15 +28,23 @@ struct ExportPortability: Sendable {
     guard store.isShared else { return [:] }
     var inherited: [UInt32: UInt64] = [:]
     for export in definitions where published.isEmpty || published[export.pseudo] != nil {
+      let served = published[export.pseudo]
       let root: Descriptor
       do throws(Errno) {
         root = try Linux.open(path: export.path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)
       } catch {
+        let isMissing = error.code == ENOENT || error.code == ENOTDIR
+        if isMissing, served?.hasSameWay(to: export, options: options) == true { continue }
         throw PortableRoot.refusal(export, "it cannot be opened: \(error.text)")
       }
       let local = try PortableRoot(root, of: export, options: options)
-      guard let served = published[export.pseudo] else { continue }
+      guard let served else { continue }
       if let difference = local.difference(from: served) {
+        if local.fileSystemDifference(from: served) == nil,
+          served.hasSameWay(to: export, options: options)
+        {
+          continue
+        }
         throw PortableRoot.refusal(
           export, difference + "; mount the same shared directory on every MDS")
       }
@@ -61,6 +70,7 @@ struct ExportPortability: Sendable {
         root = known
       } else {
         root = try PortableRoot(export.root, of: export.definition, options: options)
+        root.findAncestors(of: export.root, at: export.definition.path)
       }
       root.generation = export.rootMount.generation.number
       roots[export.definition.pseudo] = root

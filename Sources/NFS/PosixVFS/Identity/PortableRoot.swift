@@ -16,6 +16,8 @@ struct PortableRoot: Codable, Hashable, Sendable {
   var device: UInt64
   /// The number of the `FileSystemGeneration` under which the leader serves the export.
   var generation: UInt64?
+  /// The handles of the directories above it on its mount, by the path from each of them to it.
+  var ancestors: [String: [UInt8]]?
 
   /// Examines an exported directory without changing it. Blocks on the file system.
   /// - Throws: if no other MDS could resolve the export's filehandles.
@@ -78,8 +80,49 @@ struct PortableRoot: Codable, Hashable, Sendable {
     return true
   }
 
+  /// Records the directories through which `path` leads to `root`.
+  mutating func findAncestors(of root: Descriptor, at path: String) {
+    guard let mount = try? Linux.status(of: root).mnt_id else { return }
+    ancestors = Self.directories(above: path).compactMapValues { directory in
+      guard (try? Linux.status(of: directory).mnt_id) == mount else { return nil }
+      return try? Linux.handle(of: directory, limitBytes: Filehandle.kernelLimitBytes).bytes
+    }
+  }
+
+  /// Whether this machine follows the export's path from a directory in which the leader did. If
+  /// they do not arrive at the same one, it has been removed or replaced for every server.
+  func hasSameWay(to export: ExportDefinition, options: PosixTree.Options) -> Bool {
+    let nearest = Self.directories(above: export.path).min { $0.key.count < $1.key.count }
+    guard let nearest, let known = ancestors?[nearest.key],
+      let local = try? PortableRoot(nearest.value, of: export, options: options)
+    else { return false }
+    return local.fileSystemDifference(from: self) == nil && local.handle == known
+  }
+
+  /// Opens those that exist, and returns them by the rest of the path.
+  private static func directories(above path: String) -> [String: Descriptor] {
+    let names = path.split(separator: "/")
+    var found: [String: Descriptor] = [:]
+    for depth in names.indices {
+      found[names[depth...].joined(separator: "/")] = try? Linux.open(
+        path: "/" + names[..<depth].joined(separator: "/"),
+        flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)
+    }
+    return found
+  }
+
   /// Describes how this export root differs from the one that the leader served; nil if they match.
   func difference(from served: PortableRoot) -> String? {
+    if let difference = fileSystemDifference(from: served) { return difference }
+    guard handleType == served.handleType, handle == served.handle else {
+      return "it is not the directory that the leader on \(served.hostName) served, and a copy has "
+        + "other filehandles"
+    }
+    return nil
+  }
+
+  /// The same for the file system alone.
+  func fileSystemDifference(from served: PortableRoot) -> String? {
     let leader = "the leader on \(served.hostName)"
     guard fileSystem == served.fileSystem else {
       return "its file system is \(fileSystem), but \(leader) served \(served.fileSystem)"
@@ -87,9 +130,6 @@ struct PortableRoot: Codable, Hashable, Sendable {
     // A block-level copy, as in a cloned virtual machine, has the same handles.
     if !isShared, bootID == served.bootID ? device != served.device : hostName != served.hostName {
       return "it is on a local file system, and \(leader) served another one"
-    }
-    guard handleType == served.handleType, handle == served.handle else {
-      return "it is not the directory that \(leader) served, and a copy has other filehandles"
     }
     return nil
   }
