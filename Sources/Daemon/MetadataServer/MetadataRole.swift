@@ -118,7 +118,7 @@ public struct MetadataRole: Service {
     let memberID = certificate.memberID
     let documents = try ClusterDocuments(store: store, logger: logger)
     let authority = try NodeAuthority(
-      store: store, ca: certificate.authority, credentials: credentials,
+      store: store, backup: secrets?.copy, ca: certificate.authority, credentials: credentials,
       keys: keys, live: live, epoch: epoch, problems: problems, logger: logger)
     let group = MultiThreadedEventLoopGroup(numberOfThreads: MachineProcessors.count)
     let pool = NIOThreadPool(numberOfThreads: 4)

@@ -1,3 +1,4 @@
+import ClusterControl
 import Glibc
 import PosixVFS
 import Telemetry
@@ -6,8 +7,8 @@ extension Problem.Kind {
   static let stateRestored = Self(
     "state_restored",
     summary: "state_dir was empty, so the MDS has taken its secrets from their copy",
-    remedy: "revoke again any node or client that was revoked, and rotate the cluster key if there "
-      + "is one; restart the MDS to end this notice")
+    remedy: "if the copy is from a backup, repeat the revocations that are newer than that; "
+      + "restart the MDS to end this notice")
   static let secretsNotCopied = Self(
     "secrets_not_copied", summary: "the copy of the server's secrets is not that of state_dir",
     remedy: "remove ca.pem and filehandle.key from state_dir to return to the copy, or from the "
@@ -24,7 +25,8 @@ struct ServerSecrets {
   private let directory: String
   private let stateDirectory: String
   private let problems: ProblemTracker
-  private var copy: DirectoryStateStore { DirectoryStateStore(directory: directory) }
+  /// `NodeAuthority` keeps a copy of its table here too.
+  var copy: DirectoryStateStore { DirectoryStateStore(directory: directory) }
   private var state: DirectoryStateStore { DirectoryStateStore(directory: stateDirectory) }
 
   init?(directory: String?, stateDirectory: String, problems: ProblemTracker) {
@@ -42,8 +44,9 @@ struct ServerSecrets {
       return
     }
     guard try Self.names.allSatisfy({ try state.read($0) == nil }) else { return }
-    for name in Self.names {
-      guard let bytes = try copy.read(name) else { continue }
+    // The revocations come first, so that a crash cannot leave the CA without them.
+    for name in [NodeAuthority.documentName] + Self.names {
+      guard try state.read(name) == nil, let bytes = try copy.read(name) else { continue }
       try state.replace(name, with: bytes)
       problems.report(Problem(.stateRestored, subject: directory), for: .seconds(Int32.max))
     }

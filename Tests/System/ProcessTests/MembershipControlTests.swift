@@ -262,6 +262,22 @@ extension ProcessTests {
       #expect(try await smallHandle() == handle)
     }
 
+    @Test("a rebuilt server keeps refusing a revoked node, and new nodes that use its key")
+    func rebuiltWithRevocations() async throws {
+      let cluster = try await Cluster.create()
+      try FileManager.default.createDirectory(
+        atPath: cluster.directory + "/mds.secrets", withIntermediateDirectories: false)
+      try await cluster.mds.start()
+      let bad = try await RogueMember.join(cluster, name: "bad")
+      try await cluster.peer.start()
+      try await peers("revoke", "bad", in: cluster)
+
+      let rebuilt = try await cluster.mds.start { $0.stateDirectory += "-empty" }
+      #expect(try await bad.isAccepted(by: rebuilt) == false)
+      await #expect(throws: JoinRefusal1.suspended) { try await RogueMember.join(cluster) }
+      try await cluster.waitUntilRegistered(cluster.peer)
+    }
+
     @Test("a peer whose identity is unusable accepts no other CA")
     func unusableIdentity() async throws {
       let (cluster, _, _) = try await Cluster.start()

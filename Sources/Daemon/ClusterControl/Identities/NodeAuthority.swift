@@ -28,6 +28,9 @@ extension Problem.Kind {
     remedy: "lower tls.certificate_lifetime, or keep cache.path across reboots")
   static let clusterKeysDiffer = Self(
     .wrongClusterKey, summary: "this leader's cluster keys are not those of its predecessor")
+  static let identitiesNotCopied = Self(
+    "identities_not_copied", summary: "a rebuilt server would not know the latest revocations",
+    remedy: "make the directory of the server's secrets writable, and restart the MDS")
   static let identitiesNotSaved = Self(
     .stateNotSaved, summary: "joins and revocations cannot be recorded")
 }
@@ -92,7 +95,7 @@ package final class NodeAuthority: IdentitySource {
     }
   }
 
-  static let documentName = "identities.json"
+  package static let documentName = "identities.json"
   /// The maximum number of pending JOIN and RENEW calls per address. The limit keeps a host from
   /// delaying its own revocation by filling the queue.
   private static let pendingPerAddress = 64
@@ -102,6 +105,7 @@ package final class NodeAuthority: IdentitySource {
   private let queue = DispatchQueue(label: "p2pnfs.NodeAuthority")
   private let isTicking = Atomic<Bool>(false)
   private let store: any StateStore
+  private let backup: (any StateStore)?
   private let ca: CertificateAuthority?
   private let credentials: NodeCredentials
   private let ring: KeyRing
@@ -123,11 +127,14 @@ package final class NodeAuthority: IdentitySource {
   private var delegate: (any NodeAuthorityDelegate)? { state.withLock { $0.delegate } }
 
   /// Loads the table. Excluded members are refused from then on.
-  /// - Parameter ca: nil with a site's CA.
+  /// - Parameters:
+  ///   - backup: gets a copy of the table, so that a rebuilt server knows the revocations.
+  ///   - ca: nil with a site's CA.
   /// - Throws: if the file is unreadable or corrupt. Starting without it would undo revocations.
   package init(
-    store: any StateStore, ca: CertificateAuthority?, credentials: NodeCredentials,
-    keys: KeyRing, live: LiveSettings, epoch: UInt64 = 0, problems: ProblemTracker, logger: Logger
+    store: any StateStore, backup: (any StateStore)? = nil, ca: CertificateAuthority?,
+    credentials: NodeCredentials, keys: KeyRing, live: LiveSettings, epoch: UInt64 = 0,
+    problems: ProblemTracker, logger: Logger
   ) throws {
     var saved = Saved()
     if let bytes = try store.read(Self.documentName) {
@@ -144,6 +151,7 @@ package final class NodeAuthority: IdentitySource {
         saved: saved, rotation: .settled(saved.gossipKey), excluded: saved.table.excluded,
         replaced: Set((saved.table.replaced ?? [:]).keys)))
     self.store = store
+    self.backup = backup
     self.ca = ca
     self.credentials = credentials
     ring = keys
@@ -160,6 +168,7 @@ package final class NodeAuthority: IdentitySource {
     queue.sync {
       if !isInherited { self.applyKeys() }
       self.publish()
+      self.backUp(self.state.withLock { $0.saved })
     }
     keys.onChange { [self] _ in enqueue { self.applyKeys() } }
   }
@@ -630,6 +639,18 @@ package final class NodeAuthority: IdentitySource {
       problems.report(Problem(.identitiesNotSaved, subject: store.location, detail: "\(error)"))
     }
     state.withLock { [isSaved] in $0.hasWriteFailed = !isSaved }
+    backUp(saved)
     for completion in completions { completion(isSaved) }
+  }
+
+  private func backUp(_ saved: Saved) {
+    do {
+      try backup?.replace(Self.documentName, with: JSONText.encoded(saved))
+      problems.resolve(.identitiesNotCopied)
+    } catch {
+      problems.report(
+        Problem(.identitiesNotCopied, subject: "mds.secrets", detail: "\(error)"),
+        for: .seconds(Int32.max))
+    }
   }
 }
