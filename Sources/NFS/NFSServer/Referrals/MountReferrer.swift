@@ -164,6 +164,8 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     guard let relayed = sessions.withTable({ $0.relayedClient(owner: client.owner) }),
       let relay = relayed.relay, !relay.mounted.isEmpty, !relayed.isCourtesy,
       serverState.fileSystem.metadataExports(forPeerAt: relay.address).contains(root.exportID),
+      serverState.fileSystem.keepsRights(
+        of: client.address, through: relay.address, in: root.exportID),
       // Every peer that has served a layout to the client knows its owner, and could imitate it.
       relayed.address == client.address
         || selector.isOnNode(client.address, of: relay.member, at: relay.address)

@@ -35,7 +35,20 @@ final class AccessControl: Sendable {
     if let group = CredentialSalt.displacedGroup(of: user) {
       problems.report(Problem(.groupNotSent, subject: "uid \(user.uid)", detail: "gid \(group)"))
     }
+    if let peer = caller.relay?.address, peer != caller.address {
+      reportLimit(of: caller, in: export.rules(on: mount, for: caller).definition)
+    }
     return user
+  }
+
+  /// A mount cannot leave its peer, whose entry may have been narrowed since the referral.
+  private func reportLimit(of caller: Caller, in export: ExportDefinition) {
+    let own = export.rule(at: caller.address, through: nil, caller.flavor)
+    guard export.rule(for: caller) != own else { return }
+    problems.report(
+      Problem(
+        .mountLimited, subject: "client \(caller.addressText)", detail: "export \(export.pseudo)"),
+      for: .seconds(600))
   }
 
   // MARK: Export rules
@@ -341,4 +354,10 @@ final class AccessControl: Sendable {
   func expire(now: Instant) { rights.withLock { $0.expire(now: now) } }
 
   var tableSizes: [TableSize] { [TableSize("access_checks", rights.withLock { $0.count })] }
+}
+
+extension Problem.Kind {
+  static let mountLimited = Problem.Kind(
+    "mount_limited", summary: "a client has fewer rights than its entry, because it mounts a peer",
+    remedy: "give that peer's address the same options in 'clients', or mount the export again")
 }
