@@ -121,6 +121,14 @@ import VFS
     #expect(await !admits(1, to: try export("'@nodes'")))
   }
 
+  @Test("an empty netgroup excludes a host whose name cannot be looked up")
+  func emptyGroup() async throws {
+    service.answers.withLock { $0[.members(of: "undefined")] = [] }
+    let export = try export("'@undefined', {host: '*', access: rw}")
+    #expect(await admits(4, to: export))
+    #expect(export.rule(for: root(4))?.access == .readWrite)
+  }
+
   @Test("a netgroup that the system does not have is empty, and no failure")
   func unknownGroup() {
     #expect(SystemHosts.lookUp(.members(of: "p2pnfs-no-such-group")) == [])

@@ -112,6 +112,7 @@ public final class HostNames: Sendable {
     let names = ask(.names(of: address))
     return ask(.members(of: netgroup)).then { members in
       if members.contains("") || members.contains(address) { return .known(true) }
+      guard !members.isEmpty else { return .known(false) }
       return names.then { names in
         if names.contains(where: members.contains) { return .known(true) }
         // Any domain can have a host of that name, so the short name must resolve to it too.
