@@ -261,8 +261,9 @@ extension Problem.Kind {
     remedy: "stop the node if it was revoked; otherwise check both hosts' certificates and clocks")
   static let certificateRefused = Problem.Kind(
     "certificate_refused", summary: "a peer does not accept the certificate of this MDS",
-    remedy: "if state_dir was lost, restore /etc/p2pnfs/mds.secrets from a backup and restart the "
-      + "MDS; otherwise see 'p2pnfs status' on that node")
+    remedy: "if state_dir was lost, restore /etc/p2pnfs/mds.secrets from a backup, delete the new "
+      + "ca.pem and filehandle.key in state_dir, and restart the MDS; otherwise see "
+      + "'p2pnfs status' on that node")
   static let certificateExpiring = Problem.Kind(
     "certificate_expiring", summary: "a certificate has expired or expires soon",
     remedy: "replace a certificate of your own CA and send SIGHUP, or check the clock and the "

@@ -113,12 +113,12 @@ public struct MetadataRole: Service {
     let certificate = try ServerCertificate(
       settings: settings, live: live, memberID: tree.memberID, store: store, problems: problems,
       logger: logger)
-    secrets?.save()
+    let backup = secrets?.save()
     let credentials = certificate.credentials
     let memberID = certificate.memberID
     let documents = try ClusterDocuments(store: store, logger: logger)
     let authority = try NodeAuthority(
-      store: store, backup: secrets?.copy, ca: certificate.authority, credentials: credentials,
+      store: store, backup: backup, ca: certificate.authority, credentials: credentials,
       keys: keys, live: live, epoch: epoch, problems: problems, logger: logger)
     let group = MultiThreadedEventLoopGroup(numberOfThreads: MachineProcessors.count)
     let pool = NIOThreadPool(numberOfThreads: 4)
@@ -326,6 +326,9 @@ extension StartError {
       switch (error as? IOError)?.errnoCode {
       case EADDRNOTAVAIL: "no interface of this host has this address"
       case EACCES: "\(reason). For a port below 1024, give the program CAP_NET_BIND_SERVICE"
+      case EADDRINUSE where first.port == 2049 && KernelServer() != nil:
+        "the kernel's NFS server is running. Run 'p2pnfs init --take-over' to replace it, or "
+          + "choose another 'listen'"
       default: "\(reason). Is another NFS server running there? Stop it, or choose another 'listen'"
       }
     return StartError("listen \(endpoint): \(problem)")

@@ -10,9 +10,9 @@ extension Problem.Kind {
     remedy: "if the copy is from a backup, repeat the revocations that are newer than that; "
       + "restart the MDS to end this notice")
   static let secretsNotCopied = Self(
-    "secrets_not_copied", summary: "the copy of the server's secrets is not that of state_dir",
-    remedy: "remove ca.pem and filehandle.key from state_dir to return to the copy, or from the "
-      + "copy to keep those of state_dir; then restart the MDS")
+    "secrets_not_copied", summary: "mds.secrets and state_dir hold different secrets",
+    remedy: "to use those of mds.secrets, delete ca.pem and filehandle.key in state_dir; to keep "
+      + "those of state_dir, delete them in mds.secrets; then restart the MDS")
 }
 
 /// A copy of the secrets without which peers and mounts do not recognize a rebuilt server.
@@ -25,8 +25,7 @@ struct ServerSecrets {
   private let directory: String
   private let stateDirectory: String
   private let problems: ProblemTracker
-  /// `NodeAuthority` keeps a copy of its table here too.
-  var copy: DirectoryStateStore { DirectoryStateStore(directory: directory) }
+  private var copy: DirectoryStateStore { DirectoryStateStore(directory: directory) }
   private var state: DirectoryStateStore { DirectoryStateStore(directory: stateDirectory) }
 
   init?(directory: String?, stateDirectory: String, problems: ProblemTracker) {
@@ -46,14 +45,15 @@ struct ServerSecrets {
     guard try Self.names.allSatisfy({ try state.read($0) == nil }) else { return }
     // The revocations come first, so that a crash cannot leave the CA without them.
     for name in [NodeAuthority.documentName] + Self.names {
-      guard try state.read(name) == nil, let bytes = try copy.read(name) else { continue }
+      guard let bytes = try copy.read(name) else { continue }
       try state.replace(name, with: bytes)
       problems.report(Problem(.stateRestored, subject: directory), for: .seconds(Int32.max))
     }
   }
 
   /// Copies the secrets that have no copy, and reports those that differ from theirs. It blocks.
-  func save() {
+  /// - Returns: the copy, in which `NodeAuthority` may keep its table; nil if it has other secrets.
+  func save() -> DirectoryStateStore? {
     var failures: [String] = []
     for name in Self.names {
       do {
@@ -65,9 +65,10 @@ struct ServerSecrets {
         failures.append("\(error)")
       }
     }
-    guard !failures.isEmpty else { return }
+    guard !failures.isEmpty else { return copy }
     problems.report(
       Problem(.secretsNotCopied, subject: directory, detail: failures.joined(separator: "; ")),
       for: .seconds(Int32.max))
+    return nil
   }
 }

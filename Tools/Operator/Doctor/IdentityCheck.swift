@@ -114,7 +114,7 @@ struct IdentityCheck {
       let finding = Finding(
         .bad, "TLS with \(server) fails: \(reason)",
         remedy: fault == .untrusted
-          ? "check the clocks and the CA; if the MDS has a new CA, remove 'identity' in cache.path"
+          ? "check the clocks and the CA; if the MDS was rebuilt, follow 'p2pnfs status' there"
           : "see the server's log for the cause, and p2pnfs peers identities for revoked nodes")
       return (findings + [finding], nil)
     }

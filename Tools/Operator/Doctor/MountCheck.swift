@@ -17,6 +17,11 @@ public enum MountCheck {
       do throws(ConnectionFault) {
         return .success(try await prober.clientStatus(at: server))
       } catch {
+        // A peer that listens everywhere closes the connections to other clusters' mount addresses.
+        let isPeer = mounts.contains { $0.server == server && $0.isAtMountAddress }
+        if isPeer, error == .notMember, (try? await prober.ping(server)) == nil {
+          return .failure(.refused)
+        }
         return .failure(error)
       }
     }
@@ -56,7 +61,8 @@ public enum MountCheck {
     case (.failure(let fault), _) where mount.isAtMountAddress:
       Finding(
         .bad, "\(mount.name) waits for this node's peer, which does not reply: \(fault.text)",
-        remedy: "systemctl start p2pnfs-peer")
+        remedy: "systemctl start p2pnfs-peer; if it has joined a new cluster since, run "
+          + "'umount -f -l' and mount again, or reboot")
     case (.failure(.notMember), _):
       Finding(.good, "\(mount.name): \(mount.server) is not a p2pnfs metadata server")
     case (.failure(.wrongKey), _):

@@ -16,9 +16,9 @@ extension Problem.Kind {
     "join_refused", summary: "the MDS does not issue a certificate to this peer",
     remedy: "remove the cause that the MDS reported; the peer retries automatically")
   static let mdsNotTrusted = Self(
-    "mds_not_trusted", summary: "the MDS has another CA than the one that this peer has joined",
-    remedy: "if the MDS was rebuilt, restore /etc/p2pnfs/mds.secrets there; if that is lost, stop "
-      + "this peer, remove 'identity' from cache.path and /run/p2pnfs, start it, and mount again")
+    "mds_not_trusted", summary: "the MDS's CA is not the one that this peer saved when it joined",
+    remedy: "if the MDS was rebuilt, follow 'p2pnfs status' there to restore its secrets; if they "
+      + "are lost, remove 'identity' from cache.path and reboot this node")
   static let identityCorrupt = Self(
     "identity_corrupt", summary: "this peer does not join, because it has lost the pinned CA",
     remedy: "restore the file, or remove it to trust the cluster key again; then restart the peer")
