@@ -14,7 +14,7 @@ fi
 if lines=$(grep -s '^[^#]*x-p2pnfs.added' /etc/fstab); then
   printf '%s\n' "These lines stay in /etc/fstab, and mount the server without a peer:" "$lines"
 fi
-if grep -qs '^second_port:' /etc/p2pnfs/mds.yml && grep -qs '^[^#]' /etc/exports /etc/exports.d/*.exports &&
+if [ -e /etc/p2pnfs/mds.yml ] && grep -qs '^[^#]' /etc/exports /etc/exports.d/*.exports &&
   ! systemctl is-enabled --quiet nfs-server 2>/dev/null; then
   cat >&2 <<END
 Warning: p2pnfs had replaced the kernel's NFS server, so this host now has no NFS server.

@@ -8,7 +8,7 @@ extension Problem.Kind {
     remedy: "run 'p2pnfs init --take-over' to serve its clients, or 'systemctl start nfs-server'")
   static let kernelServerEnabled = Self(
     "kernel_server_enabled",
-    summary: "the kernel's NFS server is enabled again, and takes port 2049 if the MDS frees it",
+    summary: "nfs-server is enabled, and could take port 2049 while the MDS is stopped",
     remedy: "run 'systemctl disable --now nfs-server', and correct what has enabled it")
   static let trialOutdated = Self(
     "trial_outdated", summary: "this trial cannot follow the exports of the kernel's NFS server",
@@ -29,7 +29,9 @@ extension KernelServer {
     against settings: MetadataServerSettings, _ problems: ProblemTracker,
     follow: (KernelServer) throws -> Void
   ) {
-    if settings.hasTakenOver, isEnabled {
+    if settings.replacesKernelServer, isEnabled("p2pnfs-mds"), isEnabled("nfs-server"),
+      KernelServer() == nil
+    {
       problems.report(
         Problem(.kernelServerEnabled, subject: "nfs-server.service"), for: Problem.recurrence)
     }
@@ -41,8 +43,8 @@ extension KernelServer {
       }
       problems.resolve(.kernelServerStopped)
       do {
-        guard kernel.table != nil else { throw StartError("it cannot be read") }
-        // A server that is stopping withdraws its exports, but its clients only wait.
+        guard kernel.table != nil else { throw StartError("cannot read that table") }
+        // The table is emptied while that server stops, which must not count as removed exports.
         if KernelServer() != nil { try follow(kernel) }
       } catch {
         problems.report(

@@ -27,13 +27,12 @@ public struct KernelServer: Sendable {
     return (settings["exports.rootdir"]?.text.split(separator: "/") ?? []).map { "/" + $0 }.joined()
   }
 
-  /// Whether systemd will start it at the next boot.
-  public static var isEnabled: Bool {
-    let folder = "/etc/systemd/system/"
+  /// Whether systemd will start a service, such as `nfs-server`, at the next boot.
+  public static func isEnabled(_ service: String) -> Bool {
+    let (folder, name) = ("/etc/systemd/system/", service + ".service")
     var unit = stat()
-    let isMasked =
-      stat(folder + "nfs-server.service", &unit) == 0 && unit.st_mode & S_IFMT != S_IFREG
-    return access(folder + "multi-user.target.wants/nfs-server.service", F_OK) == 0 && !isMasked
+    let isMasked = stat(folder + name, &unit) == 0 && unit.st_mode & S_IFMT != S_IFREG
+    return access(folder + "multi-user.target.wants/" + name, F_OK) == 0 && !isMasked
   }
 
   /// Whether it exports a directory, or one above or below it.

@@ -163,8 +163,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
   /// Whether `trial` is switched on.
   public var isTrial: Bool { trial == true }
 
-  /// Whether the ports are those after a takeover, which keeps the trial's port as the second one.
-  public var hasTakenOver: Bool { listen.port == 2049 && secondPort != nil }
+  /// Whether the MDS needs the port of the kernel's server, and is not meant to run beside that.
+  public var replacesKernelServer: Bool { listen.port == 2049 && trial == nil }
 
   /// Whether any export lists a Kerberos flavor.
   public var usesKerberos: Bool { exports.contains { $0.flavors.contains { $0 != .sys } } }

@@ -78,6 +78,7 @@ import Testing
     #expect(settings.exports.map(\.pseudo) == ["/vol/a b"])
     #expect(
       ServerSetup.dropIn(settings).split(separator: "\n").dropFirst(2) == [
+        "Before=nfs-server.service",
         #"Wants=p2pnfs-mount@srv-p2pnfs-fd00\x2d2\x2dvol\x2da\x2db.service"#, "[Service]",
         "ReadWritePaths=/srv/p2pnfs",
       ])

@@ -28,6 +28,10 @@ enum Sockets {
     case 0: return Finding(.good, "\(name): \(endpoint) is free")
     case EADDRINUSE where daemonIsRunning:
       return Finding(.good, "\(name): \(endpoint) is in use, and the daemon is running")
+    case EADDRINUSE where endpoint.port == 2049 && KernelServer() != nil:
+      return Finding(
+        .bad, "\(name): \(endpoint) is in use, and the kernel's NFS server is running",
+        remedy: "systemctl disable --now nfs-server, or choose another port")
     case EADDRINUSE:
       return Finding(
         .advice, "\(name): \(endpoint) is in use, possibly by p2pnfsd itself",

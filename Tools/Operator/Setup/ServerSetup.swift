@@ -160,6 +160,11 @@ public struct ServerSetup {
         kernel.shares($0.mountPoint == nil ? LocalHost.canonical($0.path) : $0.path)
       })
     else { return file }
+    guard before?.replacesKernelServer != true || !KernelServer.isEnabled("p2pnfs-mds") else {
+      throw SetupError(
+        "the kernel's NFS server has been started, although p2pnfs had replaced it. Nothing was "
+          + "changed. Run 'p2pnfs init --take-over' to stop it, or --switch-back to keep it.")
+    }
     return try Trial.beginning(file)
   }
 
@@ -243,7 +248,7 @@ public struct ServerSetup {
       Firewalls must allow TCP port \(server.listen.port)\(second) and UDP port \
       \(server.gossip.listen.port) to this server.
       The nodes need their own ports open too. With firewalld, add the service p2pnfs everywhere.
-      Back up /etc/p2pnfs. With its mds.secrets, the nodes recognize a rebuilt server.
+      Back up /etc/p2pnfs. Without its mds.secrets, each node needs a repair after a rebuild.
       'p2pnfs peers' lists the nodes that have joined, and 'p2pnfs init' prints this again.
       """)
   }
@@ -261,7 +266,7 @@ public struct ServerSetup {
       writable: writable + state,
       mounts: server.exports.compactMap(\.mountPoint).filter { $0.isWithin(FilerMount.parent) },
       // The MDS keeps its port at boot if something enables the kernel's server again.
-      precedes: server.hasTakenOver ? "nfs-server.service" : nil)
+      precedes: server.replacesKernelServer ? "nfs-server.service" : nil)
   }
 
   /// Prefers an address in the clients' own network, because a server often has several.
