@@ -6,7 +6,7 @@ import Synchronization
 final class ExportLoader: Sendable {
   private struct State {
     var configured: [ExportSettings]
-    /// The last `KernelServer.table`, in a trial.
+    /// In a trial, the contents of /var/lib/nfs/etab when it was last read.
     var table: [UInt8]?
     var applied: [ExportSettings] = []
 
@@ -22,7 +22,7 @@ final class ExportLoader: Sendable {
   private let store: any StateStore
   private let named: NamedClients
 
-  /// It blocks on the disk.
+  /// Reads from the disk, so do not call it on an event loop.
   init(_ settings: MetadataServerSettings, store: any StateStore, named: NamedClients) {
     var state = State(configured: settings.exports)
     if settings.isTrial { state.table = KernelServer()?.table ?? (try? store.read(Self.document)) }

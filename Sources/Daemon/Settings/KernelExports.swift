@@ -95,7 +95,7 @@ public struct KernelExports: Sendable {
     var entries: [ClientEntry] = []
     var networks: [CIDR] = []
     for line in lines {
-      // The later entries have a lower precedence, and could admit the hosts of this one.
+      // Stop at an entry that cannot be translated: a later one could give its hosts more access.
       guard let host = line.host, !line.options.isEmpty else { break }
       // The kernel takes the first network that matches, and not the narrowest one.
       if case .range(let range) = host {

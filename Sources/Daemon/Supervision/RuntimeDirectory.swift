@@ -42,7 +42,8 @@ package enum RuntimeDirectory {
       status.st_uid == geteuid()
     else {
       throw StartError(
-        "runtime_dir \(chosen): it must be a directory in RAM that only this user can change")
+        "runtime_dir \(chosen): use a directory on tmpfs that only the peer's user can write"
+      )
     }
     setenv(variable, chosen, 1)
   }

@@ -161,7 +161,7 @@ public final class ExportRegistry: Sendable {
 
   // MARK: Referrals
 
-  /// See `ExportPolicy.keepsRights`.
+  /// Whether the peer's entry allows all that the client's does, also in the nested exports.
   func keepsRights(of client: HostAddress, through peer: HostAddress, in id: UInt32) -> Bool {
     let table = table
     return table.export(id: id).flatMap(table.node(of:))?.exports.allSatisfy {
@@ -284,7 +284,7 @@ public final class ExportRegistry: Sendable {
   /// cached objects and only gets the new rules. Objects of removed exports fail with
   /// NFS4ERR_STALE. An export that cannot be opened is reported, and does not hold up the others.
   /// - Returns: the numbers of exports added and removed.
-  /// - Throws: for invalid pseudo paths, or if a shared store fails. Nothing has changed then.
+  /// - Throws: if a pseudo path is invalid or etcd fails. The exports are then unchanged.
   @discardableResult
   public func reload(
     _ definitions: [ExportDefinition]

@@ -26,7 +26,7 @@ final class ExportTable: Sendable {
     }
   }
 
-  /// A directory as a lookup finds it, under whatever name.
+  /// Identifies a directory by its mount and inode, however its name is spelled.
   struct Place: Hashable {
     private let mount: UInt64
     private let inode: InodeKey
