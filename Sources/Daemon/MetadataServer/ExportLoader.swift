@@ -8,6 +8,7 @@ final class ExportLoader: Sendable {
     var configured: [ExportSettings]
     /// In a trial, the contents of /var/lib/nfs/etab when it was last read.
     var table: [UInt8]?
+    var lastFlush: String?
     var applied: [ExportSettings] = []
 
     var current: [ExportSettings] {
@@ -48,11 +49,15 @@ final class ExportLoader: Sendable {
   /// Applies a change of the kernel server's exports to a trial. It blocks.
   func follow(_ kernel: KernelServer, in service: MetadataService) throws(PosixTreeError) {
     guard let table = kernel.table else { return }
-    if (try? store.read(Self.document)) != table { try? store.replace(Self.document, with: table) }
     try state.withLock { state throws(PosixTreeError) in
-      guard table != state.table else { return }
+      // exportfs also makes the kernel's server forget the members of netgroups.
+      guard table != state.table || kernel.lastFlush ?? "" != state.lastFlush else { return }
+      if (try? store.read(Self.document)) != table {
+        try? store.replace(Self.document, with: table)
+      }
       var next = state
       next.table = table
+      next.lastFlush = kernel.lastFlush ?? ""
       try apply(&next, in: service)
       state = next
     }

@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import Support
 
@@ -8,6 +9,8 @@ public struct KernelExports: Sendable {
     let host: ClientPattern?
     let options: [ClientOptions]
     let crossesMounts: Bool
+    /// The path at which a file system must be mounted.
+    let mountPoint: String?
   }
 
   /// The entries by directory, in the order of the file.
@@ -21,8 +24,11 @@ public struct KernelExports: Sendable {
       let host = CIDR(masking: client).map(ClientPattern.range) ?? ClientPattern(client)
       guard !client.hasPrefix("gss/") else { continue }
       let path = "/" + row[0].split(separator: "/").joined(separator: "/")
+      let mountPoint = words.first { $0.hasPrefix("mountpoint") }?.dropFirst("mountpoint=".count)
       lines[path, default: []].append(
-        Line(host: host, options: Self.options(words), crossesMounts: words.contains("crossmnt")))
+        Line(
+          host: host, options: Self.options(words), crossesMounts: words.contains("crossmnt"),
+          mountPoint: mountPoint.map { $0.isEmpty ? path : String($0) }))
     }
   }
 
@@ -71,9 +77,13 @@ public struct KernelExports: Sendable {
     }
     return all.map { path, configured in
       var export = configured
-      let found = entries(for: path)
+      var found = entries(for: path)
+      // With its own `mountpoint`, the export waits for the file system instead.
+      if export.mountPoint == nil, !found.compactMap(\.mountPoint).allSatisfy(Self.isMountPoint) {
+        found = []
+      }
       export.clients = Self.clients(found)
-      export.crossesMounts = export.crossesMounts && found.allSatisfy(\.crossesMounts)
+      export.crossesMounts = !found.isEmpty && found.allSatisfy(\.crossesMounts)
       return export
     }
   }
@@ -84,11 +94,23 @@ public struct KernelExports: Sendable {
     guard let top = lines.keys.filter({ path.hasPrefix($0 == "/" ? "/" : $0 + "/") }).max() else {
       return []
     }
-    let isSameDevice = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }.run {
-      var (outer, inner) = (stat(), stat())
-      return stat(top, &outer) == 0 && stat(path, &inner) == 0 && outer.st_dev == inner.st_dev
+    // A bind mount has the device of its source, so compare the mounts.
+    let isSameMount = Self.mountID(of: top).map { $0 == Self.mountID(of: path) } == true
+    return lines[top]?.filter { $0.crossesMounts || isSameMount } ?? []
+  }
+
+  private static func isMountPoint(_ path: String) -> Bool {
+    guard let own = mountID(of: path), let above = mountID(of: path + "/..") else { return false }
+    return own != above || path == "/"
+  }
+
+  private static func mountID(of path: String) -> UInt64? {
+    let status = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }.run { () -> clinux_statx in
+      var status = clinux_statx()
+      _ = clinux_statx(Int32(CLINUX_AT_FDCWD), path, 0, UInt32(CLINUX_STATX_MNT_ID), &status)
+      return status
     }
-    return lines[top]?.filter { $0.crossesMounts || isSameDevice == true } ?? []
+    return status.flatMap { $0.mask & UInt32(CLINUX_STATX_MNT_ID) == 0 ? nil : $0.mnt_id }
   }
 
   private static func clients(_ lines: [Line]) -> [ClientEntry] {

@@ -7,6 +7,8 @@ public struct KernelServer: Sendable {
   public let paths: Set<String>
   /// The lines of /var/lib/nfs/etab, with absolute paths; nil if that file is unreadable.
   public let table: [UInt8]?
+  /// Changes at each run of exportfs(8), even if `table` stays the same.
+  public let lastFlush = rows(of: "/proc/net/rpc/auth.unix.ip/flush").first?.first
 
   /// Returns nil if the server has no threads. Blocks on the disk.
   public init?() {

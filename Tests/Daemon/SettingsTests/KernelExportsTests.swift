@@ -2,10 +2,10 @@ import Settings
 import Testing
 
 @Suite struct KernelExportsTests {
-  /// Returns the exports of a trial of /none/data, given lines as exportfs 2.6.2 writes them.
-  private func exports(_ lines: String...) throws -> [String] {
+  /// Returns the exports of a trial of a directory, given lines as exportfs 2.6.2 writes them.
+  private func exports(_ lines: String..., of path: String = "/none/data") throws -> [String] {
     let text =
-      "{role: mds, state_dir: /s, trial: true, exports: [{path: /none/data, clients: ['*']}]}"
+      "{role: mds, state_dir: /s, trial: true, exports: [{path: \(path), clients: ['*']}]}"
     guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml") else {
       return []
     }
@@ -44,6 +44,19 @@ import Testing
       line("/none/data", "10.0.0.0/255.0.0.0"), line("/none/data", "10.1.0.0/16"),
       line("/none/data", "@old", "sec=none,rw"), line("/none/data", "*"))
     #expect(found == ["/none/data 10.0.0.0/8"])
+  }
+
+  @Test("an export with the option mountpoint admits no host while nothing is mounted")
+  func mountPoint() throws {
+    #expect(try exports(line("/none/data", "*", "mountpoint,sec=sys,ro")) == ["/none/data"])
+    #expect(try exports(line("/none/data", "a.lan", "mountpoint=/proc")) == ["/none/data a.lan"])
+  }
+
+  @Test("a directory takes the clients of the export above it only on the same mount")
+  func otherMount() throws {
+    let above = line("/", "a.lan")
+    #expect(try exports(above, of: "/etc") == ["/etc a.lan"])
+    #expect(try exports(above, of: "/proc") == ["/proc"])
   }
 
   @Test("a new export within the trial's is added")
