@@ -73,6 +73,15 @@ import VFS
     #expect(try tree.walk("p/a", for: host(2)).exportID == inner.exportID)
   }
 
+  @Test("an export whose disk is not mounted is left out of listings, so that none waits for it")
+  func unmountedDisk() throws {
+    var inner = ExportDefinition(path: fixture.path("export/p/a"), pseudo: "/p/a")
+    inner.mountPoint = inner.path
+    let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/"), inner])
+    #expect(try tree.names(tree.walk("p")) == ["b"])
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("p/a") }
+  }
+
   @Test("no other name of a nested export's directory has the outer export's rights")
   func otherName() throws {
     let outer = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true)

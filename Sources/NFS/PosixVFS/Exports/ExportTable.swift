@@ -11,6 +11,7 @@ final class ExportTable: Sendable {
     var export: Export? { if case .served(let export) = self { export } else { nil } }
     var waiting: WaitingExport? { if case .waiting(let export) = self { export } else { nil } }
     var isMissing: Bool { waiting?.isMissing == true }
+    var isListed: Bool { waiting?.isListed != false }
 
     /// - Parameter obstacle: why the file system is unavailable, so that `open` could block.
     init(
@@ -72,7 +73,7 @@ final class ExportTable: Sendable {
       }
       entries.append(make(definition))
     }
-    pseudo.setChanges(listing: zip(definitions, entries).map { $1.isMissing ? "" : $0.pseudo })
+    pseudo.setChanges(listing: zip(definitions, entries).map { $1.isListed ? $0.pseudo : "" })
     if let previous { pseudo.succeed(previous.table.pseudo, at: previous.now) }
     self.pseudo = pseudo
     self.definitions = definitions

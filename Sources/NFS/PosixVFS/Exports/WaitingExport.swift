@@ -10,6 +10,7 @@ import Telemetry
 /// are stale, as with the kernel's server.
 final class WaitingExport: Sendable {
   static let noResponse = PosixTreeError("its file system does not respond", .outage)
+  static let notMounted = "its file system is not mounted"
 
   let definition: ExportDefinition
   /// Why the last attempt to open it failed.
@@ -23,6 +24,9 @@ final class WaitingExport: Sendable {
   }
 
   var isMissing: Bool { reason.withLock { $0.cause == .missingDirectory } }
+
+  /// Whether listings show it. `ls -l` would wait for a disk that may stay unmounted for good.
+  var isListed: Bool { !isMissing && reason.withLock { $0.description != Self.notMounted } }
 
   var problem: Problem {
     let reason = reason.withLock { $0 }
@@ -75,7 +79,7 @@ extension ExportDefinition {
     do throws(Errno) {
       let top = try Linux.open(
         path: mountPoint ?? path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)
-      guard isMounted(try Linux.status(of: top)) else { return "its file system is not mounted" }
+      guard isMounted(try Linux.status(of: top)) else { return WaitingExport.notMounted }
       _ = try Linux.fileSystemStatus(of: top)
       return nil
     } catch {

@@ -117,7 +117,7 @@ final class DirectoryReader: Sendable {
     while position < children.count {
       let child = children[position]
       try child.checkLookups(.pending, for: caller)
-      if child.isVisible(to: caller) {
+      if child.isVisible(to: caller), child.entry?.isListed != false || !child.children.isEmpty {
         let attributes: FileAttributes
         do throws(Nfsstat4) {
           attributes = try attributeReader.attributes(
