@@ -82,6 +82,15 @@ import VFS
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("p/a") }
   }
 
+  @Test("a directory that is bound to itself is a mount point unless only a sandbox has done so")
+  func boundByAdministrator() throws {
+    let mounts = ["1 0 8:1 / / rw", "2 1 8:1 /srv/a /srv/a rw"].compactMap {
+      MountInfo(line: $0.utf8)
+    }
+    #expect(mounts[1].effective(among: mounts, host: mounts) == mounts[1])
+    #expect(mounts[1].effective(among: mounts, host: [mounts[0]]) == mounts[0])
+  }
+
   @Test("no other name of a nested export's directory has the outer export's rights")
   func otherName() throws {
     let outer = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true)

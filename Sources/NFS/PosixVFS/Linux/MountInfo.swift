@@ -24,16 +24,25 @@ struct MountInfo: Hashable {
     superblockOptions.last { $0.hasPrefix(name + "=") }.map { String($0.dropFirst(name.count + 1)) }
   }
 
-  /// This mount, or the one that contains it if it only binds a directory to itself, as systemd
-  /// does for `ReadWritePaths=`.
-  var effective: MountInfo {
+  /// This mount, or the one that contains it if a sandbox has only bound a directory to itself, as
+  /// systemd does for `ReadWritePaths=`.
+  var effective: MountInfo { effective(among: Self.all()) }
+
+  /// - Parameter host: the mounts outside the sandbox, where a bind mount is the administrator's.
+  func effective(among all: [MountInfo], host: @autoclosure () -> [MountInfo] = Self.all(of: "1"))
+    -> MountInfo
+  {
     func names(_ path: [UInt8]) -> [ArraySlice<UInt8>] { path.split(separator: UInt8(ascii: "/")) }
-    let all = Self.all()
     var inner = self
     while let outer = all.first(where: { $0.kernelID == inner.parentID }),
       outer.kernelID != inner.kernelID, outer.device == inner.device,
       names(inner.root) == names(outer.root)
-        + names(inner.point).dropFirst(names(outer.point).count)
+        + names(inner.point).dropFirst(names(outer.point).count),
+      // This process may have another root directory.
+      !host().contains(where: {
+        $0.device == inner.device && $0.root == inner.root
+          && $0.point.reversed().starts(with: inner.point.reversed())
+      })
     {
       inner = outer
     }
@@ -112,10 +121,10 @@ struct MountInfo: Hashable {
       }
   }
 
-  /// Returns all mounts that this process sees, in the order in which they were mounted.
+  /// Returns all mounts that a process sees, in the order in which they were mounted.
   /// - Parameter detailed: the ID of the one mount whose type and options are needed.
-  static func all(detailed: UInt64? = nil) -> [MountInfo] {
-    let text = (try? WholeFile.read("/proc/self/mountinfo")) ?? []
+  static func all(of process: String = "self", detailed: UInt64? = nil) -> [MountInfo] {
+    let text = (try? WholeFile.read("/proc/\(process)/mountinfo")) ?? []
     return text.split(separator: UInt8(ascii: "\n")).compactMap {
       MountInfo(line: $0, detailed: detailed)
     }
