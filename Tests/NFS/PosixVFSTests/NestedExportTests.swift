@@ -73,6 +73,42 @@ import VFS
     #expect(try tree.walk("p/a", for: host(2)).exportID == inner.exportID)
   }
 
+  @Test(
+    "a file system in use follows the export at its new place", .needsRoot,
+    arguments: [
+      "mv export/p/a export/p/c", "mkdir -p export/p/c/d; mount --move export/p/a/d export/p/c/d",
+    ])
+  func movedMount(move: String) throws {
+    let outer = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true)
+    let inner = ExportDefinition(path: fixture.path("export/p/c/d"), pseudo: "/p/c/d")
+    try fixture.shell("mkdir export/p/a/d; mount -t tmpfs none export/p/a/d; touch export/p/a/d/f")
+    defer { try? fixture.shell("umount -l export/p/?/d") }
+    let tree = try fixture.tree([outer, inner])
+    let file = try tree.walk("p/a/d/f")
+    #expect(!tree.writer.isReadOnly(file, for: rootCaller))
+    try fixture.shell(move)
+    tree.monitor.retireReplacedMounts()
+    #expect(tree.writer.isReadOnly(file, for: rootCaller))
+  }
+
+  @Test("a file system's handles outlast crossmnt for the clients of its own export", .needsRoot)
+  func ownExportInsteadOfCrossmnt() throws {
+    var outer = ExportDefinition(path: fixture.export, pseudo: "/")
+    var inner = ExportDefinition(
+      path: fixture.path("export/p/a"), pseudo: "/p/a", isClientAllowed: { $0.last != 1 })
+    inner.nesting = .innerFirst
+    let mount = try #require(TestMount("tmpfs", on: inner.path))
+    defer { mount.unmount() }
+    try fixture.file("export/p/a/f")
+    let tree = try fixture.tree([outer])
+    let handle = try tree.walk("p/a/f", for: host(2)).handle
+    outer.crossesMounts = false
+    try tree.registry.reload([outer, inner])
+    _ = try tree.content(tree.object(handle, for: host(2)), for: host(2))
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(handle, for: host(1)) }
+    #expect(try tree.names(tree.walk("p/a", for: host(1)), for: host(1)).isEmpty)
+  }
+
   @Test("an export whose disk is not mounted is left out of listings, so that none waits for it")
   func unmountedDisk() throws {
     var inner = ExportDefinition(path: fixture.path("export/p/a"), pseudo: "/p/a")

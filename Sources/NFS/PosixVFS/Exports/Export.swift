@@ -23,10 +23,10 @@ public final class Export: Sendable {
         .sorted { $0.path.count > $1.path.count }
     }
 
-    /// The nested exports that include a mount.
-    func owners(of mount: FileSystemMount) -> some Sequence<Rules> {
+    /// The nested exports that include the file system at a mount point.
+    func owners(at point: [ArraySlice<UInt8>]) -> some Sequence<Rules> {
       nested.lazy.filter { path, rules in
-        rules.definition.crossesMounts ? mount.path.starts(with: path) : mount.path == path
+        rules.definition.crossesMounts ? point.starts(with: path) : point == path
       }.map(\.rules)
     }
   }
@@ -121,13 +121,26 @@ public final class Export: Sendable {
   func rules(on mount: FileSystemMount, for caller: Caller) -> Rules {
     let own = rules.withLock { $0 }
     guard mount.id != 0, !own.nested.isEmpty else { return own }
-    return own.owners(of: mount).first { $0.definition.claims(caller) } ?? own
+    let owners = own.owners(at: mount.path.withLock { $0 })
+    if let claiming = owners.first(where: { $0.definition.claims(caller) }) { return claiming }
+    return includes(mount) ? own : owners.first { _ in true } ?? own
+  }
+
+  /// Whether a lookup in this export may cross into a mount. A directory that is bound to itself,
+  /// as for systemd's `ReadWritePaths=`, does not count as another file system.
+  func includes(_ mount: FileSystemMount) -> Bool {
+    mount.id == 0 || mount.device == rootMount.device && mount.rootInode == mount.coveredFileid
+      || rules.withLock { $0 }.definition.crossesMounts
   }
 
   /// Whether a nested export decides on a mount, at least for some clients. Peers do not serve it
   /// under this export's handles then, because they know only of whole exports.
   func cedes(_ mount: FileSystemMount) -> Bool {
-    mount.id != 0 && rules.withLock { $0 }.owners(of: mount).contains { _ in true }
+    mount.id != 0 && cedes(mountAt: mount.path.withLock { $0 })
+  }
+
+  func cedes(mountAt point: [ArraySlice<UInt8>]) -> Bool {
+    rules.withLock { $0 }.owners(at: point).contains { _ in true }
   }
 
   /// Whether a relative path lies in the directory of a nested export.

@@ -253,10 +253,20 @@ public final class ExportRegistry: Sendable {
       return true
     }
     guard isStarted else { return false }
+    // Its directory may have come with a rename.
+    followMovedMounts()
     logIndexed([export])
     reportUnwritable([export])
     mountTracker.logLimitations(of: export.rootMount, in: export)
     return true
+  }
+
+  /// Lets the export at each mount's current place decide on it.
+  func followMovedMounts() {
+    let moved = exports.filter(mountTracker.locateMounts)
+    guard !moved.isEmpty else { return }
+    events.observer?.exportsWillChange()
+    events.permissionsChanged(of: nil)
   }
 
   private func open(_ definition: ExportDefinition) throws(PosixTreeError) -> Export {
@@ -313,7 +323,7 @@ public final class ExportRegistry: Sendable {
     for (entry, definition) in zip(next.entries, definitions) {
       entry.export?.adopt(definition, among: definitions)
     }
-    for export in kept { mountTracker.retireUnexportedMounts(of: export) }
+    for export in kept { _ = mountTracker.locateMounts(of: export) }
     events.observer?.exportsWillChange()
     served.withLock { $0 = next }
     events.permissionsChanged(of: nil)

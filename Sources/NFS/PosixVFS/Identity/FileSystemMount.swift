@@ -7,8 +7,9 @@ package final class FileSystemMount: Sendable {
   /// 0 for the export's root, otherwise a hash of the mount point's relative path. Stable across
   /// restarts.
   let id: UInt32
-  /// The components of its `MountInfo.effective` mount point below the export.
-  let path: [ArraySlice<UInt8>]
+  /// The components of its `MountInfo.effective` mount point below the export, which change if it
+  /// is moved or a directory above it is renamed.
+  let path: Mutex<[ArraySlice<UInt8>]>
   /// The kernel's mount ID, valid until the file system is unmounted.
   let kernelID: UInt64
   let device: UInt64
@@ -67,12 +68,13 @@ package final class FileSystemMount: Sendable {
 
   /// - Parameter root: its root, opened with `O_PATH`. While it is open, umount fails with EBUSY.
   init(
-    id: UInt32, path: [UInt8], root: Descriptor, status: FileStatus, coveredFileid: UInt64?,
+    id: UInt32, path: [ArraySlice<UInt8>], root: Descriptor, status: FileStatus,
+    coveredFileid: UInt64?,
     forcesIndex: Bool,
     isWritable: Bool, export: ExportDefinition, generations: FileSystemGenerations
   ) {
     self.id = id
-    self.path = path.split(separator: UInt8(ascii: "/"))
+    self.path = Mutex(path)
     self.root = root
     linkLimit = Linux.linkLimit(root)
     let probe = MountProbe(root: root, status: status)

@@ -41,8 +41,14 @@ public final class MountTracker: Sendable {
     of status: FileStatus, _ export: Export, near: FileSystemMount
   ) throws(Nfsstat4) -> FileSystemMount {
     if status.mnt_id == near.kernelID { return near }
-    if let known = export.mount(kernelID: status.mnt_id) { return known }
-    return try mount(export) { $0.kernelID == status.mnt_id }
+    let found =
+      if let known = export.mount(kernelID: status.mnt_id) {
+        known
+      } else {
+        try mount(export) { $0.kernelID == status.mnt_id }
+      }
+    guard export.includes(found) else { throw .NFS4ERR_ACCESS }
+    return found
   }
 
   /// The mount that a handle names.
@@ -55,8 +61,14 @@ public final class MountTracker: Sendable {
   func transientMount(
     of status: FileStatus, _ export: Export
   ) throws(Nfsstat4) -> FileSystemMount {
-    if let known = export.mount(kernelID: status.mnt_id) { return known }
-    return try find(export, isWritable: false) { $0.kernelID == status.mnt_id }
+    let found =
+      if let known = export.mount(kernelID: status.mnt_id) {
+        known
+      } else {
+        try find(export, isWritable: false) { $0.kernelID == status.mnt_id }
+      }
+    guard export.includes(found) else { throw .NFS4ERR_ACCESS }
+    return found
   }
 
   /// Whether an entry of a directory is a mount that `crossmnt: false` excludes.
@@ -74,23 +86,22 @@ public final class MountTracker: Sendable {
     }
   }
 
-  /// Whether an export includes a mount below it. A directory that is bound to itself, as for
-  /// systemd's `ReadWritePaths=`, does not count as another file system.
-  private func includes(device: UInt64, inode: UInt64, covering: UInt64?, _ export: Export) -> Bool
-  {
-    export.definition.crossesMounts || device == export.rootMount.device && inode == covering
-  }
-
-  /// Stops serving the mounts that a reload has excluded.
-  func retireUnexportedMounts(of export: Export) {
-    for mount in export.knownMounts
-    where mount.id != 0
-      && !includes(
-        device: mount.device, inode: mount.rootInode, covering: mount.coveredFileid, export)
-    {
+  /// Records where the mounts in use are now, and stops serving those that no export has there.
+  /// - Returns: whether one has moved, so that another export may decide on it.
+  func locateMounts(of export: Export) -> Bool {
+    let nested = export.knownMounts.filter { $0.id != 0 }
+    let table = nested.isEmpty ? [] : MountInfo.all()
+    var hasMoved = false
+    for mount in nested {
+      if let info = table.first(where: { $0.kernelID == mount.kernelID }) {
+        let path = effectivePath(of: info, among: table, export)
+        if mount.path.withLock({ exchange(&$0, with: path) }) != path { hasMoved = true }
+      }
+      guard !export.includes(mount), !export.cedes(mount) else { continue }
       export.remove(mount)
       retire(mount)
     }
+    return hasMoved
   }
 
   /// Returns the nested mounts of an export that have not been accessed, without keeping them busy.
@@ -125,7 +136,8 @@ public final class MountTracker: Sendable {
   private func find(
     _ export: Export, isWritable: Bool, where isWanted: (MountInfo) -> Bool
   ) throws(Nfsstat4) -> FileSystemMount {
-    guard let info = MountInfo.all().last(where: isWanted),
+    let table = MountInfo.all()
+    guard let info = table.last(where: isWanted),
       let path = relativePath(of: info, export), !path.isEmpty,
       let id = mountID(of: info, export)
     else { throw .NFS4ERR_STALE }
@@ -143,14 +155,23 @@ public final class MountTracker: Sendable {
     }
     guard status.mnt_id == info.kernelID else { throw .NFS4ERR_STALE }
     let covered = coveredFileid(path, export)
-    guard includes(device: status.device, inode: status.ino, covering: covered, export) else {
+    let point = effectivePath(of: info, among: table, export)
+    let isSelfBound = status.device == export.rootMount.device && status.ino == covered
+    // Handles from the time of `crossmnt` stay valid if the mount has got an export of its own.
+    guard export.definition.crossesMounts || isSelfBound || export.cedes(mountAt: point) else {
       throw .NFS4ERR_ACCESS
     }
     return FileSystemMount(
-      id: id, path: relativePath(of: info.effective, export) ?? [], root: root, status: status,
-      coveredFileid: covered,
+      id: id, path: point, root: root, status: status, coveredFileid: covered,
       forcesIndex: options.forcesIndex, isWritable: isWritable, export: export.definition,
       generations: fileSystemGenerations)
+  }
+
+  private func effectivePath(of info: MountInfo, among table: [MountInfo], _ export: Export)
+    -> [ArraySlice<UInt8>]
+  {
+    (relativePath(of: info.effective(among: table), export) ?? []).split(
+      separator: UInt8(ascii: "/"))
   }
 
   private func relativePath(of info: MountInfo, _ export: Export) -> [UInt8]? {

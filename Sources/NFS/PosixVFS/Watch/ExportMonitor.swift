@@ -122,6 +122,7 @@ public final class ExportMonitor: Sendable {
       export.remove(mount)
       mountTracker.retire(mount)
     }
+    registry.followMovedMounts()
   }
 }
 
