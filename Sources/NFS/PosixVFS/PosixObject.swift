@@ -194,6 +194,7 @@ public final class PosixObject: FileObject {
 public final class PosixFile: Sendable {
   let object: PosixObject
   let backing: PosixObject.File
+  var traits: FileSystemTraits { backing.mount.traits }
   let access: FileAccess
   let reading: Descriptor?
   let writing: Descriptor?

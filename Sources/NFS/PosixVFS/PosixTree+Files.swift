@@ -10,7 +10,7 @@ extension PosixTree: FileReading {
   ) throws(Nfsstat4) -> PosixFile {
     let file = try opener.open(object, access: access, ownerOverride: ownerOverride, for: caller)
     // A shared descriptor recalls no write delegation of nfsd, which can hide an overwrite.
-    if options.isTrial, file.backing.mount.isLocal {
+    if file.traits.hasOtherServer, file.traits.isLocal {
       _ = try host.reopenAsReader(file.backing, flags: O_RDONLY | FileOpener.openFlags)
     }
     return file
@@ -71,7 +71,7 @@ extension PosixTree: FileReading {
     let count = Int(min(Int64(buffer.count), .max - start))
     // Linux would return cached pages, which another reader may have fetched after the loss.
     if remoteLocks.check(file) == .lost { throw .NFS4ERR_IO }
-    if options.isTrial { _ = silentChanges.watch(forClient: file, mayBlock: true) }
+    if file.traits.hasOtherServer { _ = silentChanges.watch(forClient: file, mayBlock: true) }
     opener.dropOutdatedPages(of: file)
     let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
     if file.isExecuteOnly, let programs = file.backing.mount.programs, let user = file.writer {
@@ -96,7 +96,9 @@ extension PosixTree: FileReading {
     _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
     if file.isExecuteOnly { return nil }
-    if options.isTrial, !silentChanges.watch(forClient: file, mayBlock: false) { return nil }
+    if file.traits.hasOtherServer, !silentChanges.watch(forClient: file, mayBlock: false) {
+      return nil
+    }
     guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))
@@ -125,7 +127,7 @@ extension PosixTree: FileReading {
     let size = try host.status(of: file.descriptor).size
     guard offset < size, let start = Int64(exactly: offset) else { throw .NFS4ERR_NXIO }
     // Linux sends SEEK to a filer with the thread's credentials instead of the opener's.
-    let user = file.backing.mount.type == .nfs ? file.writer : nil
+    let user = file.traits.isFiler ? file.writer : nil
     do throws(Errno) {
       let found = try host.callers.attempt(as: user) { () throws(Errno) in
         try Linux.seek(file.descriptor, toHole: what == .NFS4_CONTENT_HOLE, from: start)
@@ -168,7 +170,7 @@ extension PosixTree: FileReading {
     let backing = file.backing
     file.accessRecordedAt.store(HostClock.uptime, ordering: .relaxed)
     // An NFS server behind the export may refuse this server's own identity.
-    let identity = backing.mount.isLocal ? nil : file.writer
+    let identity = backing.mount.traits.isLocal ? nil : file.writer
     let flags = O_RDONLY | FileOpener.openFlags
     // A failure here must not fail the client's read.
     guard let reader = try? host.reopen(backing, flags: flags, as: identity) else { return }
@@ -186,7 +188,7 @@ extension PosixTree: LocalWriterDetection {
   public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
     guard case .file(let file) = object.backing else { return }
     // NFS grants a lease only under a delegation, which keeps the cached attributes current.
-    if file.mount.type == .nfs, maxAge < RemoteMount.cacheTime, !options.isTrial,
+    if file.mount.traits.isFiler, maxAge < RemoteMount.cacheTime, !file.mount.traits.hasOtherServer,
       let reader = cache.objects.withLock({ $0.reader(of: object) }),
       WriterWatch.hasNoWriter(reader)
     {
@@ -206,13 +208,13 @@ extension PosixTree: LocalWriterDetection {
     if file.object.isRemote, remoteLocks.check(file.object.handle) == .lost { return true }
     // A remote file system reveals its writers only through its own delegations, if at all.
     guard file.backing.mount.showsWriters, let reading = file.reading else { return false }
-    return !options.isTrial && WriterWatch.isBeingWritten(reading)
+    return !file.traits.hasOtherServer && WriterWatch.isBeingWritten(reading)
   }
 
   public func takeReadLease(on file: PosixFile) -> PosixFile? {
     let backing = file.backing
     // Kernel leases do not cover other clients of a remote file system.
-    guard backing.mount.isLocal, !options.isTrial, let reading = file.reading,
+    guard file.traits.isLocal, !file.traits.hasOtherServer, let reading = file.reading,
       let onBreak = localWriters.onLeaseBreak,
       let lease = WriterWatch.lease(on: reading, of: file.object.handle, onBreak)
     else { return nil }
@@ -233,7 +235,7 @@ extension PosixTree: LocalWriterDetection {
 
 extension PosixTree: DescriptorManagement {
   public func closesWithoutBlocking(_ file: PosixFile) -> Bool {
-    guard file.backing.mount.isLocal else { return false }
+    guard file.traits.isLocal else { return false }
     return (try? host.status(of: file.descriptor).nlink) ?? 0 > 0
   }
 

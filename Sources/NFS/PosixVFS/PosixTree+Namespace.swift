@@ -53,7 +53,7 @@ extension PosixTree: NamespaceReading {
     guard let object = cache.objects.withLock({ $0.object(handle) }),
       case .file(let file) = object.backing,
       // A pinned object may belong to a withdrawn export that has since been replaced.
-      file.mount.isLocal, !file.isRetired,
+      file.mount.traits.isLocal, !file.isRetired,
       // Left to the slow path, which would otherwise count the refusal a second time.
       caller.isPrivileged || file.admits(caller)
     else { return nil }
@@ -123,7 +123,8 @@ extension PosixTree: NamespaceReading {
   public func listingVersion(
     of directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> Int64? {
-    guard directory.type == .NF4DIR, case .file(let file) = directory.backing, file.mount.isLocal,
+    guard directory.type == .NF4DIR, case .file(let file) = directory.backing,
+      file.mount.traits.isLocal,
       file.admits(caller), registry.node(of: directory)?.children.isEmpty ?? true
     else { return nil }
     let changed = try host.liveStatus(of: directory, file).changed

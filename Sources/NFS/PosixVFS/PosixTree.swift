@@ -40,8 +40,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     public var problems: ProblemTracker?
     /// The path of the server's keytab; nil for the system's.
     public var keytab: String?
-    /// Whether another server exports the same files. No kernel lease is then taken, not even to
-    /// test for writers, because nfsd makes an NFSv3 writer that meets one wait for five seconds.
+    /// Whether the kernel's server exports the same files. See `FileSystemTraits.hasOtherServer`.
     public var isTrial = false
     /// Whether locks are kept from file systems that several hosts share.
     public var hasLocalLocks = false
@@ -159,15 +158,14 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let generations = try ExportGenerations(store: store, logger: logger)
     let fileSystemGenerations = try FileSystemGenerations(
       store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
-      isTrial: options.isTrial, logger: logger)
+      logger: logger)
     remoteLocks = try RemoteLocks(store: store, problems: problems)
     let table = try ExportTable(definitions) { definition in
       // With a shared store, a published export has just responded to the comparison.
       let obstacle = published[definition.pseudo] == nil ? obstacles[definition.exportID] : nil
       return ExportTable.Entry(definition, obstacle: obstacle) { () throws(PosixTreeError) in
         let export = try Export(
-          definition: definition, forcesIndex: options.forcesIndex,
-          generations: fileSystemGenerations)
+          definition: definition, options: options, generations: fileSystemGenerations)
         try portability.verify([definition], against: [:])
         export.generation.store(generations.generation(of: export), ordering: .relaxed)
         return export
@@ -177,8 +175,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     generations.record(table.exports)
     // This host's cached attributes of an NFS mount may predate changes made by the previous
     // leader.
-    for export in table.exports where store.isShared && export.rootMount.type == .nfs {
-      Linux.bypassAttributeCache(forSeconds: export.rootMount.info?.attributeCacheSeconds ?? 0)
+    for export in table.exports where store.isShared && export.rootMount.traits.isFiler {
+      let mount = export.rootMount
+      Linux.bypassAttributeCache(forSeconds: mount.info?.attributeCacheSeconds(mount.traits) ?? 0)
     }
     // `isBeingWritten` briefly takes a lease, and the kernel sends SIGIO if that lease is broken.
     signal(SIGIO, SIG_IGN)

@@ -34,7 +34,7 @@ import Testing
       ("vers=3,sec=krb5", true), ("vers=4.1,sec=sys,xprtsec=tls", true),
     ])
   func protected(options: String, isNeeded: Bool) throws {
-    #expect(FilerDelegations(try mount(options))?.isNeeded == isNeeded)
+    #expect(FilerDelegations(try mount(options)).isNeeded == isNeeded)
   }
 
   @Test(

@@ -127,6 +127,21 @@ enum Repository {
       .map { source.substring(with: $0.range(at: group)) }
   }
 
+  @Test("only the table of traits knows the types of file system")
+  func fileSystemTypes() throws {
+    let names = "btrfs|ceph|erofs|ext[234]|f2fs|fuse[\\w.]*|lustre|nfs4|overlay|ramfs|tmpfs|xfs|zfs"
+    let comparison =
+      #"(?:traits\.name|info\??\.type)(?: [=!]=|\.hasPrefix)|Status\(.*\.type [=!]= 0x"#
+    let pattern = try NSRegularExpression(pattern: "\"(?:\(names))\"|\(comparison)")
+    for sample in [#"["xfs"].contains(name)"#, #"mount.info?.type == "nfs""#] {
+      #expect(!Self.matches(of: pattern, in: sample).isEmpty, "\(sample)")
+    }
+    let knowing = try Repository.files("Sources").filter {
+      !Self.matches(of: pattern, in: $0.text).isEmpty
+    }
+    #expect(knowing.map { $0.path.split(separator: "/").last } == ["FileSystemTraits.swift"])
+  }
+
   @Test("no line is longer than 100 columns")
   func columns() throws {
     let violations = Repository.violations(in: try others()) { $0.count > 100 }

@@ -25,7 +25,7 @@ public final class DescriptorCache: Sendable {
   /// The cached objects of local file systems, by export.
   public var localObjectsByExport: [UInt32: [PosixObject]] {
     let objects = objects.withLock(\.kept).filter { object in
-      if case .file(let file) = object.backing { file.mount.isLocal } else { false }
+      if case .file(let file) = object.backing { file.mount.traits.isLocal } else { false }
     }
     return Dictionary(grouping: objects, by: \.exportID)
   }
@@ -70,7 +70,7 @@ public final class DescriptorCache: Sendable {
   public func evictUnused() {
     let evicted = objects.withLock { objects in
       objects.takeUnused().compactMap { object -> PosixObject? in
-        guard case .file(let file) = object.backing, file.mount.isLocal,
+        guard case .file(let file) = object.backing, file.mount.traits.isLocal,
           file.mount.handleMount != nil
         else { return nil }
         return objects.remove(object.handle)

@@ -84,7 +84,7 @@ public struct DirectoryInspector {
   public func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
     var stream = try tree.directoryReader.openStream(file, at: cookie, as: nil)
     // One READDIR renews the attributes of many entries, each of which would need a GETATTR.
-    if file.mount.type == .nfs { Linux.dropPages(of: stream.descriptor) }
+    if file.mount.traits.isFiler { Linux.dropPages(of: stream.descriptor) }
     while true {
       while let continues = stream.buffer.next({ record in
         (true, record.isHidden || body(record.nameBytes, record.cookie))
@@ -198,12 +198,12 @@ public struct DirectoryInspector {
       } catch {
         throw Nfsstat4(error)
       }
-    } else if object.type == .NF4REG, entry.mount.showsWriters, !tree.options.isTrial {
+    } else if object.type == .NF4REG, entry.mount.showsWriters, !entry.mount.traits.hasOtherServer {
       let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
       if WriterWatch.isBeingWritten(reading) { return nil }
     }
-    let age = entry.mount.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
+    let age = entry.mount.traits.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
     return Details(
       classIndex: index, target: target,
       hasNoExtendedAttributes: entry.mount.hasExtendedAttributes

@@ -59,7 +59,7 @@ public final class Export: Sendable {
   private let hasFilerBelow = Atomic<Bool>(false)
 
   init(
-    definition: ExportDefinition, forcesIndex: Bool, generations: FileSystemGenerations
+    definition: ExportDefinition, options: PosixTree.Options, generations: FileSystemGenerations
   ) throws(PosixTreeError) {
     rules = Mutex(Rules(definition))
     id = definition.exportID
@@ -76,7 +76,7 @@ public final class Export: Sendable {
         throw Errno(EXDEV)
       }
       rootMount = FileSystemMount(
-        id: 0, path: [], root: root, status: status, coveredFileid: nil, forcesIndex: forcesIndex,
+        id: 0, path: [], root: root, status: status, coveredFileid: nil, options: options,
         isWritable: definition.isWritable, export: definition, generations: generations)
       rootIdentity = rootMount.rootIdentity
       lineage = sequence(first: root) {
@@ -173,7 +173,7 @@ public final class Export: Sendable {
 
   func identity(of user: RPCPrincipal, _ rule: ClientOptions) -> CallerIdentity {
     var identity = CallerIdentity(user, rule)
-    if rootMount.type == .nfs || hasFilerBelow.load(ordering: .relaxed) { identity.salt = 0 }
+    if rootMount.traits.isFiler || hasFilerBelow.load(ordering: .relaxed) { identity.salt = 0 }
     return identity
   }
 
@@ -213,7 +213,9 @@ public final class Export: Sendable {
   /// Whether to check the export's response and path now. That costs a file server requests, so an
   /// unused one is probed only every two minutes.
   func takeProbe() -> Bool {
-    guard rootMount.remote != nil, rootMount.type != .fuse, isResponsive else { return true }
+    guard rootMount.remote != nil, !rootMount.traits.hasHiddenSource, isResponsive else {
+      return true
+    }
     guard HostClock.uptime >= nextProbe.load(ordering: .relaxed) else { return false }
     nextProbe.store(HostClock.uptime + 120, ordering: .relaxed)
     return true
@@ -254,7 +256,7 @@ public final class Export: Sendable {
   /// Adds a mount, replacing any previous one at the same mount point.
   /// - Returns: the mount now in use there, and the one that it replaced.
   func add(_ mount: FileSystemMount) -> (current: FileSystemMount, replaced: FileSystemMount?) {
-    if mount.type == .nfs { hasFilerBelow.store(true, ordering: .relaxed) }
+    if mount.traits.isFiler { hasFilerBelow.store(true, ordering: .relaxed) }
     return mounts.withLock { mounts in
       if let known = mounts[mount.id], known.kernelID == mount.kernelID { return (known, nil) }
       return (mount, mounts.updateValue(mount, forKey: mount.id))

@@ -271,7 +271,7 @@ public final class ExportRegistry: Sendable {
 
   private func open(_ definition: ExportDefinition) throws(PosixTreeError) -> Export {
     let export = try Export(
-      definition: definition, forcesIndex: options.forcesIndex, generations: fileSystemGenerations)
+      definition: definition, options: options, generations: fileSystemGenerations)
     try portability.verify([definition], against: [:])
     export.generation.store(generations.generation(of: export), ordering: .relaxed)
     _ = try? codec.rootHandle(of: export)

@@ -18,7 +18,7 @@ public final class FilerTraffic: Sendable {
   private let readBytes = Atomic<Int>(0)
 
   init?(_ mount: FileSystemMount) {
-    guard mount.type == .nfs, let info = mount.info else { return nil }
+    guard mount.traits.isFiler, let info = mount.info else { return nil }
     source = info.source
     mountPoint = info.point
     initial = Self.mountCounts()[info.point] ?? Counts()

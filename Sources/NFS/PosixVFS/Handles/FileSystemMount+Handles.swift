@@ -8,15 +8,15 @@ extension FileSystemMount {
   func identity(
     of descriptor: Descriptor, name: UnsafePointer<CChar>? = nil, _ status: FileStatus
   ) -> FileIdentity {
-    Self.identity(of: descriptor, name: name, status, type: type, device: device, mountID: id)
+    Self.identity(of: descriptor, name: name, status, traits: traits, device: device, mountID: id)
   }
 
   static func identity(
     of descriptor: Descriptor, name: UnsafePointer<CChar>? = nil, _ status: FileStatus,
-    type: FileSystemType, device: UInt64, mountID: UInt32
+    traits: FileSystemTraits, device: UInt64, mountID: UInt32
   ) -> FileIdentity {
     var identity = FileIdentity(status, mountID: mountID)
-    guard type == .overlay else { return identity }
+    guard traits.isLayered else { return identity }
     // A copy-up changes the birth time but not the identifier, which takes the time's place here.
     if let identifier = overlayIdentifier(of: descriptor, name: name) {
       identity.birthSeconds = Int64(bitPattern: stableHash(identifier))
@@ -55,19 +55,18 @@ extension FileSystemMount {
     switch body {
     case .pseudo, .exportRoot: return 0
     case .indexed(let identity):
-      if identity.birthNanoseconds != 0, !type.isImage { return 0 }
+      if identity.birthNanoseconds != 0, !traits.isImage { return 0 }
     case .kernel(_, let bytes):
-      if type == .overlay, Self.hasInodeGeneration(bytes) { return 0 }
-      if type.hasStableBirthTimes, let birth = status?.btime, birth.nanoseconds != 0 {
+      if traits.isLayered, Self.hasInodeGeneration(bytes) { return 0 }
+      if traits.hasStableBirthTimes, let birth = status?.btime, birth.nanoseconds != 0 {
         return birth.change.folded
       }
     }
     return generation.handleEpoch
   }
 
-  /// Whether objects with this type of kernel handle are found by their stored paths alone. On
-  /// CephFS the server uses only the two generic types, because Linux 6.1.176 has crashed under it.
-  func needsPath(forHandleType handleType: Int32) -> Bool { type == .ceph && handleType > 2 }
+  /// Whether objects with this type of kernel handle are found by their stored paths alone.
+  func needsPath(forHandleType handleType: Int32) -> Bool { handleType > traits.handleTypeLimit }
 
   /// Whether an object is the root of an export whose other handles may end with the generation.
   /// Its handle must not, or clients would have to mount again.
@@ -79,7 +78,7 @@ extension FileSystemMount {
   /// a new upper layer gives it another inode number, and a Linux client abandons a mount whose
   /// root changes its fileid.
   func fileid(_ status: FileStatus) -> UInt64 {
-    (type.isImage || type == .overlay) && id == 0 && status.ino == rootInode
+    (traits.isImage || traits.isLayered) && id == 0 && status.ino == rootInode
       && status.device == device ? UInt64(UInt32.max) : status.ino
   }
 }

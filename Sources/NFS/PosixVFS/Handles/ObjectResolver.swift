@@ -45,7 +45,7 @@ final class ObjectResolver: Sendable {
       mount = try mountTracker.mount(id: filehandle.mountID, export)
       // Checked before opening where possible: a FUSE daemon may crash on another mount's handle.
       guard let handleMount = mount.handleMount,
-        mount.type.hasStableBirthTimes
+        mount.traits.hasStableBirthTimes
           || mount.incarnation(of: filehandle.body, nil) == filehandle.incarnation
       else { throw .NFS4ERR_STALE }
       func open(as identity: CallerIdentity?) throws(Nfsstat4) -> Descriptor? {
@@ -160,7 +160,7 @@ final class ObjectResolver: Sendable {
             descriptor: descriptor, export: export, mount: mount,
             identity: filehandle.indexed ?? mount.identity(of: descriptor, status)))),
       // Without index=on, a copy-up of another name turns the cached object into another file.
-      replacing: mount.type == .overlay && type == .NF4REG && status.nlink > 1)
+      replacing: mount.traits.isLayered && type == .NF4REG && status.nlink > 1)
     // Remember this path for the visibility check. The cached descriptor may refer to a hard link
     // in a private directory, or have no known path.
     if type == .NF4REG, case .file(let file) = object.backing, file.descriptor !== descriptor,

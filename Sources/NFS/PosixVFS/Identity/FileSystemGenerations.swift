@@ -33,10 +33,10 @@ final class FileSystemGeneration: Sendable {
   ///   point.
   fileprivate init(
     number: UInt64, offset: UInt64, fixedEpoch: UInt64?, _ evidence: MountEvidence,
-    image: ImageFile?, isOverwritten: Bool, ended: EndedVersions, type: FileSystemType
+    image: ImageFile?, isOverwritten: Bool, ended: EndedVersions, traits: FileSystemTraits
   ) {
     directories =
-      type.reportsAllNames
+      traits.reportsAllNames
       ? EndedVersions(EndedVersions.Table(), isStored: false, type: .NF4DIR) : nil
     self.ended = ended
     self.number = number
@@ -124,7 +124,6 @@ final class FileSystemGenerations: Sendable {
   static let document = "generations.json"
   private let store: any StateStore
   private let bootID: String?
-  private let isTrial: Bool
   private let logger: Logger
   private let started = FileSystemGenerations.now
   /// Held while the document is written, which is rare and never happens on an event loop.
@@ -136,13 +135,12 @@ final class FileSystemGenerations: Sendable {
   ///   - inherited: the result of `ExportPortability.verify`.
   init(
     store: any StateStore, bootID: String?, isFirstRun: Bool, inherited: [UInt32: UInt64],
-    isTrial: Bool, logger: Logger
+    logger: Logger
   ) throws(PosixTreeError) {
     let found = try store.readJSON(Stored.self, from: Self.document)
     let stored = found?.version == 1 ? found : nil
     self.store = store
     self.bootID = bootID
-    self.isTrial = isTrial
     self.logger = logger
     if stored == nil, !isFirstRun {
       logger.warning(
@@ -165,7 +163,7 @@ final class FileSystemGenerations: Sendable {
     let (device, mountPoint) = ("\(probe.device) \(subvolume)", "\(export.exportID) \(mountID)")
     let fixedEpoch = probe.mayReuseHandles ? nil : probe.uuidDigest
     // A general FUSE daemon may have changed its source unnoticed while the server was stopped.
-    let notBefore = probe.type == .fuse ? started : 0
+    let notBefore = probe.traits.hasHiddenSource ? started : 0
     return state.withLock { state in
       let before = state.stored
       let inherited = state.inherited.removeValue(forKey: export.exportID)
@@ -175,17 +173,17 @@ final class FileSystemGenerations: Sendable {
         generation = shared
       } else {
         let record = Self.record(for: evidence, inherited: inherited, in: state.stored)
-        let ended = state.ended[record.number] ?? resume(record.ended, on: probe.type)
+        let ended = state.ended[record.number] ?? resume(record.ended, on: probe.traits)
         state.ended[record.number] = ended
         generation = FileSystemGeneration(
           number: record.number, offset: max(record.number, notBefore),
           fixedEpoch: fixedEpoch, record.evidence, image: image,
-          isOverwritten: record.isOverwritten == true, ended: ended, type: probe.type)
+          isOverwritten: record.isOverwritten == true, ended: ended, traits: probe.traits)
         state.mounted[device] = Mounted(generation: generation)
         if !before.records.contains(where: { $0.number == record.number }) {
           logger.notice(
             "starting a new cache generation: the file system is not known to be unchanged",
-            metadata: ["export": "\(export.pseudo)", "type": "\(probe.type.rawValue)"])
+            metadata: ["export": "\(export.pseudo)", "type": "\(probe.traits.name)"])
         }
       }
       let since = Self.bind(mountPoint, to: generation, in: &state.stored)
@@ -199,11 +197,12 @@ final class FileSystemGenerations: Sendable {
 
   /// Returns the ended versions that a previous run has stored. On tmpfs and in a trial, all
   /// versions that it shared end too, because they have no watches.
-  private func resume(_ stored: EndedVersions.Table?, on type: FileSystemType) -> EndedVersions {
+  private func resume(_ stored: EndedVersions.Table?, on traits: FileSystemTraits) -> EndedVersions
+  {
     var table = stored ?? EndedVersions.Table()
-    let lacksWatches = (type.isInMemory || isTrial) && table.isShared
+    let lacksWatches = traits.hidesWrites && table.isShared
     // A file with an ended version is read from its disk again, so spare the later ones.
-    if lacksWatches { table.end(0...(type.isInMemory ? .max : HostClock.change())) }
+    if lacksWatches { table.end(0...(traits.isInMemory ? .max : HostClock.change())) }
     return EndedVersions(table, isStored: !lacksWatches)
   }
 

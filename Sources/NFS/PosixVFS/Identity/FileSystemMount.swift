@@ -22,7 +22,7 @@ package final class FileSystemMount: Sendable {
   let coveredFileid: UInt64?
   /// Its root (the exported directory for mount 0), opened with `O_PATH`.
   let root: Descriptor
-  let type: FileSystemType
+  let traits: FileSystemTraits
   /// The mount's line in `/proc/self/mountinfo` when the server began to use it.
   let info: MountInfo?
   let generation: FileSystemGeneration
@@ -33,8 +33,6 @@ package final class FileSystemMount: Sendable {
   let overlayProblems: [Problem.Kind]
   /// Whether the server has detected that the file system was unmounted or mounted over.
   let isRetired = Atomic<Bool>(false)
-  /// Whether an object that is open has its attributes in this machine's memory.
-  let isLocal: Bool
   /// Set if its files can change without this kernel's knowledge.
   let remote: RemoteMount?
   /// Reads ACLs from the filer; nil if the kernel's copies are reliable.
@@ -52,10 +50,8 @@ package final class FileSystemMount: Sendable {
   /// Whether inotify reports its changes.
   var reportsChanges: Bool { remote == nil }
   /// Whether its files can have writers, all of which are processes of this host.
-  var showsWriters: Bool { remote == nil && !type.isImage }
+  var showsWriters: Bool { remote == nil && !traits.isImage }
   let flushes = Mutex(SilentChanges.Flushes())
-  var isTmpfs: Bool { type == .tmpfs }
-  var isBtrfs: Bool { type == .btrfs }
   /// The block size for CLONE; nil if the file system cannot share blocks.
   let cloneBlockBytes: UInt32?
   private let grain: Atomic<TimeGrain>
@@ -69,46 +65,44 @@ package final class FileSystemMount: Sendable {
   /// - Parameter root: its root, opened with `O_PATH`. While it is open, umount fails with EBUSY.
   init(
     id: UInt32, path: [ArraySlice<UInt8>], root: Descriptor, status: FileStatus,
-    coveredFileid: UInt64?,
-    forcesIndex: Bool,
-    isWritable: Bool, export: ExportDefinition, generations: FileSystemGenerations
+    coveredFileid: UInt64?, options: PosixTree.Options, isWritable: Bool, export: ExportDefinition,
+    generations: FileSystemGenerations
   ) {
     self.id = id
     self.path = Mutex(path)
     self.root = root
     linkLimit = Linux.linkLimit(root)
-    let probe = MountProbe(root: root, status: status)
-    type = probe.type
+    let probe = MountProbe(root: root, status: status, hasOtherServer: options.isTrial)
+    let traits = probe.traits
+    self.traits = traits
     info = probe.info
-    isLocal = probe.type.isLocal
-    let isRemote = (probe.info?.isChangedElsewhere ?? !isLocal) && !probe.type.isImage
-    remote = isRemote ? RemoteMount(probe.info, root: status) : nil
-    programs = probe.type == .nfs ? probe.info.map(ProgramReader.init) : nil
-    filerACLs = FilerACLs(probe.info, remote, root: root)
+    remote = traits.isChangedElsewhere ? RemoteMount(probe.info, traits, root: status) : nil
+    let filer = traits.isFiler ? probe.info : nil
+    programs = filer.map(ProgramReader.init)
+    filerACLs = FilerACLs(filer, remote, root: root)
     kernelID = status.mnt_id
     device = status.device
     rootIdentity = Self.identity(
-      of: root, status, type: probe.type, device: status.device, mountID: id)
+      of: root, status, traits: traits, device: status.device, mountID: id)
     self.coveredFileid = coveredFileid
-    // The kernel cannot open a FUSE handle after evicting its inode, but an image's inode numbers
-    // are stable and never reused, which is all that the index needs.
-    let handleMount = forcesIndex || probe.type == .fuseImage ? nil : Self.probeHandles(root)
+    let handleMount =
+      options.forcesIndex || !traits.hasUsableHandles ? nil : Self.probeHandles(root)
     self.handleMount = handleMount
     // A snapshot has the same inode numbers and birth times as its source, so the index confuses
     // them.
-    let subvolume = probe.type == .btrfs && handleMount == nil ? Linux.fileSystemID(of: root) : 0
+    let subvolume = traits.hasSubvolumes && handleMount == nil ? Linux.fileSystemID(of: root) : 0
     (generation, servedSince) = generations.generation(
       of: probe, subvolume: subvolume, export: export, mountID: id)
-    overlayProblems = probe.type == .overlay ? Self.overlayProblems(root, status, probe.info) : []
-    ignoresCase = Self.ignoresCase(root, probe)
+    overlayProblems = traits.isLayered ? Self.overlayProblems(root, status, probe.info) : []
+    ignoresCase = Self.ignoresCase(root, traits.caseFolding)
     hasACLs = Self.hasAttribute(PosixACL.accessName, root)
     hasExtendedAttributes = Self.hasAttribute(Array("user.p2pnfs".utf8), root)
-    cloneBlockBytes = probe.type == .xfs || probe.type == .btrfs ? Self.blockBytes(root) : nil
+    cloneBlockBytes = traits.sharesBlocks ? Self.blockBytes(root) : nil
     // A read-only export is never modified through this server, so skip the probes.
     grain = Atomic(isWritable ? TimeGrain.probe(root) : .fine)
     longest = Atomic(isWritable ? Linux.maxFileBytes(root) : UInt64(Int64.max))
     // The previous run may have sent files to peers without checking their write-back.
-    if generation.ended.table.isShared, !type.isInMemory { flushes.withLock { $0.request() } }
+    if generation.ended.table.isShared, !traits.isInMemory { flushes.withLock { $0.request() } }
   }
 
   /// The maximum file size in bytes. A client that is told a larger one loses writes beyond this.
@@ -128,31 +122,31 @@ package final class FileSystemMount: Sendable {
   /// Whether an object is the root of a btrfs subvolume, such as a snapshot, below this one.
   func isOtherSubvolume(_ status: FileStatus) -> Bool {
     let subvolumeRoot: UInt64 = 256
-    return isBtrfs && status.ino == subvolumeRoot && status.device != device
+    return traits.hasSubvolumes && status.ino == subvolumeRoot && status.device != device
   }
 
   /// Whether a directory may stand in for a file system that the kernel mounts on first use: a
-  /// volume of a filer, or anything in the directory `.zfs`, which has the highest inode numbers.
+  /// volume of a filer, or anything in the directory `.zfs`.
   func isAutomount(_ status: FileStatus) -> Bool {
     let automountFlag: UInt64 = 0x1000  // STATX_ATTR_AUTOMOUNT
-    return status.isDirectory
-      && (status.attributes & automountFlag != 0 || type == .zfs && status.ino >= 1 << 47)
+    guard status.isDirectory else { return false }
+    return status.attributes & automountFlag != 0
+      || traits.firstAutomountInode.map { status.ino >= $0 } == true
   }
 
   private static func blockBytes(_ root: Descriptor) -> UInt32? {
     (try? Linux.fileSystemStatus(of: root)).map { UInt32(clamping: $0.block_bytes) }
   }
 
-  private static func ignoresCase(_ root: Descriptor, _ probe: MountProbe) -> Bool {
-    let words = [probe.info?.type ?? ""] + (probe.info?.superblockOptions ?? [])
-    let signs = ["vfat", "msdos", "exfat", "cifs", "smb3", "nocase", "caseinsensitive"]
-    if words.contains(where: signs.contains) { return true }
-    guard [.xfs, .ext4, .f2fs, .tmpfs].contains(probe.type),
+  private static func ignoresCase(_ root: Descriptor, _ folding: FileSystemTraits.CaseFolding)
+    -> Bool
+  {
+    guard folding == .byGeometry || folding == .byInodeFlag,
       let opened = try? Linux.open([0x2e], in: root, flags: O_RDONLY | O_CLOEXEC)
-    else { return false }
+    else { return folding == .always }
     // XFS_IOC_FSGEOMETRY_V1 has XFS_FSOP_GEOM_FLAGS_DIRV2CI; FS_IOC_GETFLAGS has FS_CASEFOLD_FL.
     let (request, word, flag): (UInt, Int, UInt32) =
-      probe.type == .xfs ? (0x8070_5864, 23, 1 << 12) : (0x8008_6601, 0, 1 << 30)
+      folding == .byGeometry ? (0x8070_5864, 23, 1 << 12) : (0x8008_6601, 0, 1 << 30)
     var result = [UInt32](repeating: 0, count: 28)
     return withExtendedLifetime(opened) { ioctl(opened.number, request, &result) } == 0
       && result[word] & flag != 0
@@ -191,7 +185,7 @@ extension FileSystemMount {
       && !info.superblockOptions.contains("ro")
   }
 
-  var isNFSv3: Bool { type == .nfs && info?.superblockOption("vers") == "3" }
+  var isNFSv3: Bool { traits.isFiler && info?.superblockOption("vers") == "3" }
 
   /// mountinfo shows the option only if it differs from the module's default.
   var hasOverlayIndex: Bool {
@@ -205,7 +199,7 @@ extension FileSystemMount {
     guard let upper = try? Linux.open(path: path, flags: Linux.pathFlag | O_CLOEXEC),
       let magic = try? Linux.fileSystemStatus(of: upper).type
     else { return true }
-    return FileSystemType(magic: magic, name: nil).isInMemory
+    return FileSystemTraits(magic: magic, mount: nil).isInMemory
   }
 
   /// Why handles of an overlay may not last as long as their objects.

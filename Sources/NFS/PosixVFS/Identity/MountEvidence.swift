@@ -58,7 +58,7 @@ struct MountEvidence: Codable, Hashable, Sendable {
 
 /// Collects the ``MountEvidence`` of one mount. Needs no capabilities. Blocks on the disk.
 struct MountProbe {
-  let type: FileSystemType
+  let traits: FileSystemTraits
   let info: MountInfo?
   private let root: Descriptor
   private let status: FileStatus
@@ -67,14 +67,15 @@ struct MountProbe {
   private let btrfsUUID: UUID?
 
   /// - Parameter root: any object of the mount, `O_PATH`.
-  init(root: Descriptor, status: FileStatus) {
+  init(root: Descriptor, status: FileStatus, hasOtherServer: Bool = false) {
     self.root = root
     self.status = status
     let info = MountInfo.all(detailed: status.mnt_id).last { $0.kernelID == status.mnt_id }
     self.info = info
-    let type = FileSystemType(magic: try? Linux.fileSystemStatus(of: root).type, name: info?.type)
-    self.type = type
-    if type == .btrfs, let uuid = Self.btrfsUUID(root) {
+    var traits = FileSystemTraits(magic: try? Linux.fileSystemStatus(of: root).type, mount: info)
+    traits.hasOtherServer = hasOtherServer
+    self.traits = traits
+    if traits.superblock == .sysfsByUUID, let uuid = Self.btrfsUUID(root) {
       btrfsUUID = uuid
       let devices = "/sys/fs/btrfs/\(uuid.uuidString.lowercased())/devices"
       blockDevice = (try? FileManager.default.contentsOfDirectory(atPath: devices))?.min()
@@ -94,14 +95,14 @@ struct MountProbe {
 
   /// Whether another file system at this mount point could use the same handles for other files.
   var mayReuseHandles: Bool {
-    type.isImage || type == .fuse || type == .overlay || isOnReadOnlyDevice
+    traits.isImage || traits.hasHiddenSource || traits.isLayered || isOnReadOnlyDevice
       || blockDevice?.hasPrefix("loop") == true
   }
 
   /// A digest of the UUID, for file systems that do not draw inode generations at random; else 0.
   var uuidDigest: UInt64 {
     if let btrfsUUID { return stableHash(btrfsUUID.uuidString) }
-    return type == .ext4 ? UInt64(Linux.fileSystemID(of: root)) : 0
+    return traits.hasUUIDAsID ? UInt64(Linux.fileSystemID(of: root)) : 0
   }
 
   /// - Parameters:
@@ -112,7 +113,7 @@ struct MountProbe {
       bootID.flatMap { boot in fact.map { "\(boot) \(device) \($0)" } }
     }
     var evidence = MountEvidence(
-      volume: "\(type.rawValue) \(subvolume)", mount: inThisBoot(uniqueMountID),
+      volume: "\(traits.name) \(subvolume)", mount: inThisBoot(uniqueMountID),
       superblock: inThisBoot(superblock), attachment: inThisBoot(attachment))
     guard let image = imageFile else { return (evidence, nil) }
     let range = ["loop/offset", "loop/sizelimit"].compactMap(deviceAttribute)
@@ -142,33 +143,29 @@ struct MountProbe {
   }
 
   private var superblock: String? {
-    switch type {
-    case .ext4, .xfs, .f2fs, .erofs:
-      let path = blockDevice.map { "\(type.rawValue)/\($0)" } ?? reportedSysfsPath
+    switch traits.superblock {
+    case .sysfsByDevice:
+      let path = blockDevice.map { "\(traits.name)/\($0)" } ?? reportedSysfsPath
       // EROFS has such a directory since Linux 5.17.
       return path.flatMap { Self.sysfsNode("/sys/fs/" + $0) }
-        ?? (type == .erofs ? attachmentOfThisMount : nil)
-    case .btrfs:
+        ?? (traits.isImage ? attachmentOfThisMount : nil)
+    case .sysfsByUUID:
       return btrfsUUID.flatMap { Self.sysfsNode("/sys/fs/btrfs/" + $0.uuidString.lowercased()) }
-    case .nfs, .fuse, .fuseImage:
+    case .backingDevice:
       return Self.sysfsNode("/sys/class/bdi/" + device + (blockDevice == nil ? "" : "-fuseblk"))
-    case .tmpfs, .ramfs, .zfs:
-      // Only a running kernel writes these, and it stamps every change with the current time. An
-      // inode and a ctime therefore identify the contents, also after a ZFS rollback.
+    case .fileSystemID:
       return "\(Linux.fileSystemID(of: root))"
-    case .overlay:
-      // The kernel deletes and recreates this directory at every mount.
+    case .workDirectory:
       guard let path = info?.superblockOption("workdir"), path.hasPrefix("/"),
         let work = try? Linux.open(path: path + "/work", flags: Linux.pathFlags),
         let status = try? Linux.status(of: work), status.btime.nanoseconds != 0
       else { return nil }
       return "\(status.device) \(status.ino) \(status.btime.change)"
-    case .ceph:
-      // The monitors give each superblock's client a new ID. Linux shows it since 5.11.
+    case .cephClient:
       return try? ["ceph.cluster_fsid", "ceph.client_id"].map {
         String(decoding: try Linux.extendedAttribute(Array($0.utf8), of: root), as: UTF8.self)
       }.joined(separator: " ")
-    case .squashfs, .iso9660, .cramfs, .romfs, .other:
+    case .loopAttachment:
       return attachmentOfThisMount
     }
   }
@@ -216,8 +213,8 @@ struct MountProbe {
   }
 
   private var imageFile: ImageFile? {
-    guard type.isImage || isOnReadOnlyDevice else { return nil }
-    let isFileBacked = type == .erofs && blockDevice == nil
+    guard traits.isImage || isOnReadOnlyDevice else { return nil }
+    let isFileBacked = traits.mayLackDevice && blockDevice == nil
     return (isFileBacked ? info?.source : deviceAttribute("loop/backing_file"))
       .flatMap { ImageFile(path: $0) }
   }
@@ -265,8 +262,8 @@ struct ImageFile: Sendable {
       let status = try? Linux.status(of: descriptor), status.type == .NF4REG,
       status.btime.nanoseconds != 0, status.ctime.nanoseconds != 0
     else { return nil }
-    let host = FileSystemType(magic: try? Linux.fileSystemStatus(of: descriptor).type, name: nil)
-    guard host.isLocal || host == .zfs || host == .overlay else { return nil }
+    let host = FileSystemTraits(magic: try? Linux.fileSystemStatus(of: descriptor).type, mount: nil)
+    guard host.vouchesForImages else { return nil }
     self.path = path
     self.descriptor = descriptor
     self.status = status

@@ -162,8 +162,8 @@ public final class MountTracker: Sendable {
       throw .NFS4ERR_ACCESS
     }
     return FileSystemMount(
-      id: id, path: point, root: root, status: status, coveredFileid: covered,
-      forcesIndex: options.forcesIndex, isWritable: isWritable, export: export.definition,
+      id: id, path: point, root: root, status: status, coveredFileid: covered, options: options,
+      isWritable: isWritable, export: export.definition,
       generations: fileSystemGenerations)
   }
 
@@ -249,9 +249,9 @@ public final class MountTracker: Sendable {
   func logLimitations(of mount: FileSystemMount, in export: Export) {
     let metadata: Logger.Metadata = [
       "export": "\(export.definition.pseudo)", "mount": "\(mount.mountPoint ?? "?")",
-      "type": "\(mount.info?.type ?? mount.type.rawValue)",
+      "type": "\(mount.info?.type ?? mount.traits.name)",
     ]
-    if hasFailover, mount.info?.isSharedBetweenHosts == true {
+    if hasFailover, mount.traits.isSharedBetweenHosts {
       logger.notice(
         "with failover, clients' locks do not apply to other users of the shared file system",
         metadata: metadata)
@@ -265,23 +265,21 @@ public final class MountTracker: Sendable {
         "with failover, a file system mounted below an export is served only as its own export",
         metadata: metadata)
     }
-    if mount.type == .fuse || mount.info?.type == "fuse.squashfuse",
-      mount.info?.type != "fuseblk"
-    {
+    if mount.traits.forgetsHandles {
       logger.warning(
         """
         filehandles on FUSE become stale when the kernel evicts an inode, unless the daemon \
         supports NFS export; mount it with -o noforget
         """, metadata: metadata)
     }
-    if mount.type == .overlay, export.isWritable, !mount.hasOverlayIndex {
+    if mount.traits.isLayered, export.isWritable, !mount.hasOverlayIndex {
       logger.warning(
         """
         changing a hard-linked file of a lower layer breaks the link and makes its filehandle \
         stale; mount the overlay with index=on
         """, metadata: metadata)
     }
-    if mount.type == .other {
+    if !mount.traits.isSupported {
       logger.warning(
         """
         this file system type is not supported: filehandles may become stale, and peers rely on \

@@ -31,9 +31,9 @@ struct PortableRoot: Codable, Hashable, Sendable {
       throw Self.refusal(export, "it cannot be read: \(error.text)")
     }
     let probe = MountProbe(root: root, status: status)
-    let name = probe.info?.type ?? probe.type.rawValue
-    let isShared = probe.info?.isSharedBetweenHosts == true
-    guard isShared || probe.type.isLocal || probe.type == .zfs || probe.type == .f2fs else {
+    let name = probe.info?.type ?? probe.traits.name
+    let isShared = probe.traits.isSharedBetweenHosts
+    guard isShared || probe.traits.hasPortableHandles else {
       throw Self.refusal(
         export, "filehandles on \(name) are valid for one mount only; export an NFS mount instead")
     }
@@ -47,7 +47,7 @@ struct PortableRoot: Codable, Hashable, Sendable {
           + "CAP_DAC_READ_SEARCH and read access to the directory, and the kernel's handles must "
           + "fit in \(Filehandle.kernelLimitBytes) bytes")
     }
-    if probe.type == .nfs, let info = probe.info {
+    if probe.traits.isFiler, let info = probe.info {
       guard info.superblockOption("vers") != "4.0" else {
         throw Self.refusal(
           export, "NFSv4.0 cannot open a file by its handle; mount it with vers=4.1 or later")

@@ -19,9 +19,10 @@ final class RemoteMount: Sendable {
   /// It starts at the current time, so that no earlier process has used its values.
   private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
-  init(_ info: MountInfo?, root: FileStatus) {
-    hasShortCache = info?.attributeCacheSeconds.map { .seconds($0) <= Self.cacheTime } ?? false
-    delegations = FilerDelegations(info)
+  init(_ info: MountInfo?, _ traits: FileSystemTraits, root: FileStatus) {
+    let seconds = info?.attributeCacheSeconds(traits)
+    hasShortCache = seconds.map { .seconds($0) <= Self.cacheTime } ?? false
+    delegations = traits.isFiler ? info.map(FilerDelegations.init) : nil
     _ = isSettled(root, now: HostClock.coarse)
   }
 

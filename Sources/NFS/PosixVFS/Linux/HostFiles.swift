@@ -237,7 +237,7 @@ package final class HostFiles: Sendable {
   /// Makes the kernel drop the name of a file that was renamed at a filer. On NFSv4, Linux 6.12 and
   /// 7.2 would take the reopening of the file as proof that its name is current.
   private func revalidateName(of file: PosixObject.File, as identity: CallerIdentity?) {
-    guard file.mount.type == .nfs, !file.mount.isNFSv3,
+    guard file.mount.traits.isFiler, !file.mount.isNFSv3,
       let path = file.export.relativePath(of: file.descriptor, procFD)
     else { return }
     let root = file.export.root

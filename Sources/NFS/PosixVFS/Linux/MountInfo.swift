@@ -49,24 +49,10 @@ struct MountInfo: Hashable {
     return inner
   }
 
-  /// Whether several machines can mount the file system at once and get the same kernel handles.
-  var isSharedBetweenHosts: Bool {
-    ["nfs", "nfs4", "ceph", "lustre", "gpfs", "gfs2", "ocfs2"].contains(type)
-  }
-
-  /// Whether the files can change without this kernel's knowledge. Other types, also unknown ones,
-  /// are taken to be local.
-  var isChangedElsewhere: Bool {
-    let others = [
-      "9p", "afs", "beegfs", "cifs", "hostfs", "panfs", "pvfs2", "smb3", "virtiofs", "wekafs",
-    ]
-    return isSharedBetweenHosts || others.contains(type) || type.hasPrefix("fuse")
-  }
-
   /// The longest time for which the kernel trusts cached attributes of a network file system; nil
   /// if it is not known. Cluster file systems keep their caches coherent.
-  var attributeCacheSeconds: Int64? {
-    guard type.hasPrefix("nfs") else { return isSharedBetweenHosts ? 0 : nil }
+  func attributeCacheSeconds(_ traits: FileSystemTraits) -> Int64? {
+    guard traits.isFiler else { return traits.isSharedBetweenHosts ? 0 : nil }
     // mountinfo omits the options while they have their default.
     func seconds(_ name: String) -> Int64 { superblockOption(name).flatMap { Int64($0) } ?? 60 }
     return max(seconds("acregmax"), seconds("acdirmax"))
@@ -102,11 +88,12 @@ struct MountInfo: Hashable {
   }
 
   /// The options of an NFS mount that are unsafe or costly under an export, with their effects.
-  var unsuitableNFSOptions: [String] {
-    let seconds = attributeCacheSeconds ?? 0
+  func unsuitableNFSOptions(_ traits: FileSystemTraits) -> [String] {
+    let seconds = attributeCacheSeconds(traits) ?? 0
     let caching = "attributes are cached for \(seconds) s, so changes are seen late"
     let setting = "/sys/module/nfsv4/parameters/directory_delegations"
-    let delegates = type == "nfs4" && (try? WholeFile.read(setting))?.first == UInt8(ascii: "Y")
+    let delegates =
+      traits.hasOpenState && (try? WholeFile.read(setting))?.first == UInt8(ascii: "Y")
     let delegating = "directory delegations can keep old names, so write N to \(setting)"
     return (seconds > 1 ? [caching] : []) + (delegates ? [delegating] : [])
       + superblockOptions.compactMap { option -> String? in

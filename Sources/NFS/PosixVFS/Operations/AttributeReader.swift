@@ -237,7 +237,7 @@ final class AttributeReader: Sendable {
     of mount: FileSystemMount, _ descriptor: Descriptor, named name: [UInt8]?,
     _ status: FileStatus
   ) -> UInt64 {
-    guard mount.isBtrfs else { return status.device }
+    guard mount.traits.hasSubvolumes else { return status.device }
     var local: Descriptor?
     // Every object except a subvolume's root is in the same subvolume as its parent.
     if let name, mount.isOtherSubvolume(status) {

@@ -49,7 +49,7 @@ final class FileOpener: Sendable {
     if access.contains(.write), !file.isWritable(for: caller) { throw .NFS4ERR_ROFS }
     let identity = try permissions.identity(of: caller, on: file)
     // A filer checks the permissions itself, and its reply has the file's current attributes.
-    if file.mount.type == .nfs, case .switching = host.callers {
+    if file.mount.traits.isFiler, case .switching = host.callers {
       do throws(Nfsstat4) {
         return try open(object, file, access, as: identity, for: identity, extending: other)
       } catch {
@@ -64,7 +64,7 @@ final class FileOpener: Sendable {
     // Permissions are checked. The descriptor's identity matters only for writes and on remote file
     // systems.
     let isIdle = access.contains(.later) && file.mount.showsWriters && mayOpenLater(status)
-    if access.contains(.write) ? isIdle : file.mount.isLocal {
+    if access.contains(.write) ? isIdle : file.mount.traits.isLocal {
       return try openShared(object, file, writer: identity, extending: other)
     }
     do throws(Nfsstat4) {
@@ -143,7 +143,7 @@ final class FileOpener: Sendable {
   /// If not, the filer must decide: some honor an open, and others check each READ.
   func mayReadCachedPages(of file: PosixFile) -> Bool {
     let backing = file.backing
-    guard backing.mount.type == .nfs, let user = file.writer,
+    guard backing.mount.traits.isFiler, let user = file.writer,
       (try? host.lastSeenStatus(of: file.descriptor).uid) != user.uid
     else { return true }
     return [R_OK, X_OK].contains {

@@ -57,7 +57,7 @@ extension FileWriter {
       try attempt()
     } catch {
       // Under a write delegation, Linux truncates as the user who got it, who may have lost access.
-      guard error.code == EACCES, let info = mount.info, info.type == "nfs4",
+      guard error.code == EACCES, let info = mount.info, mount.traits.hasOpenState,
         (try? host.isAccessible(file, on: mount, mode: W_OK, to: user)) == true,
         var filer = try? FilerConnection(to: info),
         (try? filer.recallDelegation(of: file, as: user)) != nil

@@ -88,7 +88,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   ) throws(Errno) -> Int {
     let pageBytes = Int64(getpagesize())
     let end = start + Int64(data.count)
-    var isPartial = file.mount.type == .nfs && (start | end) % pageBytes != 0
+    var isPartial = file.mount.traits.isFiler && (start | end) % pageBytes != 0
     if isPartial, start % pageBytes == 0 {
       isPartial = end < (try Linux.status(of: descriptor, asLastSeen: true).size)
     }
@@ -112,7 +112,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
         return try host.callers.attemptContent(of: file.descriptor, as: file.writer, body)
       } catch {
         // On an NFS mount, a write can report the writeback error of an earlier write.
-        if !file.backing.mount.isLocal, [EIO, ENOSPC, EDQUOT].contains(error.code) {
+        if !file.traits.isLocal, [EIO, ENOSPC, EDQUOT].contains(error.code) {
           storage.recordLoss()
         }
         throw Nfsstat4(error)

@@ -84,7 +84,7 @@ final class NameResolver: Sendable {
       seenAs: PathIndex.Location(parent: file.identity, name: name))
     if mount !== file.mount, file.export.cedes(mount) {
       try permissions.checkAllowed(found, caller)
-    } else if file.mount.isLocal, nested == nil {
+    } else if file.mount.traits.isLocal, nested == nil {
       lookups.withLock {
         $0.insert(found.handle, for: key, changed: above.changed, now: now, since: began)
       }
@@ -124,7 +124,7 @@ final class NameResolver: Sendable {
     _ name: [UInt8], in directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> PosixObject? {
     guard directory.type == .NF4DIR, registry.node(of: directory)?.child(name) == nil,
-      case .file(let file) = directory.backing, file.mount.isLocal,
+      case .file(let file) = directory.backing, file.mount.traits.isLocal,
       file.admits(caller)
     else { return nil }
     let now = HostClock.realtimeNanoseconds
@@ -133,7 +133,7 @@ final class NameResolver: Sendable {
       directory: file.identity, device: above.device, exportID: file.export.id,
       caller: try permissions.identity(of: caller, on: file), name: name)
     guard let found = recentObject(key, above, now: now),
-      case .file(let child) = found.backing, child.mount.isLocal
+      case .file(let child) = found.backing, child.mount.traits.isLocal
     else { return nil }
     return found
   }

@@ -97,7 +97,7 @@ extension NamespaceMutator {
   private func mayExist(_ name: [UInt8], in directory: PosixObject, _ parent: PosixObject.File)
     -> Bool
   {
-    guard parent.mount.isLocal, registry.node(of: directory)?.child(name) == nil else {
+    guard parent.mount.traits.isLocal, registry.node(of: directory)?.child(name) == nil else {
       return true
     }
     do throws(Errno) {

@@ -223,7 +223,7 @@ struct NamespaceMutator: NamespaceMutation {
   /// Closes the descriptors of a file on NFS that is about to lose its name, unless it is open. The
   /// kernel would first move it to a hidden name, and a replacement would not be atomic.
   private func releaseIfClosed(_ entry: inout Entry?, in parent: PosixObject.File) {
-    guard parent.mount.type == .nfs, let known = entry, !known.status.isDirectory,
+    guard parent.mount.traits.isFiler, let known = entry, !known.status.isDirectory,
       known.indexed == nil
     else { return }
     let handle = known.handle
@@ -390,7 +390,7 @@ struct NamespaceMutator: NamespaceMutation {
     let isGone = status.nlink == 0 || status.isDirectory
     // If the export is an NFS mount, the local NFS client silly-renames a removed file for as long
     // as it is open here.
-    if isGone || !parent.mount.isLocal { cache.forget(entry.handle) }
+    if isGone || !parent.mount.traits.isLocal { cache.forget(entry.handle) }
     guard let indexed = entry.indexed else { return }
     if isGone, !removedFiles.contains(status) {
       index.forget(indexed, exportID: parent.export.id)

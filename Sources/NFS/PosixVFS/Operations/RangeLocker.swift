@@ -23,7 +23,7 @@ struct RangeLocker: ByteRangeLocking {
 
   /// Returns what is locked instead of a file; nil if the file itself is locked.
   private func lockProxy(for file: PosixFile) throws(Nfsstat4) -> LockProxies.Reference? {
-    guard hasLocalLocks, file.backing.mount.info?.isSharedBetweenHosts == true else { return nil }
+    guard hasLocalLocks, file.traits.isSharedBetweenHosts else { return nil }
     do throws(Errno) {
       return try proxies.reference(to: file.backing)
     } catch {

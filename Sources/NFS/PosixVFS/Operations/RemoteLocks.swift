@@ -86,7 +86,7 @@ public final class RemoteLocks: Sendable {
   /// - Returns: nil if it holds none.
   func check(_ holder: PosixFile) -> Fate? {
     let last = holder.lockCheck.withLock { $0 }
-    guard last != nil, last != .lost, holder.backing.mount.info?.type == "nfs4" else { return last }
+    guard last != nil, last != .lost, holder.traits.hasOpenState else { return last }
     let version = Self.lastSeenVersion(of: holder)
     if last == .held(version) || last == .unknown(version) { return last }
     var result = Fate.held(version)

@@ -160,7 +160,7 @@ final class AccessControl: Sendable {
     case .checking:
       return identity.isGranted(mode, by: try host.liveStatus(of: object, file))
     case .switching:
-      guard file.mount.isLocal else { return try askKernel(mode, as: identity, file) }
+      guard file.mount.traits.isLocal else { return try askKernel(mode, as: identity, file) }
       let seen = if let seen { seen } else { try host.status(of: file.descriptor) }
       return try grantedModes(mode, to: identity, file, seen) == mode
     }
@@ -200,7 +200,7 @@ final class AccessControl: Sendable {
   /// ACL makes a new version.
   func isWorldReadable(_ object: PosixObject, change: Changeid4) -> Bool {
     // The server of a remote file system may apply rules that are not visible here.
-    guard case .file(let file) = object.backing, file.mount.isLocal else { return false }
+    guard case .file(let file) = object.backing, file.mount.traits.isLocal else { return false }
     if let known = object.worldReadable.withLock({ $0 }), known.change == change {
       return known.isReadable
     }
@@ -275,7 +275,7 @@ final class AccessControl: Sendable {
     if let opener = open.writer {
       guard opener.uid == user.uid, opener.gid == user.gid else { return false }
       // The descriptor has the user's credentials, so the filer decides.
-      if file.mount.type == .nfs, opener.groups == user.groups { return true }
+      if file.mount.traits.isFiler, opener.groups == user.groups { return true }
     }
     let status = try host.lastSeenStatus(of: open.descriptor)
     if status.uid == user.uid { return true }
@@ -300,7 +300,7 @@ final class AccessControl: Sendable {
       let identity = try identity(of: caller, on: file)
       let isWritable = file.isWritable(for: caller)
       var modes: Int32?
-      if file.mount.isLocal, case .switching = host.callers {
+      if file.mount.traits.isLocal, case .switching = host.callers {
         modes = try grantedModes(R_OK | X_OK | (isWritable ? W_OK : 0), to: identity, file, seen)
       }
       func has(_ mode: Int32) throws(Nfsstat4) -> Bool {

@@ -68,7 +68,7 @@ enum CredentialSalt {
 extension CallerIdentity {
   /// Returns this user with a salt that excludes the results for an object's earlier versions.
   func salted(for object: Descriptor, on mount: FileSystemMount?) -> CallerIdentity {
-    guard let mount, mount.type == .nfs,
+    guard let mount, mount.traits.isFiler,
       let status = try? Linux.status(of: object, asLastSeen: true),
       // The kernel notices a change of a directory, unless it shares a timestamp with another.
       !status.isDirectory || status.ctime.nanoseconds == 0,

@@ -26,9 +26,10 @@ final class FilerACLs: Sendable {
   private let link = Mutex<(connection: FilerConnection, usedAt: Instant)?>(nil)
   private let lastFailure = Mutex<(reason: String, end: Instant, pausesCalls: Bool)?>(nil)
 
-  /// Returns nil unless the mount is an NFS mount that shows ACLs.
+  /// Returns nil unless the mount shows ACLs.
+  /// - Parameter info: nil unless it is an NFS mount.
   init?(_ info: MountInfo?, _ remote: RemoteMount?, root: Descriptor) {
-    guard let info, let remote, ["nfs", "nfs4"].contains(info.type) else { return nil }
+    guard let info, let remote else { return nil }
     isVersion3 = info.superblockOption("vers") == "3"
     do throws(Errno) {
       _ = try Linux.extendedAttribute(

@@ -29,7 +29,7 @@ struct SecurityAttributes {
   /// - Parameter acls: used instead of those that the kernel has cached.
   init(of file: Descriptor, on mount: FileSystemMount?, acls: FilerACLs.Values?) throws(Errno) {
     var names: [String] = []
-    if mount?.type == .nfs {
+    if mount?.traits.isFiler == true {
       // Listing them would cost a request, and NFS has no other kinds of ACL.
       let hasLabels = mount?.info?.superblockOptions.contains("seclabel") ?? true
       names = Self.comparable.filter { $0.hasPrefix("system.") ? acls == nil : hasLabels }
@@ -42,7 +42,7 @@ struct SecurityAttributes {
       }
     }
     lacksUserAttributes =
-      mount?.type != .nfs && !names.contains { $0.utf8.starts(with: "user.".utf8) }
+      mount?.traits.isFiler != true && !names.contains { $0.utf8.starts(with: "user.".utf8) }
     for name in names {
       do throws(Errno) {
         values[name] =
@@ -75,7 +75,7 @@ struct Permissions: Hashable, Sendable {
   ) {
     isIndividual =
       export.definition.checksEachFile
-      || mount?.isLocal != true && Self.hasUnlistedACL(file, status)
+      || mount?.traits.isLocal != true && Self.hasUnlistedACL(file, status)
     for (name, value) in found.values.sorted(by: { $0.key < $1.key }) {
       if SecurityAttributes.comparable.contains(name) {
         attributes += [Array(name.utf8), value]

@@ -76,7 +76,7 @@ final class ChangeTracker: Sendable {
   func consistentStatus(
     _ first: FileStatus, _ mount: FileSystemMount, _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> (status: FileStatus, change: Changeid4) {
-    if mount.type.isInMemory || options.isTrial { closes.check(first) }
+    if mount.traits.hidesWrites { closes.check(first) }
     var status = try settled(first, mount, read)
     var reported = changeTime(status, mount)
     var readings = 0
@@ -103,7 +103,7 @@ final class ChangeTracker: Sendable {
     // Without nanoseconds, the file system may count in steps of two seconds.
     guard status.ctime.nanoseconds != 0 else { return status.ctime.seconds >= now.seconds &- 2 }
     guard (status.ctime.seconds, status.ctime.nanoseconds) >= now else { return false }
-    return !Self.hasFineTimestamps || !["ext4", "xfs", "btrfs", "tmpfs"].contains(mount.info?.type)
+    return !Self.hasFineTimestamps || !mount.traits.hasMultigrainTimestamps
   }
 
   /// Records a client's new directory, whose change attribute is then final at once.
@@ -116,7 +116,7 @@ final class ChangeTracker: Sendable {
   private func settled(
     _ first: FileStatus, _ mount: FileSystemMount, _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> FileStatus {
-    guard mount.isTmpfs, first.isDirectory else { return first }
+    guard mount.traits.repeatsDirectoryTimes, first.isDirectory else { return first }
     let second: Changeid4 = 1 << 30
     var floor = timeFloor.now
     if first.change &+ second < floor { return first }
@@ -260,7 +260,7 @@ final class ChangeTracker: Sendable {
     let hasSettled =
       mount.remote != nil
       ? change == RemoteMount.settledChange(of: status)
-      : isSettled(status, mount) || mount.isLocal && isFinished(status, file)
+      : isSettled(status, mount) || mount.traits.isLocal && isFinished(status, mount, file)
     // It is not stored when a version ended, so a reclaimed delegation may predate that.
     let ended = mount.generation.ended
     let endedAt = ended.count(of: status) > 0 ? ended.loadedAt : 0
@@ -273,7 +273,7 @@ final class ChangeTracker: Sendable {
 
   /// Ends the shared version of a file on tmpfs that has a writer. See ``CloseWatch``.
   func checkWriters(_ status: FileStatus, _ mount: FileSystemMount, _ file: () -> Descriptor?) {
-    guard mount.type.isInMemory, !options.isTrial else { return }
+    guard mount.traits.isInMemory, !mount.traits.hasOtherServer else { return }
     closes.check(status) { file().map(hasNoWriter) != true }
   }
 
@@ -285,7 +285,9 @@ final class ChangeTracker: Sendable {
   /// Whether a large file on a local file system can change only with a new timestamp: the kernel's
   /// coarse clock has passed the current one, and after that the file had no writer. The probe
   /// costs four system calls, so small files simply wait.
-  private func isFinished(_ status: FileStatus, _ file: Descriptor?) -> Bool {
+  private func isFinished(_ status: FileStatus, _ mount: FileSystemMount, _ file: Descriptor?)
+    -> Bool
+  {
     // Without nanoseconds, the file system may count in whole seconds. Others count in 10 ms or
     // less.
     guard let file, status.type == .NF4REG, status.size >= ContentVersion.largeBytes,
@@ -296,13 +298,14 @@ final class ChangeTracker: Sendable {
       return seconds * 1_000_000_000 + Int64(now.nanoseconds) - Int64(status.ctime.nanoseconds)
         >= 10_000_000
     }
-    return hasPassed && !options.isTrial && hasNoWriter(file)
+    return hasPassed && !mount.traits.hasOtherServer && hasNoWriter(file)
   }
 
   func isSettled(_ status: FileStatus, _ mount: FileSystemMount) -> Bool {
     if let remote = mount.remote { return remote.isSettled(status, now: options.now()) }
     return settling.isSettled(
-      (status.ctime.seconds, status.ctime.nanoseconds), isLocal: mount.isLocal, now: options.now(),
+      (status.ctime.seconds, status.ctime.nanoseconds), isLocal: mount.traits.isLocal,
+      now: options.now(),
       uptime: HostClock.uptime)
   }
 }

@@ -29,13 +29,11 @@ final class CloseWatch: Sendable {
     }
   }
 
-  /// Whether this is a trial, which has no other way to detect writers.
-  let replacesLeases: Bool
   private let inotify: InodeWatch
   private let state = Mutex(State())
 
+  /// - Parameter replacesLeases: whether there is no other way to detect writers, as in a trial.
   init(replacesLeases: Bool) {
-    self.replacesLeases = replacesLeases
     inotify = InodeWatch(for: replacesLeases ? .writes : .closesOfWriters)
   }
 

@@ -39,11 +39,13 @@ public final class ExportMonitor: Sendable {
           kinds.append(.atimeNotRecorded)
         }
         problems += kinds.map { Problem($0, subject: subject) }
-        if mount.type == .nfs, let options = mount.info?.unsuitableNFSOptions, !options.isEmpty {
+        if mount.traits.isFiler, let options = mount.info?.unsuitableNFSOptions(mount.traits),
+          !options.isEmpty
+        {
           let detail = options.joined(separator: "; ")
           problems.append(Problem(.filerMountOptions, subject: subject, detail: detail))
         }
-        if mount.type == .nfs, !CredentialSalt.isMapped {
+        if mount.traits.isFiler, !CredentialSalt.isMapped {
           problems.append(Problem(.groupsNotMapped, subject: subject))
         }
         if let reason = mount.filerACLs?.failure, !definition.checksEachFile {

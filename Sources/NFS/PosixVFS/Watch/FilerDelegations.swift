@@ -23,9 +23,8 @@ package final class FilerDelegations: Sendable {
   private let link = Mutex<(connection: FilerConnection, usedAt: Instant)?>(nil)
   private let state: Mutex<(isNeeded: Bool, pausedUntil: Instant?, failure: String?)>
 
-  /// Returns nil unless the mount is an NFS mount.
-  init?(_ info: MountInfo?) {
-    guard let info, ["nfs", "nfs4"].contains(info.type) else { return nil }
+  /// - Parameter info: an NFS mount.
+  init(_ info: MountInfo) {
     self.info = info
     let statistics = (try? WholeFile.read("/proc/self/mountstats")) ?? []
     coversOwnWrites = info.getsDelegatedTimestamps(statistics: statistics)

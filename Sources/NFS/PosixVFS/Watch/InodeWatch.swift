@@ -131,7 +131,7 @@ public final class InodeWatch: Sendable {
   }
 
   func add(_ file: PosixObject.File, token: UInt64) throws(Refusal) -> Watch? {
-    guard file.mount.reportsChanges, !file.mount.type.isImage else { return nil }
+    guard file.mount.reportsChanges, !file.mount.traits.isImage else { return nil }
     // Hold the lock, because the kernel may return a watch that another thread is removing.
     let (number, code) = table.withLock { table -> (Int32, Int32) in
       if table.instance == nil {

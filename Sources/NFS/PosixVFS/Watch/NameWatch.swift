@@ -96,7 +96,7 @@ final class NameWatch: Sendable {
   /// How long after a change the recall of a delegation can still be in progress.
   private static let recallSeconds: Int64 = 200
 
-  /// No file system of `FileSystemType.reportsAllNames` has or caches a name of this length.
+  /// No file system with `FileSystemTraits.reportsAllNames` has or caches a name of this length.
   private static let impossibleName = String(repeating: "x", count: 1024)
 
   private let inotify = InodeWatch(for: .names)

@@ -72,7 +72,7 @@ public final class SilentChanges: Sendable {
       try protect(local: file, status)
     }
     let count = ended.count(of: status)
-    let isWatched = mount.type.isInMemory || closes.replacesLeases
+    let isWatched = mount.traits.hidesWrites
     if count > 0 || isWatched, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
     let mayHaveLostPages = ended.table.mayHaveLostPages(status)
     guard count > 0 || mayHaveLostPages else { return }
@@ -121,12 +121,12 @@ public final class SilentChanges: Sendable {
     guard mount.showsWriters, let status = try? host.lastSeenStatus(of: file.descriptor) else {
       return nil
     }
-    if !closes.replacesLeases {
+    if !mount.traits.hasOtherServer {
       let hasWriter = WriterWatch.hasWriter(file.descriptor)
       if hasWriter == true { return .NFS4ERR_DELAY }
-      if hasWriter == nil, mount.type.isInMemory { return .NFS4ERR_ACCESS }
+      if hasWriter == nil, mount.traits.isInMemory { return .NFS4ERR_ACCESS }
     }
-    let needsWatch = mount.type.isInMemory || closes.replacesLeases
+    let needsWatch = mount.traits.hidesWrites
     let isUndetectable =
       needsWatch && !closes.canAdd(status) || mayBeInMemoryLayer(status, of: mount)
     return isUndetectable ? .NFS4ERR_ACCESS : nil
@@ -140,14 +140,14 @@ public final class SilentChanges: Sendable {
 
   private func protect(local file: PosixFile, _ status: FileStatus) throws(Nfsstat4) {
     let mount = file.backing.mount
-    let hasWriter = closes.replacesLeases ? nil : WriterWatch.hasWriter(file.descriptor)
+    let hasWriter = mount.traits.hasOtherServer ? nil : WriterWatch.hasWriter(file.descriptor)
     guard hasWriter != true else { throw .NFS4ERR_DELAY }
-    if mount.type.isInMemory || closes.replacesLeases {
-      guard hasWriter != nil || closes.replacesLeases else {
+    if mount.traits.hidesWrites {
+      guard hasWriter != nil || mount.traits.hasOtherServer else {
         throw refusal(of: file, "the kernel refuses leases")
       }
       guard closes.add(file) else { throw refusal(of: file, "no inotify watch is left") }
-      if mount.type.isInMemory { return }
+      if mount.traits.isInMemory { return }
     }
     let isRecent = mount.flushes.withLock { flushes in
       guard status.change >= flushes.cleanBefore else { return false }
@@ -155,7 +155,7 @@ public final class SilentChanges: Sendable {
       return true
     }
     // On overlayfs, the lease check misses a mapping whose descriptor has been closed.
-    guard hasWriter == nil || mount.type == .overlay else { return }
+    guard hasWriter == nil || mount.traits.isLayered else { return }
     do throws(Nfsstat4) {
       if try storage.writeBack(file.descriptor) { return }
       if isRecent { try storage.synchronize(file.descriptor) }
