@@ -58,7 +58,11 @@ let package = Package(
     .library("Sources/NFS/RPC", ["Kerberos", "ONCRPC", .deque, .nioPosix, .nioSSL, .nioTLS]),
     .library("Sources/NFS/NFSClient", ["NFSv4", "RPC"]),
     .library("Sources/NFS/NFSServer", ["Coherence", "NFSState"], .hotPath + .testable),
-    .library("Sources/NFS/PosixVFS", ["NFSClient", "VFS", .crypto, .deque, .grdb, .nioPosix]),
+
+    .library("Sources/Storage/Linux", ["NFSv4", "Telemetry"]),
+    .library("Sources/Storage/Accounts", ["Kerberos", "Linux", "VFS", .deque, .nioPosix]),
+    .library("Sources/Storage/Exports", ["Linux", "VFS", .crypto]),
+    .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", "NFSClient", .grdb]),
 
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
     .library("Sources/Cluster/Availability", ["Support"]),
@@ -86,9 +90,9 @@ let package = Package(
         "AdminAPI", "Settings", "Swarm", .hummingbird, .hummingbirdCore, .lifecycle, .nioHTTPTypes,
         .nioTLS,
       ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
-    .library("Sources/Daemon/Origin", ["BlockStore", "ClusterNode", "NFSServer", "PosixVFS"]),
+    .library("Sources/Daemon/Origin", ["BlockStore", "ClusterNode", "LocalDisk", "NFSServer"]),
     .library(
-      "Sources/Daemon/StateStorage", ["AdminServer", "Etcd", "NFSServer", "PosixVFS", .sqlite]),
+      "Sources/Daemon/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
     .library(
       "Sources/Daemon/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "Coherence"]),
     .library("Sources/Daemon/PeerNFS", ["NFSClient", "NFSSessions", "PeerCache", "Supervision"]),
@@ -131,7 +135,7 @@ let package = Package(
     .library("Tests/Support/TestBlocks", ["BlockStore"], .testable + .unoptimized),
     .library("Tests/Support/TestReports", ["AdminAPI"], .testable + .unoptimized),
     .library("Tests/Support/RawNFS", ["ClusterWire", "NFSClient"]),
-    .library("Tests/Support/TestTree", ["PosixVFS", "TestSupport"], .testable + .unoptimized),
+    .library("Tests/Support/TestTree", ["LocalDisk", "TestSupport"], .testable + .unoptimized),
     .library("Tests/Support/TestPKI", ["NodeIdentity"]),
     .library("Tests/Support/TestSessions", ["NFSClient", "NFSSessions"], .testable + .unoptimized),
     .library(
@@ -162,9 +166,12 @@ let package = Package(
       exclude: ["Errors/README.md"]),
     .tests("Tests/NFS/NFSSessionsTests", ["NFSSessions", "TestSessions"]),
     .tests("Tests/NFS/NFSStateTests", ["NFSState", "TestSessions", "TestSupport"]),
-    .tests("Tests/NFS/PosixVFSTests", ["PosixVFS", "TestTree"]),
     .tests("Tests/NFS/RPCTests", ["RPC", "TestPKI", "TestSupport", .nioEmbedded]),
     .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
+    .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
+    .tests("Tests/Storage/ExportsTests", ["Exports"]),
+    .tests("Tests/Storage/LinuxTests", ["Linux"]),
+    .tests("Tests/Storage/LocalDiskTests", ["LocalDisk", "TestTree"]),
     .tests("Tests/Cluster/AvailabilityTests", ["Availability"]),
     .tests("Tests/Cluster/BlockCacheTests", ["BlockCache", "TestSupport"]),
     .tests("Tests/Cluster/BlockStoreTests", ["BlockStore", "TestBlocks", "TestSupport"]),

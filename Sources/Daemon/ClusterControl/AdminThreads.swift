@@ -2,9 +2,9 @@ import AdminAPI
 import AdminServer
 import Dispatch
 import FoundationEssentials
+import LocalDisk
 import NFSv4
 import NIOCore
-import PosixVFS
 import ServiceLifecycle
 import Synchronization
 

@@ -1,10 +1,10 @@
 import AdminAPI
 import AdminServer
 import Dispatch
+import Exports
 import Logging
 import Origin
 import Placement
-import PosixVFS
 import Support
 import Synchronization
 import Telemetry

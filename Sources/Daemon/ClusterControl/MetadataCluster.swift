@@ -2,11 +2,11 @@ import AdminAPI
 import AdminServer
 import Dispatch
 import FoundationEssentials
+import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
-import PosixVFS
 import Settings
 import Support
 import Swarm

@@ -1,8 +1,8 @@
+import LocalDisk
 import Logging
 import NFSServer
 import NFSSessions
 import Origin
-import PosixVFS
 import RPC
 import Support
 import Telemetry

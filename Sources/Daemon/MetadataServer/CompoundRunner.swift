@@ -1,13 +1,13 @@
 import ClusterControl
 import ClusterWire
 import Dispatch
+import LocalDisk
 import NFSServer
 import NFSSessions
 import NFSv4
 import NIOCore
 import ONCRPC
 import Origin
-import PosixVFS
 import RPC
 import Support
 import Synchronization

@@ -1,4 +1,4 @@
-import PosixVFS
+import Exports
 import Settings
 import Synchronization
 
@@ -39,17 +39,17 @@ final class ExportLoader: Sendable {
   }
 
   /// Applies a configuration, and the current answers of the name service. It blocks.
-  func reload(_ exports: [ExportSettings], in service: MetadataService) throws(PosixTreeError) {
-    try state.withLock { state throws(PosixTreeError) in
+  func reload(_ exports: [ExportSettings], in service: MetadataService) throws(StorageError) {
+    try state.withLock { state throws(StorageError) in
       state.configured = exports
       try apply(&state, in: service)
     }
   }
 
   /// Applies a change of the kernel server's exports to a trial. It blocks.
-  func follow(_ kernel: KernelServer, in service: MetadataService) throws(PosixTreeError) {
+  func follow(_ kernel: KernelServer, in service: MetadataService) throws(StorageError) {
     guard let table = kernel.table else { return }
-    try state.withLock { state throws(PosixTreeError) in
+    try state.withLock { state throws(StorageError) in
       // exportfs also makes the kernel's server forget the members of netgroups.
       guard table != state.table || kernel.lastFlush ?? "" != state.lastFlush else { return }
       if (try? store.read(Self.document)) != table {
@@ -63,7 +63,7 @@ final class ExportLoader: Sendable {
     }
   }
 
-  private func apply(_ state: inout State, in service: MetadataService) throws(PosixTreeError) {
+  private func apply(_ state: inout State, in service: MetadataService) throws(StorageError) {
     let tree = service.operations.fileSystem
     tree.accounts.invalidate()
     named.names.invalidate()

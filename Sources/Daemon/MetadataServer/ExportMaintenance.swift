@@ -1,10 +1,10 @@
 import CLinux
 import Dispatch
 import Glibc
+import LocalDisk
 import NFSServer
 import NFSSessions
 import Origin
-import PosixVFS
 import Support
 import Synchronization
 

@@ -1,5 +1,8 @@
 import ClusterControl
 import Dispatch
+import Exports
+import Linux
+import LocalDisk
 import Logging
 import NFSServer
 import NFSSessions
@@ -7,7 +10,6 @@ import NFSState
 import NFSv4
 import NIOPosix
 import Origin
-import PosixVFS
 import RPC
 import Settings
 import Support
@@ -300,7 +302,7 @@ final class MetadataMaintenance: Sendable {
   /// Switches to a new set of exports or rules, and revokes the state that they no longer allow.
   /// - Parameter changed: the exports whose rules changed.
   /// - Throws: the errors of `ExportRegistry.reload`, in which case nothing has changed.
-  func reload(_ exports: [ExportDefinition], changed: Set<UInt32>) throws(PosixTreeError) {
+  func reload(_ exports: [ExportDefinition], changed: Set<UInt32>) throws(StorageError) {
     let (added, withdrawn) = try operations.fileSystem.registry.reload(exports)
     let secureExports = operations.fileSystem.secureExports
     sessions.withTable { $0.secureExports = secureExports }

@@ -1,8 +1,12 @@
+import Accounts
 import AdminServer
 import ClusterControl
 import ClusterRPC
+import Exports
 import Glibc
 import Kerberos
+import Linux
+import LocalDisk
 import Logging
 import NFSServer
 import NFSSessions
@@ -12,7 +16,6 @@ import NIOCore
 import NIOPosix
 import NodeIdentity
 import Origin
-import PosixVFS
 import RPC
 import ServiceLifecycle
 import Settings
@@ -97,7 +100,7 @@ public struct MetadataRole: Service {
       now: MonotonicClock.now)
     let exports = ExportLoader(settings, store: store, named: named)
     let tree: PosixTree
-    do throws(PosixTreeError) {
+    do throws(StorageError) {
       tree = try PosixTree(
         exports: exports.initial, stateDirectory: settings.stateDirectory, store: store,
         logger: logger, options: options)

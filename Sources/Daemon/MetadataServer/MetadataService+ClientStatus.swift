@@ -1,10 +1,10 @@
 import ClusterRPC
 import Kerberos
+import LocalDisk
 import NFSServer
 import NFSv4
 import ONCRPC
 import Placement
-import PosixVFS
 import RPC
 import Settings
 import Telemetry

@@ -5,6 +5,7 @@ import ClusterRPC
 import ClusterWire
 import Dispatch
 import Kerberos
+import LocalDisk
 import Logging
 import NFSServer
 import NFSSessions
@@ -15,7 +16,6 @@ import NIOPosix
 import ONCRPC
 import Origin
 import Placement
-import PosixVFS
 import RPC
 import Settings
 import StateStorage

@@ -1,9 +1,9 @@
 import AdminAPI
 import ClusterRPC
+import LocalDisk
 import NFSServer
 import NFSSessions
 import NFSState
-import PosixVFS
 import Settings
 import Support
 import Telemetry

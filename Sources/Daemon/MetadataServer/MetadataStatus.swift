@@ -1,11 +1,11 @@
 import AdminAPI
 import AdminServer
 import ClusterControl
+import LocalDisk
 import NFSServer
 import NFSState
 import NodeIdentity
 import Placement
-import PosixVFS
 import Settings
 import StateStorage
 import Support

@@ -1,4 +1,4 @@
-import PosixVFS
+import Accounts
 import Settings
 import Support
 import Synchronization

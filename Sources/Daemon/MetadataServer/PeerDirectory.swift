@@ -1,9 +1,9 @@
 import ClusterControl
 import ClusterRPC
+import LocalDisk
 import NFSServer
 import NFSv4
 import Origin
-import PosixVFS
 import RPC
 import Support
 import Synchronization

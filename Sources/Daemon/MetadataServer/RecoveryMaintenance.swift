@@ -1,8 +1,8 @@
+import LocalDisk
 import Logging
 import NFSServer
 import NFSv4
 import Origin
-import PosixVFS
 import StateStorage
 import Synchronization
 

@@ -1,6 +1,6 @@
 import ClusterControl
+import Exports
 import Glibc
-import PosixVFS
 import Telemetry
 
 extension Problem.Kind {

@@ -1,6 +1,6 @@
+import LocalDisk
 import NFSServer
 import NFSState
-import PosixVFS
 import Settings
 import Telemetry
 

@@ -1,7 +1,7 @@
 import ClusterNode
 import ClusterWire
 import Crypto
-import PosixVFS
+import LocalDisk
 import Support
 
 /// Values that the MDS derives from the exported tree to describe itself to clients and peers.

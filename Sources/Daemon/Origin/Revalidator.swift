@@ -1,5 +1,5 @@
+import LocalDisk
 import NFSServer
-import PosixVFS
 import Support
 import Synchronization
 

@@ -1,4 +1,4 @@
-import PosixVFS
+import Exports
 
 /// The version of all the documents in a state directory or in etcd. It rises when a release writes
 /// something that the previous one would misread, but not for a document that it would ignore.

@@ -1,6 +1,6 @@
 import AdminAPI
+import Exports
 import Foundation
-import PosixVFS
 import Support
 import TestSupport
 import Testing

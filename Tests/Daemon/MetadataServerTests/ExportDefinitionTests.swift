@@ -3,8 +3,9 @@ import Settings
 import Support
 import Testing
 
+@testable import Exports
+@testable import LocalDisk
 @testable import MetadataServer
-@testable import PosixVFS
 @testable import TestTree
 
 @Suite struct ExportDefinitionTests {

@@ -9,8 +9,10 @@ import Telemetry
 import Testing
 import VFS
 
+@testable import Accounts
+@testable import Exports
+@testable import LocalDisk
 @testable import MetadataServer
-@testable import PosixVFS
 @testable import TestTree
 
 @Suite(.timeLimit(.minutes(2))) struct NamedClientsTests {

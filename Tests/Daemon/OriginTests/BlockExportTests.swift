@@ -12,8 +12,8 @@ import Telemetry
 import Testing
 import VFS
 
+@testable import LocalDisk
 @testable import Origin
-@testable import PosixVFS
 @testable import TestTree
 
 @Suite struct BlockExportTests {

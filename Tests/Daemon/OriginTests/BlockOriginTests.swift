@@ -16,8 +16,9 @@ import TestPKI
 import TestSupport
 import Testing
 
+@testable import Exports
+@testable import LocalDisk
 @testable import Origin
-@testable import PosixVFS
 @testable import TestMember
 @testable import TestTree
 

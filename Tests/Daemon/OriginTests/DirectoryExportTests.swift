@@ -16,8 +16,11 @@ import Telemetry
 import Testing
 import VFS
 
+@testable import Accounts
+@testable import Exports
+@testable import Linux
+@testable import LocalDisk
 @testable import Origin
-@testable import PosixVFS
 @testable import TestTree
 
 /// Directory objects and bundles of a real directory, as a peer fetches them.

@@ -1,8 +1,8 @@
 import Support
 import Testing
 
+@testable import LocalDisk
 @testable import Origin
-@testable import PosixVFS
 
 @Suite struct ExcludedNamesTests {
   private func file(_ number: UInt64) -> FileID { FileID(high: number, low: 0) }

@@ -1,4 +1,4 @@
-import PosixVFS
+import LocalDisk
 import Support
 import Testing
 

@@ -1,9 +1,9 @@
+import LocalDisk
 import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
 import Origin
-import PosixVFS
 import Support
 import Synchronization
 

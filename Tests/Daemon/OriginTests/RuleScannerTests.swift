@@ -6,8 +6,9 @@ import Support
 import TestSupport
 import Testing
 
+@testable import Exports
+@testable import LocalDisk
 @testable import Origin
-@testable import PosixVFS
 @testable import TestTree
 
 @Suite struct RuleScannerTests {

@@ -6,8 +6,11 @@ import Synchronization
 import Testing
 import VFS
 
+@testable import Accounts
+@testable import Exports
+@testable import Linux
+@testable import LocalDisk
 @testable import Origin
-@testable import PosixVFS
 @testable import TestTree
 
 @Suite struct ServeRulesTests {

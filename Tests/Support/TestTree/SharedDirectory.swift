@@ -1,4 +1,5 @@
-import PosixVFS
+import Exports
+import LocalDisk
 import TestSupport
 
 /// A directory that several trees use as their shared store.

@@ -10,7 +10,9 @@ import TestSupport
 import Testing
 import VFS
 
-@testable import PosixVFS
+@testable import Exports
+@testable import Linux
+@testable import LocalDisk
 
 /// Whether this process can chown files and act as other users. It cannot in a user namespace that
 /// maps only a few users.
@@ -58,7 +60,7 @@ final class TreeFixture: Sendable {
   /// - Parameter isInGrace: whether clients may still reclaim files that a previous tree had open.
   func writable(
     _ mode: Mode = .native, squash: ExportDefinition.Squash = .none, isInGrace: Bool = false
-  ) throws(PosixTreeError) -> PosixTree {
+  ) throws(StorageError) -> PosixTree {
     let tree = try tree(
       [
         ExportDefinition(
@@ -87,7 +89,7 @@ final class TreeFixture: Sendable {
   func tree(
     _ exports: [ExportDefinition]? = nil, _ options: PosixTree.Options = .init(),
     logger: Logger = quiet
-  ) throws(PosixTreeError) -> PosixTree {
+  ) throws(StorageError) -> PosixTree {
     try PosixTree(
       exports: exports ?? [ExportDefinition(path: export, pseudo: "/", squash: .none)],
       stateDirectory: state, logger: logger, options: options)

@@ -24,11 +24,15 @@ import Testing
     "RPC": [],
     "NFSClient": ["RPC"],
     "VFS": [],
-    "PosixVFS": ["NFSClient", "RPC", "VFS"],
     "NFSSessions": ["ClusterWire", "VFS"],
     "Coherence": ["ClusterWire", "VFS"],
     "NFSState": ["NFSSessions", "Placement", "VFS"],
     "NFSServer": ["ClusterWire", "Coherence", "NFSSessions", "NFSState", "Placement", "VFS"],
+    // Storage
+    "Linux": [],
+    "Accounts": ["Linux", "VFS"],
+    "Exports": ["Linux", "VFS"],
+    "LocalDisk": ["Accounts", "Exports", "Linux", "NFSClient", "RPC", "VFS"],
     // Cluster
     "NodeIdentity": ["RPC"],
     "GossipCipher": [],
@@ -53,16 +57,17 @@ import Testing
     "Supervision": ["CMemoryLock", "RPC", "Settings"],
     "Origin": [
       "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
-      "Coherence", "NFSServer", "NFSState", "Placement", "PosixVFS", "RPC", "Swarm", "VFS",
+      "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSState", "Placement", "RPC",
+      "Swarm", "VFS",
     ],
     "StateStorage": [
-      "AdminAPI", "AdminServer", "Etcd", "NFSServer", "NFSSessions", "NFSState", "PosixVFS",
-      "Settings",
+      "AdminAPI", "AdminServer", "Etcd", "Exports", "LocalDisk", "NFSServer", "NFSSessions",
+      "NFSState", "Settings",
     ],
     "ClusterControl": [
-      "AdminAPI", "AdminServer", "Availability", "ClusterRPC", "ClusterWire", "Coherence",
-      "NFSServer", "NFSSessions", "NFSState", "NodeIdentity", "Origin", "Placement", "PosixVFS",
-      "RPC", "Settings", "Swarm", "VFS",
+      "Accounts", "AdminAPI", "AdminServer", "Availability", "ClusterRPC", "ClusterWire",
+      "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSSessions", "NFSState",
+      "NodeIdentity", "Origin", "Placement", "RPC", "Settings", "Swarm", "VFS",
     ],
     "PeerCache": [
       "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "ClusterNode",
@@ -121,12 +126,14 @@ import Testing
     }
   }
 
-  @Test("the NFS and cluster layers share only RPC and Placement")
+  @Test("the cluster layer shares only RPC and Placement with the NFS and storage layers")
   func layers() {
     func layer(_ name: String) -> Substring? { libraries[name]?.split(separator: "/")[1] }
     for (name, allowed) in Self.allowed {
       let crossing = allowed.subtracting(["RPC", "Placement"])
-        .filter { Set([layer(name), layer($0)]) == ["NFS", "Cluster"] }
+        .filter {
+          [["NFS", "Cluster"], ["Storage", "Cluster"]].contains(Set([layer(name), layer($0)]))
+        }
       #expect(crossing.isEmpty, "\(name) may import \(crossing.sorted())")
     }
   }
@@ -144,7 +151,7 @@ import Testing
 
   @Test(
     "the tests of a layer of Sources need no library of Tools",
-    arguments: ["Base", "Wire", "NFS", "Cluster", "Daemon", "Support"])
+    arguments: ["Base", "Wire", "NFS", "Storage", "Cluster", "Daemon", "Support"])
   func testsWithoutTools(layer: String) throws {
     let tools = try imports(in: "Tests/" + layer)
       .filter { libraries[$0]?.hasPrefix("Tools/") == true }

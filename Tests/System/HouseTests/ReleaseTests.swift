@@ -16,7 +16,7 @@ import Testing
     arguments: [
       ("member protocol", "Wire/ClusterWire/BlockProtocol", "bounds[1] :"),
       ("gossip", "Cluster/Membership/SwimDatagram", "let format"),
-      ("filehandles", "NFS/PosixVFS/Handles/Filehandle", "let version"),
+      ("filehandles", "Storage/Exports/Filehandle", "let version"),
       ("state", "Daemon/StateStorage/StateFormat", "let current"),
       ("recovery database", "Daemon/StateStorage/Local/SQLiteRecoveryStore", "let schemaVersion"),
       ("distributed files", "Daemon/Origin/Rules/DistributedFiles", "let formatVersion"),

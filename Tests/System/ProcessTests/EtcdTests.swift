@@ -1,11 +1,13 @@
 import Etcd
+import Exports
 import Foundation
 import Lab
 import LabTraits
+import Linux
+import LocalDisk
 import Logging
 import NFSSessions
 import NFSState
-import PosixVFS
 import Testing
 
 @testable import ClusterControl

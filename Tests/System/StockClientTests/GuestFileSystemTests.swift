@@ -3,12 +3,12 @@ import Lab
 import Testing
 
 extension StockClients {
-  /// Runs tests of PosixVFS in a guest, whose kernel has drivers that the host's may lack.
+  /// Runs tests of LocalDisk in a guest, whose kernel has drivers that the host's may lack.
   @Suite(
     "File systems of a guest", .timeLimit(.minutes(4)),
     .enabled(
       if: ProcessInfo.processInfo.environment["P2PNFS_TEST_SCALE"] == "full",
-      "needs Tools/test --all, whose test program includes PosixVFSTests"))
+      "needs Tools/test --all, whose test program includes LocalDiskTests"))
   struct GuestFileSystemTests {
     @Test("the tests of replaced and evicted images pass for ISO 9660, and that of case for FAT")
     func otherDrivers() async throws {
@@ -20,7 +20,7 @@ extension StockClients {
         let result = try await guest.run(
           """
           NO_COLOR=1 \(tests) --testing-library swift-testing --no-parallel \
-            --filter 'PosixVFSTests.(Replacement|Eviction|CaseFolding)Tests/.*format:' 2>&1
+            --filter 'LocalDiskTests.(Replacement|Eviction|CaseFolding)Tests/.*format:' 2>&1
           """, within: .seconds(200))
         #expect(result.status == 0, "\(result.output.suffix(4000))")
         #expect(result.output.contains("format → iso9660"))

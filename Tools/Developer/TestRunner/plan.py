@@ -41,7 +41,7 @@ JOB = re.compile(
     r"|(StockClient|Process|Lab|Smoke|PeerServer)Tests\.\w+/"
     r"|\w+\.")
 # Jobs that take minutes start first, so that none of them ends long after all others.
-SLOWEST = (r"Packages|PosixVFSTests|SimulationTests"
+SLOWEST = (r"Packages|LocalDiskTests|SimulationTests"
            r"|.*\.(Differential|Failover|FilerRights|KerberosMount|SharedCache|SharedFiler)Tests")
 
 LEFT_OUT_WITHOUT_LONG = {

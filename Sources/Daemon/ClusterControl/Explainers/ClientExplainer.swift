@@ -1,8 +1,8 @@
 import AdminAPI
 import AdminServer
+import LocalDisk
 import NFSv4
 import ONCRPC
-import PosixVFS
 import Settings
 import VFS
 

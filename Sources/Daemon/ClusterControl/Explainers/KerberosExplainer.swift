@@ -1,7 +1,7 @@
 import AdminAPI
 import AdminServer
 import Kerberos
-import PosixVFS
+import LocalDisk
 import Settings
 import Telemetry
 

@@ -1,11 +1,11 @@
 import AdminAPI
 import AdminServer
+import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4
 import Origin
 import Placement
-import PosixVFS
 import Settings
 import Support
 import VFS

@@ -3,12 +3,12 @@ import AdminServer
 import ClusterRPC
 import ClusterWire
 import Dispatch
+import Exports
 import Glibc
 import Logging
 import NIOCore
 import NodeIdentity
 import ONCRPC
-import PosixVFS
 import RPC
 import Settings
 import Support

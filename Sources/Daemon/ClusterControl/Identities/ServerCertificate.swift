@@ -1,8 +1,8 @@
+import Exports
 import Glibc
 import Logging
 import NIOCore
 import NodeIdentity
-import PosixVFS
 import RPC
 import Settings
 import Support

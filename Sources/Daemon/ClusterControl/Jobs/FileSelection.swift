@@ -2,9 +2,9 @@ import AdminAPI
 import AdminServer
 import ClusterWire
 import FoundationEssentials
+import LocalDisk
 import NFSv4
 import Origin
-import PosixVFS
 import VFS
 
 /// The files at or below some paths to which a job applies, and those that it has to skip.

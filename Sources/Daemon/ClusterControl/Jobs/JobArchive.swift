@@ -1,5 +1,5 @@
 import AdminAPI
-import PosixVFS
+import Exports
 import Support
 import Telemetry
 

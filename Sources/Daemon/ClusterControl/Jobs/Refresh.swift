@@ -1,9 +1,9 @@
 import AdminServer
 import ClusterWire
+import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4
-import PosixVFS
 
 /// Carries out `p2pnfs refresh`. See `ClusterSource.refresh`.
 struct Refresh {

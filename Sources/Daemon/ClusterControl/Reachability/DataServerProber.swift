@@ -1,11 +1,11 @@
 import ClusterRPC
 import ClusterWire
+import LocalDisk
 import Logging
 import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
-import PosixVFS
 import RPC
 import Settings
 import Support

@@ -1,10 +1,10 @@
 import AdminAPI
+import LocalDisk
 import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
 import Origin
-import PosixVFS
 import Support
 import Synchronization
 import Telemetry

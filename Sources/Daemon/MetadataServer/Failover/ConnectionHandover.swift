@@ -1,9 +1,9 @@
 import Dispatch
+import Exports
 import Foundation
 import Glibc
 import Logging
 import NIOCore
-import PosixVFS
 import RPC
 import Settings
 import Support

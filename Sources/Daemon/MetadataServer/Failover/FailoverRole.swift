@@ -1,12 +1,13 @@
 import AdminServer
 import ClusterControl
 import Etcd
+import Exports
 import Glibc
+import LocalDisk
 import Logging
 import NFSState
 import NIOCore
 import NIOPosix
-import PosixVFS
 import ServiceLifecycle
 import Settings
 import StateStorage

@@ -1,12 +1,12 @@
 import ClusterNode
 import ClusterWire
+import LocalDisk
 import Logging
 import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
 import Placement
-import PosixVFS
 import Support
 import Swarm
 import Synchronization

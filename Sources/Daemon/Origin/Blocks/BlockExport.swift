@@ -2,11 +2,11 @@ import BlockCache
 import ClusterNode
 import ClusterWire
 import Dispatch
+import LocalDisk
 import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
-import PosixVFS
 import Support
 import Swarm
 import Synchronization

@@ -2,6 +2,7 @@ import Availability
 import ClusterNode
 import ClusterRPC
 import ClusterWire
+import LocalDisk
 import Logging
 import NFSServer
 import NFSState
@@ -9,7 +10,6 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import Placement
-import PosixVFS
 import RPC
 import Support
 import Swarm

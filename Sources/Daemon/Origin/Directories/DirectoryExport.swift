@@ -2,10 +2,10 @@ import ClusterNode
 import ClusterWire
 import Coherence
 import Dispatch
+import LocalDisk
 import NFSServer
 import NFSv4
 import NIOCore
-import PosixVFS
 import Support
 import Synchronization
 import Telemetry

@@ -1,10 +1,10 @@
 import ClusterWire
 import Coherence
 import Crypto
+import LocalDisk
 import NFSServer
 import NFSv4
 import NIOCore
-import PosixVFS
 import Support
 import VFS
 

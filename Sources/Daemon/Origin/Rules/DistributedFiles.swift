@@ -1,8 +1,9 @@
 import Dispatch
+import Exports
 import Glibc
+import Linux
 import NFSv4
 import NIOCore
-import PosixVFS
 import Support
 import Synchronization
 import Telemetry

@@ -1,6 +1,6 @@
+import Linux
 import NFSv4
 import NIOCore
-import PosixVFS
 import Support
 
 /// One round of checking whether distributed files of an export were deleted or made private.

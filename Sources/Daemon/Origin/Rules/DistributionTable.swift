@@ -1,5 +1,5 @@
+import LocalDisk
 import NFSv4
-import PosixVFS
 import Support
 import XDR
 

@@ -1,5 +1,5 @@
+import LocalDisk
 import NFSv4
-import PosixVFS
 import Support
 
 /// The files that peers may not serve because at least one of their known names is excluded.

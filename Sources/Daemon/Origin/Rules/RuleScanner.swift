@@ -1,5 +1,5 @@
+import LocalDisk
 import Logging
-import PosixVFS
 import Support
 import Synchronization
 import Telemetry

@@ -1,7 +1,8 @@
+import Linux
+import LocalDisk
 import NFSv4
 import NIOCore
 import ONCRPC
-import PosixVFS
 import Support
 import Synchronization
 import VFS

@@ -1,7 +1,7 @@
+import Exports
 import Logging
 import NFSState
 import NIOCore
-import PosixVFS
 import XDR
 
 /// Stores the journal of intents in one document in etcd.

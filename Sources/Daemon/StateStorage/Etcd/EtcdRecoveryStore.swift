@@ -1,8 +1,8 @@
+import Exports
 import Logging
 import NFSSessions
 import NFSState
 import NFSv4
-import PosixVFS
 import Support
 import Synchronization
 

@@ -1,5 +1,5 @@
 import Etcd
-import PosixVFS
+import Exports
 import Support
 
 /// Stores documents of any size in etcd. Appends are atomic and durable too.

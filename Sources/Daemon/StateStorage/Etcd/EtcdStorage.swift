@@ -1,8 +1,9 @@
 import Etcd
+import Exports
 import Glibc
+import LocalDisk
 import Logging
 import NFSState
-import PosixVFS
 import Synchronization
 
 /// The stores of an elected leader. The first leader of a cluster fills them from its state

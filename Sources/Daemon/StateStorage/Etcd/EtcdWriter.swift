@@ -1,5 +1,5 @@
 import Etcd
-import PosixVFS
+import Exports
 import Support
 import Synchronization
 

@@ -1,4 +1,4 @@
-import PosixVFS
+import Exports
 
 /// Stores how long state from before a restart may remain valid. The recovery database has the same
 /// value, but this separate file survives if the database is lost.

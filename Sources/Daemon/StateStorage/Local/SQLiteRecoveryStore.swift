@@ -1,4 +1,5 @@
 import Crypto
+import Exports
 import Foundation
 import GRDB
 import GRDBSQLite
@@ -8,7 +9,6 @@ import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
-import PosixVFS
 import Synchronization
 
 /// Stores the client recovery records in a SQLite database in the state directory.

@@ -1,0 +1,340 @@
+import Accounts
+import CLinux
+import Exports
+import Glibc
+import Linux
+import NFSv4
+import Synchronization
+
+/// Attributes for GETATTR and READDIR (RFC 8881 §5).
+///
+/// The major part of an fsid combines the export ID and the mount ID. The minor part is 0, or the
+/// ID of a part of the file system with its own device number (a btrfs subvolume). An fsid is
+/// therefore stable across restarts whatever device numbers the kernel assigns, and no two exports
+/// share one. The pseudo file system has (0, 0). Owners are numeric strings. Named attributes are
+/// not supported; ACLs and extended attributes are if the file system supports them.
+final class AttributeReader: Sendable {
+  private let host: HostFiles
+  private let removedFiles: RemovedFiles
+  private let codec: FilehandleCodec
+  private let mountTracker: MountTracker
+  private let registry: ExportRegistry
+  private let changes: ChangeTracker
+  /// When the state directory was first used. Pseudo directories report this time.
+  private let birth: Nfstime4
+
+  init(
+    host: HostFiles, removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
+    registry: ExportRegistry, changes: ChangeTracker, birth: Nfstime4
+  ) {
+    self.host = host
+    self.removedFiles = removedFiles
+    self.codec = codec
+    self.mountTracker = mountTracker
+    self.registry = registry
+    self.changes = changes
+    self.birth = birth
+  }
+
+  /// - Parameter asLastSeen: whether to accept cached attributes on a network file system.
+  func attributes(
+    of object: PosixObject, mask: Bitmap4, asLastSeen: Bool
+  ) throws(Nfsstat4) -> FileAttributes {
+    switch object.backing {
+    case .pseudo(let node):
+      return attributes(of: node, mask: mask, handle: object.handle)
+    case .file(let file):
+      func read() throws(Nfsstat4) -> FileStatus {
+        asLastSeen
+          ? try host.lastSeenStatus(of: file.descriptor) : try host.liveStatus(of: object, file)
+      }
+      let (status, change) = try changes.consistentStatus(try read(), file.mount, read)
+      var mountedOn: UInt64?
+      let node = registry.node(of: object)
+      if file.isExportRoot {
+        mountedOn = node?.isRoot == false ? node?.directory.fileid : nil
+      } else if file.isMountRoot {
+        mountedOn = file.mount.coveredFileid
+      }
+      var attributes = try attributes(
+        status, change, file.export, file.mount, file.descriptor, mask: mask, mountedOn: mountedOn)
+      attributes.filehandle = object.handle
+      // The directory also lists nested exports, which a reload can add or remove.
+      if let reloaded = node?.directory.reloaded, reloaded > change {
+        attributes.change = file.mount.generation.changeAttribute(reloaded, of: status)
+      }
+      if mask.contains(bit: FATTR4.ACL), file.mount.hasACLs {
+        attributes.acl = try acl(of: file.descriptor, status, file.mount)
+      }
+      return attributes
+    }
+  }
+
+  /// Returns an object's ACL, including a directory's inheritable entries.
+  private func acl(of descriptor: Descriptor, _ status: FileStatus, _ mount: FileSystemMount)
+    throws(Nfsstat4) -> [Nfsace4]
+  {
+    // No access is decided by this attribute, so the kernel's copy will do, as on a direct mount.
+    let current = try? mount.filerACLs?.values(of: descriptor, status)
+    func list(_ name: [UInt8]) throws(Nfsstat4) -> PosixACL? {
+      if let current {
+        return current[String(decoding: name, as: UTF8.self)].flatMap(PosixACL.init(encoded:))
+      }
+      do throws(Errno) {
+        let encoded = try Linux.extendedAttribute(name, of: descriptor)
+        guard let acl = PosixACL(encoded: encoded) else { throw Errno(EIO) }
+        return acl
+      } catch {
+        if error.code == ENODATA || error.code == EOPNOTSUPP { return nil }
+        throw Nfsstat4(error)
+      }
+    }
+    let isDirectory = status.isDirectory
+    let ofMode = PosixACL(mode: UInt32(status.mode))
+    // A symbolic link has no ACL, and not every kernel reports that for its descriptor.
+    guard status.type != .NF4LNK else { return ofMode.aces(isDirectory: false) }
+    var aces = (try list(PosixACL.accessName) ?? ofMode).aces(isDirectory: isDirectory)
+    if isDirectory, let inherited = try list(PosixACL.defaultName) {
+      aces += inherited.aces(isDirectory: true, isDefault: true)
+    }
+    return aces
+  }
+
+  /// Returns the attributes of a directory entry.
+  /// - Parameter seen: collects the entries that must be added to the path index.
+  /// - Parameter placeholder: returns the object that is shown instead of the entry, if any.
+  func attributes(
+    of record: DirectoryRecord, _ name: [UInt8], in directory: PosixObject.File, mask: Bitmap4,
+    seen: inout [PathIndex.Entry], placeholder: (FileStatus) throws(Nfsstat4) -> PosixObject?
+  ) throws(Nfsstat4) -> FileAttributes {
+    guard !mask.isSubset(of: Self.withoutStatus) else {
+      var attributes = FileAttributes()
+      attributes.rdattrError = .NFS4_OK
+      return attributes
+    }
+    func read() throws(Nfsstat4) -> FileStatus {
+      do throws(Errno) {
+        return removedFiles.asClientsSee(
+          try host.asReader(of: directory.descriptor) { () throws(Errno) in
+            try Linux.status(of: record.name, in: directory.descriptor)
+          })
+      } catch {
+        throw Nfsstat4(error)
+      }
+    }
+    let first = try read()
+    if let empty = try placeholder(first) {
+      return try self.attributes(of: empty, mask: mask, asLastSeen: true)
+    }
+    let mount = try mountTracker.mount(of: first, directory.export, near: directory.mount)
+    let (status, change) = try changes.consistentStatus(first, mount, read)
+    let isCrossing = mount.kernelID != directory.mount.kernelID
+    var attributes = try attributes(
+      status, change, directory.export, mount, directory.descriptor, named: name, mask: mask,
+      mountedOn: isCrossing ? record.ino : nil)
+    if mask.contains(bit: FATTR4.ACL), mount.hasACLs {
+      attributes.acl = try acl(of: try host.open(name, directory, as: nil), status, mount)
+    }
+    // Without a filehandle the client sends LOOKUP, which mounts the file system.
+    if mask.contains(bit: FATTR4.FILEHANDLE), !mount.isAutomount(status) {
+      let filehandle: Filehandle
+      do throws(Errno) {
+        filehandle = try host.asReader(of: directory.descriptor) { () throws(Errno) in
+          try codec.filehandle(
+            of: directory.descriptor, name: record.name, status, directory.export, mount)
+        }
+      } catch {
+        throw Nfsstat4(error)
+      }
+      if let identity = filehandle.indexed {
+        seen.append(
+          PathIndex.Entry(
+            identity: identity, location: PathIndex.Location(parent: directory.identity, name: name)
+          ))
+      }
+      attributes.filehandle = codec.encode(filehandle)
+    }
+    return attributes
+  }
+
+  private static let withoutStatus = Bitmap4(attributes: [FATTR4.RDATTR_ERROR])
+
+  private static let ofFileSystem = Bitmap4(attributes: [
+    FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.SPACE_AVAIL,
+    FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL, FATTR4.MAXNAME,
+  ])
+
+  /// Builds the requested attributes of an object from its status.
+  /// - Parameters:
+  ///   - change: the result of `ChangeTracker.consistentStatus`.
+  ///   - descriptor: the descriptor of the object, or of its parent directory.
+  ///   - name: the object's name, if `descriptor` is its parent directory.
+  ///   - mountedOn: the fileid of the mount point, or nil if the object is not the root of a mount.
+  private func attributes(
+    _ status: FileStatus, _ change: Changeid4, _ export: Export, _ mount: FileSystemMount,
+    _ descriptor: Descriptor, named name: [UInt8]? = nil, mask: Bitmap4, mountedOn: UInt64?
+  ) throws(Nfsstat4) -> FileAttributes {
+    guard let type = status.type else { throw .NFS4ERR_SERVERFAULT }
+    var attributes = Self.constant
+    attributes.type = type
+    attributes.change = mount.generation.changeAttribute(change, of: status)
+    attributes.size = status.size
+    attributes.fsid = Fsid4(
+      major: UInt64(export.id) << 32 | UInt64(mount.id),
+      minor: status.device == mount.device ? 0 : part(of: mount, descriptor, named: name, status))
+    attributes.fileid = mount.fileid(status)
+    attributes.mountedOnFileid = mountedOn ?? mount.fileid(status)
+    attributes.mode = UInt32(status.mode) & 0o7777
+    attributes.numlinks = status.nlink
+    // A directory's link count includes one per subdirectory, so subtract the server's hidden one.
+    if status.isDirectory, status.nlink > 2, status.ino == mount.rootInode,
+      mount.hasHiddenDirectory.load(ordering: .relaxed)
+    {
+      attributes.numlinks = status.nlink - 1
+    }
+    attributes.owner = .id(status.uid)
+    attributes.ownerGroup = .id(status.gid)
+    attributes.rawdev = Specdata4(specdata1: status.rdev_major, specdata2: status.rdev_minor)
+    attributes.spaceUsed = status.blocks.multipliedReportingOverflow(by: 512).partialValue
+    attributes.timeAccess = status.atime.nfsTime
+    attributes.timeMetadata = status.ctime.nfsTime
+    attributes.timeModify = status.mtime.nfsTime
+    if status.mask & UInt32(CLINUX_STATX_BTIME) != 0 {
+      attributes.timeCreate = status.btime.nfsTime
+    }
+    attributes.maxlink = mount.linkLimit
+    // A client then caches no missing names, which it could not match with later ones.
+    attributes.caseInsensitive = mount.ignoresCase
+    attributes.maxfilesize = mount.maxFileBytes
+    attributes.aclsupport =
+      mount.hasACLs ? ACE4.SUPPORT_ALLOW_ACL | ACE4.SUPPORT_DENY_ACL : 0
+    attributes.xattrSupport = mount.hasExtendedAttributes
+    attributes.cloneBlksize = mount.cloneBlockBytes
+    // A transient change attribute is followed by a lower one.
+    if mount.remote != nil { attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_UNDEFINED }
+    if !mask.intersection(Self.ofFileSystem).isEmpty {
+      let fileSystem: clinux_statfs
+      do throws(Errno) {
+        fileSystem = try Linux.fileSystemStatus(of: mount.id == 0 ? descriptor : mount.root)
+      } catch {
+        throw Nfsstat4(error)
+      }
+      func bytes(_ blocks: UInt64) -> UInt64 {
+        let (bytes, overflow) = blocks.multipliedReportingOverflow(by: fileSystem.block_bytes)
+        return overflow ? .max : bytes
+      }
+      attributes.filesAvail = fileSystem.files_free
+      attributes.filesFree = fileSystem.files_free
+      attributes.filesTotal = fileSystem.files
+      attributes.spaceAvail = bytes(fileSystem.blocks_available)
+      attributes.spaceFree = bytes(fileSystem.blocks_free)
+      attributes.spaceTotal = bytes(fileSystem.blocks)
+      attributes.maxname = UInt32(
+        min(fileSystem.name_limit_bytes, UInt64(NFS4.nameLimitBytes)))
+    }
+    return attributes
+  }
+
+  /// Returns a stable ID for a btrfs subvolume, whose device number changes with every mount.
+  private func part(
+    of mount: FileSystemMount, _ descriptor: Descriptor, named name: [UInt8]?,
+    _ status: FileStatus
+  ) -> UInt64 {
+    guard mount.traits.hasSubvolumes else { return status.device }
+    var local: Descriptor?
+    // Every object except a subvolume's root is in the same subvolume as its parent.
+    if let name, mount.isOtherSubvolume(status) {
+      local = try? Linux.open(name, in: descriptor, flags: Linux.pathFlags)
+    }
+    let id = UInt64(Linux.fileSystemID(of: local ?? descriptor))
+    return id == 0 ? status.device : id
+  }
+
+  private func attributes(
+    of node: PseudoNode, mask: Bitmap4, handle: NfsFh4
+  ) -> FileAttributes {
+    let directory = node.directory
+    var attributes = Self.constant
+    attributes.type = .NF4DIR
+    attributes.change = directory.change
+    attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_UNDEFINED
+    attributes.size = 4096
+    attributes.fsid = Fsid4(major: 0, minor: 0)
+    attributes.fileid = directory.fileid
+    attributes.mountedOnFileid = directory.fileid
+    attributes.mode = 0o555
+    attributes.numlinks = UInt32(clamping: 2 + directory.children.count)
+    attributes.owner = .id(0)
+    attributes.ownerGroup = .id(0)
+    attributes.rawdev = Specdata4(specdata1: 0, specdata2: 0)
+    attributes.spaceUsed = 0
+    attributes.timeAccess = birth
+    attributes.timeCreate = birth
+    attributes.timeMetadata = birth
+    attributes.timeModify = birth
+    attributes.filesAvail = 0
+    attributes.filesFree = 0
+    attributes.filesTotal = UInt64(node.table.pseudo.directories.count)
+    attributes.spaceAvail = 0
+    attributes.spaceFree = 0
+    attributes.spaceTotal = 0
+    attributes.maxname = UInt32(NFS4.nameLimitBytes)
+    attributes.maxlink = 255
+    attributes.filehandle = handle
+    return attributes
+  }
+
+  /// The attributes that are the same for every object.
+  private static let constant: FileAttributes = {
+    var attributes = FileAttributes()
+    attributes.rdattrError = .NFS4_OK
+    // FH4_PERSISTENT
+    attributes.fhExpireType = 0
+    attributes.linkSupport = true
+    attributes.symlinkSupport = true
+    attributes.namedAttr = false
+    attributes.uniqueHandles = true
+    attributes.aclsupport = 0
+    attributes.cansettime = true
+    attributes.caseInsensitive = false
+    attributes.casePreserving = true
+    attributes.chownRestricted = true
+    attributes.noTrunc = true
+    attributes.homogeneous = true
+    attributes.maxfilesize = UInt64(Int64.max)
+    attributes.timeDelta = Nfstime4(seconds: 0, nseconds: 1)
+    // FSCHARSET_CAP4_CONTAINS_NON_UTF8
+    attributes.fsCharsetCap = 1
+    attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_TIME_METADATA
+    attributes.xattrSupport = false
+    return attributes
+  }()
+
+  /// The attributes that the file system layer provides, excluding those that the server adds.
+  static let knownAttributes = Bitmap4(attributes: [
+    FATTR4.TYPE, FATTR4.FH_EXPIRE_TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.LINK_SUPPORT,
+    FATTR4.SYMLINK_SUPPORT, FATTR4.NAMED_ATTR, FATTR4.FSID, FATTR4.UNIQUE_HANDLES,
+    FATTR4.RDATTR_ERROR, FATTR4.ACLSUPPORT, FATTR4.CANSETTIME, FATTR4.CASE_INSENSITIVE,
+    FATTR4.CASE_PRESERVING, FATTR4.CHOWN_RESTRICTED, FATTR4.FILEHANDLE, FATTR4.FILEID,
+    FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.HOMOGENEOUS,
+    FATTR4.MAXFILESIZE, FATTR4.MAXLINK, FATTR4.MAXNAME, FATTR4.MODE, FATTR4.NO_TRUNC,
+    FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.RAWDEV, FATTR4.SPACE_AVAIL,
+    FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL, FATTR4.SPACE_USED, FATTR4.TIME_ACCESS,
+    FATTR4.TIME_CREATE, FATTR4.TIME_DELTA, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY,
+    FATTR4.MOUNTED_ON_FILEID, FATTR4.FS_CHARSET_CAP, FATTR4.CHANGE_ATTR_TYPE,
+    FATTR4.XATTR_SUPPORT,
+  ])
+}
+
+extension FileAttributes {
+  /// Returns the attributes of an unreadable entry, which consist only of `rdattr_error`.
+  static func refused(_ status: Nfsstat4) -> FileAttributes {
+    var attributes = FileAttributes()
+    attributes.rdattrError = status
+    return attributes
+  }
+}
+
+extension clinux_time {
+  var nfsTime: Nfstime4 { Nfstime4(seconds: seconds, nseconds: nanoseconds) }
+}

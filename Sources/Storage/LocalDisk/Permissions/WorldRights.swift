@@ -1,0 +1,80 @@
+import Accounts
+import Glibc
+import Linux
+import NFSv4
+import NIOCore
+import XDR
+
+/// The rights that an object's mode and ACLs give to every user. This is the one definition of
+/// "world-readable", on which public files, signed grants and directory objects all rely.
+struct WorldRights: OptionSet, Sendable {
+  let rawValue: Int32
+
+  static let read = WorldRights(rawValue: R_OK)
+  /// The right to execute a file or to search a directory.
+  static let execute = WorldRights(rawValue: X_OK)
+}
+
+extension WorldRights {
+  /// - Parameter acls: the extended attributes in the `system` namespace, where Linux shows every
+  ///   kind of ACL. One that is unknown or malformed leaves no rights.
+  init(mode: UInt32, acls: [String: [UInt8]]) {
+    self.init(rawValue: Int32(mode >> 6 & mode >> 3 & mode & 0o5))
+    for (name, value) in acls {
+      switch name {
+      // A default ACL applies only to new entries, and `nfs4_acl` includes the other two.
+      case "system.posix_acl_default", "system.nfs4_dacl", "system.nfs4_sacl": continue
+      case "system.posix_acl_access": formIntersection(Self.ofPosixACL(value))
+      case "system.nfs4_acl": formIntersection(Self.ofNFS4ACL(value))
+      default: self = []
+      }
+    }
+  }
+
+  /// Reads an object's ACLs, without caching them.
+  init(of file: Descriptor, _ status: FileStatus, in export: Export, _ host: HostFiles)
+    throws(Nfsstat4)
+  {
+    self.init(mode: UInt32(status.mode), acls: [:])
+    // An ACL can only remove rights, and that of a private object may be unreadable.
+    guard !isEmpty, status.type != .NF4LNK else { return }
+    do throws(Nfsstat4) {
+      let all = try host.securityAttributes(of: file, status, in: export, isForAllUsers: true)
+      let acls = all.values.filter { $0.key.hasPrefix("system.") }
+      self = WorldRights(mode: UInt32(status.mode), acls: acls)
+    } catch {
+      // Such an export works without ACLs, by treating the object as private.
+      guard error == .NFS4ERR_ACCESS, export.definition.checksEachFile else { throw error }
+      self = []
+    }
+  }
+
+  /// The mode already covers the owner, the mask and others.
+  private static func ofPosixACL(_ encoded: [UInt8]) -> WorldRights {
+    guard let acl = PosixACL(encoded: encoded) else { return [] }
+    return WorldRights(
+      rawValue: Int32((acl.users + acl.groups).reduce(acl.group) { $0 & $1.rights }))
+  }
+
+  /// A right must be allowed to EVERYONE@ and denied to no one. The mode does not prove the former,
+  /// because a filer may report 0777 for an ACL that names a few users.
+  private static func ofNFS4ACL(_ encoded: [UInt8]) -> WorldRights {
+    var decoder = XDRDecoder(ByteBuffer(bytes: encoded))
+    let entries = try? decoder.array(limit: Nfsace4.countLimit) { d throws(XDRError) in
+      try Nfsace4(from: &d)
+    }
+    guard let entries else { return [] }
+    // A server may report an empty ACL for an object that has only a mode.
+    var (allowed, denied): (UInt32, UInt32) = (entries.isEmpty ? .max : 0, 0)
+    for ace in entries where ace.flag & ACE4.INHERIT_ONLY_ACE == 0 {
+      if ace.type == ACE4.ACCESS_DENIED_ACE_TYPE { denied |= ace.accessMask }
+      if ace.type == ACE4.ACCESS_ALLOWED_ACE_TYPE, ace.who.elementsEqual("EVERYONE@".utf8) {
+        allowed |= ace.accessMask
+      }
+    }
+    var rights: WorldRights = []
+    if allowed & ~denied & ACE4.READ_DATA != 0 { rights.insert(.read) }
+    if allowed & ~denied & ACE4.EXECUTE != 0 { rights.insert(.execute) }
+    return rights
+  }
+}

@@ -1,0 +1,251 @@
+import CLinux
+import Exports
+import Glibc
+import Linux
+import NFSv4
+import Support
+import Synchronization
+import VFS
+
+/// Either an exported object, kept usable by an open descriptor, or a directory of the pseudo file
+/// system.
+public final class PosixObject: FileObject {
+  package enum Backing {
+    case pseudo(PseudoNode)
+    case file(File)
+  }
+
+  /// A class, because every request uses it and one reference is cheaper to count than one per
+  /// field.
+  package final class File: Sendable {
+    /// Opened with `O_PATH | O_NOFOLLOW`.
+    package let descriptor: Descriptor
+    package let export: Export
+    let mount: FileSystemMount
+    let identity: FileIdentity
+    /// When the last uncached read of its attributes began, if the mount is remote.
+    let revalidatedAt = Mutex<Instant?>(nil)
+    /// Held while one of its descriptors is switched to `O_DIRECT`.
+    private let directIO = Mutex(())
+    /// The version to which its cached pages belong. See `FileOpener.dropOutdatedPages`.
+    let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
+    /// The version for which `SilentChanges.protect` has last dropped its cached pages.
+    let rereadVersion = Mutex<Changeid4?>(nil)
+
+    init(
+      descriptor: Descriptor, export: Export, mount: FileSystemMount, identity: FileIdentity
+    ) {
+      self.descriptor = descriptor
+      self.export = export
+      self.mount = mount
+      self.identity = identity
+    }
+
+    /// Runs `body` while one of its descriptors is switched to `O_DIRECT`.
+    func bypassingCache(of descriptor: Descriptor, _ body: () throws(Errno) -> Int) throws(Errno)
+      -> Int
+    {
+      try directIO.withLock { _ throws(Errno) in
+        let flags = fcntl(descriptor.number, F_GETFL)
+        guard fcntl(descriptor.number, F_SETFL, flags | Int32(CLINUX_O_DIRECT)) == 0 else {
+          throw Errno(errno)
+        }
+        defer { _ = fcntl(descriptor.number, F_SETFL, flags) }
+        return try body()
+      }
+    }
+
+    /// Identifies a file independently of the export through which it is reached.
+    package struct Key: FastHashable {
+      let device: UInt64
+      package let inode: UInt64
+      let birthSeconds: Int64
+      let birthNanoseconds: UInt32
+
+      init(_ identity: FileIdentity, _ mount: FileSystemMount) {
+        device = mount.device
+        inode = identity.inode
+        birthSeconds = identity.birthSeconds
+        birthNanoseconds = identity.birthNanoseconds
+      }
+
+      package var hashedWords: (UInt64, UInt64) { (inode, device) }
+    }
+
+    /// Whether its export was withdrawn or its mount replaced, so that its handle may now refer to
+    /// another object.
+    var isRetired: Bool { export.isWithdrawn || mount.isRetired.load(ordering: .acquiring) }
+
+    func rules(for caller: Caller) -> Export.Rules { export.rules(on: mount, for: caller) }
+
+    func admits(_ caller: Caller) -> Bool { rules(for: caller).definition.admits(caller) }
+
+    func isWritable(for caller: Caller) -> Bool {
+      // Only a writable export has prepared its file systems for changes.
+      rules(for: caller).definition.rule(for: caller)?.access == .readWrite
+        && (mount.id == 0 || export.isWritable)
+    }
+
+    var isExportRoot: Bool { identity == export.rootIdentity }
+    /// Whether it is the root of a file system mounted below the export.
+    var isMountRoot: Bool { mount.id != 0 && identity.inode == mount.rootInode }
+  }
+
+  public let handle: NfsFh4
+  public let type: NfsFtype4
+  package let backing: Backing
+  /// The read descriptor from the last open, kept for a few seconds to make the next open cheap.
+  let idleReader = Mutex<Descriptor?>(nil)
+  /// The last result of `AccessControl.isWorldReadable`, and the version that it is for.
+  let worldReadable = Mutex<(change: Changeid4, isReadable: Bool)?>(nil)
+  let visibility = Mutex(Visibility.Memo())
+
+  /// The export's ID; 0 for the pseudo file system.
+  public var exportID: UInt32 {
+    switch backing {
+    case .pseudo: 0
+    case .file(let file): file.export.id
+    }
+  }
+
+  /// False for an export's root and for a directory of the pseudo file system.
+  var isBelowExportRoot: Bool {
+    guard case .file(let file) = backing else { return false }
+    return !file.isExportRoot
+  }
+
+  /// Whether the object is in an export with `serve.metadata`.
+  public var isMetadataServedByPeers: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.definition.servesMetadata
+  }
+
+  /// See `Export.cedes`.
+  package var belongsToNestedExport: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.cedes(file.mount)
+  }
+
+  /// Whether the object can change without this kernel's knowledge.
+  package var isRemote: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.mount.remote != nil
+  }
+
+  /// See `ExportDefinition.options(at:)`.
+  public func clientOptions(at address: HostAddress) -> [ClientOptions] {
+    guard case .file(let file) = backing else { return [] }
+    return file.export.definition.options(at: address)
+  }
+
+  /// See `ExportDefinition.requiresKerberos`.
+  public var requiresKerberos: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.requiresKerberos
+  }
+
+  /// Whether the object is in an export with `serve.private`.
+  public var servesPrivateFiles: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.definition.servesPrivateFiles
+  }
+
+  /// Whether the object is in an export that the client at this address may use.
+  public func isExported(to address: HostAddress) -> Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.isAllowed(address)
+  }
+
+  /// - Throws: the status that OPEN returns for an object that is not a regular file.
+  func regularFile() throws(Nfsstat4) -> File {
+    switch type {
+    case .NF4REG: break
+    case .NF4DIR: throw .NFS4ERR_ISDIR
+    case .NF4LNK: throw .NFS4ERR_SYMLINK
+    default: throw .NFS4ERR_WRONG_TYPE
+    }
+    guard case .file(let file) = backing else { throw .NFS4ERR_WRONG_TYPE }
+    return file
+  }
+
+  /// Nil for a directory of the pseudo file system.
+  package var fileKey: File.Key? {
+    guard case .file(let file) = backing else { return nil }
+    return File.Key(file.identity, file.mount)
+  }
+
+  /// Whether both are served by the same export and mount. Either may have been replaced.
+  func hasExport(of other: PosixObject) -> Bool {
+    guard case .file(let file) = backing, case .file(let others) = other.backing else {
+      return true
+    }
+    return file.export === others.export && file.mount.kernelID == others.mount.kernelID
+  }
+
+  init(handle: NfsFh4, type: NfsFtype4, backing: Backing) {
+    self.handle = handle
+    self.type = type
+    self.backing = backing
+  }
+}
+
+/// An open regular file. While it exists, its filehandle stays usable even if the file's last link
+/// is removed.
+///
+/// It holds one descriptor, or two if it was opened for reading and for writing separately.
+public final class PosixFile: Sendable {
+  let object: PosixObject
+  let backing: PosixObject.File
+  var traits: FileSystemTraits { backing.mount.traits }
+  let access: FileAccess
+  let reading: Descriptor?
+  let writing: Descriptor?
+  /// One of the two descriptors.
+  let descriptor: Descriptor
+  /// Whether data was written that has not been committed through this file.
+  let isUncommitted = Atomic<Bool>(false)
+  /// The uptime in seconds at which a read last tried to update the atime.
+  let accessRecordedAt = Atomic<Int64>(-1)
+  /// Set while it holds a lock-owner's locks at a filer.
+  let lockCheck = Mutex<RemoteLocks.Fate?>(nil)
+  /// The identity used for writes; nil for the server's own.
+  let writer: CallerIdentity?
+  /// Whether it was opened while its last link was being removed, so that it will not survive a
+  /// restart.
+  let racedWithRemoval: Bool
+  /// A kernel lease that blocks local writers until it is released.
+  let lease: WriterWatch.Lease?
+  private let onRelease: (@Sendable () -> Void)?
+  private let opener: FileOpener
+
+  /// Whether `reading` is only an `O_PATH` descriptor, so that ``ProgramReader`` must read it.
+  var isExecuteOnly: Bool { reading === backing.descriptor }
+
+  /// - Parameters:
+  ///   - descriptor: open for all of `access`.
+  ///   - extending: an existing open of the same file with less access.
+  init(
+    _ descriptor: Descriptor, _ object: PosixObject, _ backing: PosixObject.File,
+    access: FileAccess, writer: CallerIdentity?, extending other: PosixFile? = nil,
+    lease: WriterWatch.Lease? = nil, opener: FileOpener, onRelease: (@Sendable () -> Void)? = nil
+  ) {
+    self.lease = lease
+    self.onRelease = onRelease
+    self.object = object
+    self.backing = backing
+    self.access = access.union(other?.access ?? [])
+    reading = other?.reading ?? (access.contains(.read) ? descriptor : nil)
+    writing = other?.writing ?? (access.contains(.write) ? descriptor : nil)
+    self.descriptor = descriptor
+    self.writer = other?.writing == nil ? writer : other?.writer
+    self.opener = opener
+    racedWithRemoval = !opener.pin(object, for: self.access)
+  }
+
+  deinit {
+    onRelease?()
+    opener.close(
+      descriptor, of: object, access: access,
+      isUncommitted: isUncommitted.load(ordering: .acquiring))
+  }
+}

@@ -1,0 +1,253 @@
+import CLinux
+import Glibc
+import Linux
+import NFSv4
+import Synchronization
+import VFS
+
+extension PosixTree: FileReading {
+  public func open(
+    _ object: PosixObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
+  ) throws(Nfsstat4) -> PosixFile {
+    let file = try opener.open(object, access: access, ownerOverride: ownerOverride, for: caller)
+    // A shared descriptor recalls no write delegation of nfsd, which can hide an overwrite.
+    if file.traits.hasOtherServer, file.traits.isLocal {
+      _ = try host.reopenAsReader(file.backing, flags: O_RDONLY | FileOpener.openFlags)
+    }
+    return file
+  }
+
+  public func openUnchecked(_ object: PosixObject) throws(Nfsstat4) -> PosixFile {
+    try opener.openShared(object, try object.regularFile(), writer: nil, extending: nil)
+  }
+
+  public func mayUse(
+    _ file: PosixFile, of object: PosixObject, _ access: FileAccess, for caller: Caller
+  ) throws(Nfsstat4) -> Bool {
+    try permissions.mayUse(file, of: object, access, for: caller)
+  }
+
+  public func keepAlive(_ object: PosixObject) -> PosixFile {
+    guard case .file(let file) = object.backing else { preconditionFailure("\(object.type)") }
+    return PosixFile(file.descriptor, object, file, access: [], writer: nil, opener: opener)
+  }
+
+  public func keepAlive(removed handle: NfsFh4) -> PosixFile? {
+    guard let filehandle = try? registry.decode(handle),
+      let export = registry.export(id: filehandle.exportID),
+      let object = try? resolver.resolve(filehandle, handle, export, mayBeRemoved: true),
+      object.type == .NF4REG
+    else { return nil }
+    // Only the reference may hold the file, so that its space is freed with the last close.
+    defer { cache.forget(object) }
+    return keepAlive(object)
+  }
+
+  public func exportID(of file: PosixFile) -> UInt32 { file.backing.export.id }
+
+  public func isReplaced(_ file: PosixFile) -> Bool {
+    let backing = file.backing
+    guard backing.isRetired,
+      let current = registry.export(id: backing.export.id)?.mount(id: backing.mount.id)
+    else { return false }
+    return current.generation !== backing.mount.generation
+  }
+
+  public func version(of file: PosixFile) throws(Nfsstat4) -> ContentVersion {
+    if isReplaced(file) { throw .NFS4ERR_STALE }
+    return try changes.version(
+      try host.status(of: file.descriptor), file.backing.mount, file.descriptor
+    ) {
+      () throws(Nfsstat4) in
+      try host.status(of: file.descriptor)
+    }
+  }
+
+  /// - Throws: NFS4ERR_OPENMODE for a file that is open for writing only.
+  public func read(
+    _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
+  ) throws(Nfsstat4) -> Int {
+    guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
+    guard let start = Int64(exactly: offset) else { return 0 }
+    let count = Int(min(Int64(buffer.count), .max - start))
+    // Linux would return cached pages, which another reader may have fetched after the loss.
+    if remoteLocks.check(file) == .lost { throw .NFS4ERR_IO }
+    if file.traits.hasOtherServer { _ = silentChanges.watch(forClient: file, mayBlock: true) }
+    opener.dropOutdatedPages(of: file)
+    let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
+    if file.isExecuteOnly, let programs = file.backing.mount.programs, let user = file.writer {
+      return try programs.read(reading, at: offset, into: part, as: user)
+    }
+    do throws(Errno) {
+      if opener.mayReadCachedPages(of: file) {
+        return try Linux.read(reading, at: start, into: part)
+      }
+      return try file.backing.bypassingCache(of: reading) { () throws(Errno) in
+        try Linux.read(reading, at: start, into: part)
+      }
+    } catch {
+      throw error.code == EINVAL ? .NFS4ERR_IO : Nfsstat4(error)
+    }
+  }
+
+  /// Reads only data that is in the page cache. Safe on event loops.
+  /// - Returns: the number of bytes read, which may be short; nil if the read would block.
+  /// - Throws: NFS4ERR_OPENMODE for a file that is open for writing only, or an I/O error.
+  public func readCached(
+    _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
+  ) throws(Nfsstat4) -> Int? {
+    if file.isExecuteOnly { return nil }
+    if file.traits.hasOtherServer, !silentChanges.watch(forClient: file, mayBlock: false) {
+      return nil
+    }
+    guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
+    guard let start = Int64(exactly: offset) else { return 0 }
+    let count = Int(min(Int64(buffer.count), .max - start))
+    do throws(Errno) {
+      return try Linux.readCached(
+        reading, at: start, into: UnsafeMutableRawBufferPointer(rebasing: buffer[..<count]))
+    } catch {
+      throw Nfsstat4(error)
+    }
+  }
+
+  /// Starts reading a range into the page cache.
+  public func willRead(_ file: PosixFile, at offset: UInt64, byteCount: Int) {
+    guard let reading = file.reading, let start = Int64(exactly: offset) else { return }
+    opener.dropOutdatedPages(of: file)
+    // Linux shortens a longer range to the size of the device's largest request.
+    let step = 256 << 10
+    for done in stride(from: 0, to: byteCount, by: step) {
+      Linux.adviseReading(reading, at: start &+ Int64(done), byteCount: min(step, byteCount - done))
+    }
+  }
+
+  public func seek(
+    _ file: PosixFile, from offset: UInt64, to what: DataContent4
+  ) throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64) {
+    let size = try host.status(of: file.descriptor).size
+    guard offset < size, let start = Int64(exactly: offset) else { throw .NFS4ERR_NXIO }
+    // Linux sends SEEK to a filer with the thread's credentials instead of the opener's.
+    let user = file.traits.isFiler ? file.writer : nil
+    do throws(Errno) {
+      let found = try host.callers.attempt(as: user) { () throws(Errno) in
+        try Linux.seek(file.descriptor, toHole: what == .NFS4_CONTENT_HOLE, from: start)
+      }
+      return (UInt64(found) >= size, UInt64(found))
+    } catch {
+      switch error.code {
+      // No data follows the offset.
+      case ENXIO: return (true, size)
+      // Everything counts as data if the file system has no holes or does not reveal them, as in an
+      // execute-only file.
+      case EINVAL, EOPNOTSUPP, EBADF, EACCES:
+        return what == .NFS4_CONTENT_HOLE ? (true, size) : (false, offset)
+      default: throw Nfsstat4(error)
+      }
+    }
+  }
+
+  /// The age at which the kernel's `relatime` updates an atime in any case.
+  private static let relatimeSeconds: Int64 = 24 * 3600
+
+  /// The export option `atime: relatime`.
+  ///
+  /// Files are served through `O_NOATIME` descriptors, so that prefetching and cache warming do not
+  /// count as use. When a client reads, the server reads one byte through an ordinary descriptor
+  /// and the kernel updates the atime. utimensat(2) would also change the ctime, and with it the
+  /// version.
+  /// - Throws: an I/O error if the file's times cannot be read.
+  public func needsAccessTimeUpdate(_ file: PosixFile) throws(Nfsstat4) -> Bool {
+    let backing = file.backing
+    guard backing.export.updatesAccessTimes, backing.mount.recordsAccessTimes else { return false }
+    // Some files never get a new atime (`chattr +A`, lower layers), so try only once a second.
+    guard file.accessRecordedAt.load(ordering: .relaxed) != HostClock.uptime else { return false }
+    let status = try host.status(of: file.descriptor)
+    return status.atime.change <= max(status.mtime.change, status.ctime.change)
+      || status.atime.seconds <= options.now().seconds &- Self.relatimeSeconds
+  }
+
+  public func updateAccessTime(of file: PosixFile) {
+    let backing = file.backing
+    file.accessRecordedAt.store(HostClock.uptime, ordering: .relaxed)
+    // An NFS server behind the export may refuse this server's own identity.
+    let identity = backing.mount.traits.isLocal ? nil : file.writer
+    let flags = O_RDONLY | FileOpener.openFlags
+    // A failure here must not fail the client's read.
+    guard let reader = try? host.reopen(backing, flags: flags, as: identity) else { return }
+    var byte: UInt8 = 0
+    withExtendedLifetime(reader) { _ = clinux_pread(reader.number, &byte, 1, 0) }
+  }
+}
+
+extension PosixTree: LocalWriterDetection {
+  public func revalidateTime(of object: PosixObject) -> Duration? {
+    guard case .file(let file) = object.backing, file.mount.remote != nil else { return nil }
+    return file.export.definition.revalidateTime
+  }
+
+  public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
+    guard case .file(let file) = object.backing else { return }
+    // NFS grants a lease only under a delegation, which keeps the cached attributes current.
+    if file.mount.traits.isFiler, maxAge < RemoteMount.cacheTime, !file.mount.traits.hasOtherServer,
+      let reader = cache.objects.withLock({ $0.reader(of: object) }),
+      WriterWatch.hasNoWriter(reader)
+    {
+      return
+    }
+    try host.revalidate(file, maxAge: maxAge)
+  }
+
+  public func openToRead(_ name: [UInt8], in directory: PosixObject, for caller: Caller)
+    -> (PosixObject, PosixFile)?
+  {
+    (try? opener.openToRead(name, in: directory, for: caller, names: names)).map { ($0.object, $0) }
+  }
+
+  public func isBeingWritten(_ file: PosixFile) -> Bool {
+    // Peers do not check locks, so reads must come here while a client relies on a lost one.
+    if file.object.isRemote, remoteLocks.check(file.object.handle) == .lost { return true }
+    // A remote file system reveals its writers only through its own delegations, if at all.
+    guard file.backing.mount.showsWriters, let reading = file.reading else { return false }
+    return !file.traits.hasOtherServer && WriterWatch.isBeingWritten(reading)
+  }
+
+  public func takeReadLease(on file: PosixFile) -> PosixFile? {
+    let backing = file.backing
+    // Kernel leases do not cover other clients of a remote file system.
+    guard file.traits.isLocal, !file.traits.hasOtherServer, let reading = file.reading,
+      let onBreak = localWriters.onLeaseBreak,
+      let lease = WriterWatch.lease(on: reading, of: file.object.handle, onBreak)
+    else { return nil }
+    let now = HostClock.coarse
+    let start = UInt64(clamping: now.seconds) << 30 | UInt64(now.nanoseconds)
+    return PosixFile(
+      backing.descriptor, file.object, backing, access: [], writer: nil, lease: lease,
+      opener: opener
+    ) { [names = changes.names] in names.delegationsEnded(of: backing, since: start) }
+  }
+
+  public func trackLocalWriter(of file: PosixFile) {
+    let isOwn = cache.objects.withLock { $0.isOpenForWriting(file.object) }
+    guard !isOwn, isBeingWritten(file), let reading = file.reading else { return }
+    localWriters.record(file.object.handle, reading, on: file.backing.mount)
+  }
+}
+
+extension PosixTree: DescriptorManagement {
+  public func closesWithoutBlocking(_ file: PosixFile) -> Bool {
+    guard file.traits.isLocal else { return false }
+    return (try? host.status(of: file.descriptor).nlink) ?? 0 > 0
+  }
+
+  public func handleIfRemoved(_ file: PosixFile) -> NfsFh4? {
+    let status =
+      file.object.isRemote
+      ? try? host.lastSeenStatus(of: file.descriptor) : try? host.status(of: file.descriptor)
+    return status?.nlink == 0 ? file.object.handle : nil
+  }
+
+  public var descriptorQuotaPerHost: Int? { cache.budget.scarceShare }
+
+  public func releaseCachedDescriptors() { cache.releaseAll() }
+}
