@@ -120,6 +120,17 @@ import VFS
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("p/a") }
   }
 
+  @Test("a reload that adds mountpoint withdraws an export without a file system of its own")
+  func mountPointAdded() throws {
+    var export = ExportDefinition(path: fixture.path("export/p"), pseudo: "/p")
+    let tree = try fixture.tree([export])
+    let handle = try tree.walk("p/a").handle
+    export.mountPoint = export.path
+    #expect(!tree.registry.serves([export]))
+    try tree.registry.reload([export])
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.object(handle, for: rootCaller) }
+  }
+
   @Test("a directory that is bound to itself is a mount point unless only a sandbox has done so")
   func boundByAdministrator() throws {
     let mounts = ["1 0 8:1 / / rw", "2 1 8:1 /srv/a /srv/a rw"].compactMap {

@@ -199,7 +199,8 @@ public final class Export: Sendable {
     guard definition.exportID == id, definition.path == self.definition.path else { return false }
     return Self.newTimedCalls().run {
       do throws(Errno) {
-        return try self.isAtItsPath()
+        guard try self.isAtItsPath() else { return false }
+        return definition.isMounted(try Linux.status(of: self.root, asLastSeen: true))
       } catch {
         return error.code != ENOENT && error.code != ENOTDIR
       }
