@@ -23,6 +23,7 @@ PATHS = EXPORTS + ["fat/Archive"]
 USERS = {"root": 0, "alice": 1000}
 FILES = {"all": (0, 0o666), "root": (0, 0o600), "alice": (1000, 0o600), "anon": (77, 0o600)}
 # Each row has alternatives, of which an entry gets one or none.
+# `pnfs` is missing, because it makes the kernel's server name a data server that needs NFSv3.
 OPTIONS = """
     rw rw rw ro
     no_root_squash no_root_squash all_squash
@@ -30,7 +31,7 @@ OPTIONS = """
     anongid=77 - -
     crossmnt crossmnt nohide
     sec=sys sec=krb5 sec=krb5:sys - - - - - -
-    insecure async no_wdelay subtree_check insecure_locks nordirplus no_acl security_label pnfs
+    insecure async no_wdelay subtree_check insecure_locks nordirplus no_acl security_label
     mountpoint replicas=/x@192.0.2.1 - - - - - - - -"""
 # The first changes lead through faults that p2pnfs has had.
 OPENING = [
@@ -131,16 +132,29 @@ class Server:
             self.reload()
 
 
-def random_change(choose, client):
+def options_for(path):
+    """Returns the rows of OPTIONS, without the options whose effects cannot be compared at a path."""
+    left_out = set()
+    # A call to an export without its file system waits instead of failing.
+    if not os.path.ismount("/srv/" + path):
+        left_out.add("mountpoint")
+    # Without a ticket, the client could not ask the kernel's server about the exports below.
+    if any(other.startswith(path + "/") for other in EXPORTS):
+        left_out.add("sec=krb5")
+    return [[o for o in row.split() if o not in left_out] + ["-"] for row in OPTIONS.strip().splitlines()]
+
+
+def random_change(choose, client, exports):
     kind = choose.randrange(16)
     if kind < 11:
         network = client.rsplit(".", 2)[0] + ".0.0/16"
         hosts = ["admin", "node1", client + "/31", network, "*.example.org", "@admins", "@all", "*"]
-        rows = [row.split() + ["-"] for row in OPTIONS.strip().splitlines()]
+        path = choose.choice(EXPORTS)
+        rows = options_for(path)
         entries = [
             f"{host}({','.join(o for o in map(choose.choice, rows) if o != '-') or 'ro'})"
             for host in choose.sample(hosts, choose.choice([0, 1, 1, 1, 2, 2, 3]))]
-        return " ".join(["export", choose.choice(EXPORTS), *entries])
+        return " ".join(["export", path, *entries])
     if kind < 13:
         lines = ["admins (admin.example.org,,)", "admins (node1,,)", "all admins missing", "all (,,)"]
         return "netgroup " + " | ".join(choose.sample(lines, choose.randrange(4)))
@@ -148,6 +162,8 @@ def random_change(choose, client):
         path = choose.choice(MOUNTS + ["b"])
         if path == "b":
             return choose.choice(["delete b", "rename b"]) if os.path.exists("/srv/b") else "fill b"
+        if "mountpoint" in exports.get(path, ""):
+            return f"export {path}; unmount {path}"
         return f"unmount {path}" if os.path.ismount("/srv/" + path) else f"mount {path}"
     return "restart" if choose.randrange(3) == 0 else "reload"
 
@@ -159,7 +175,7 @@ def server(seed, count):
     stream = connection.makefile("rw")
     for number in range(len(OPENING) + int(count)):
         stream.readline()
-        change = OPENING[number] if number < len(OPENING) else random_change(choose, client)
+        change = OPENING[number] if number < len(OPENING) else random_change(choose, client, machine.exports)
         machine.apply(change)
         print(change, "with", machine.exports, file=stream, flush=True)
     stream.readline()
