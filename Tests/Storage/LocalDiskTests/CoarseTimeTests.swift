@@ -18,8 +18,9 @@ import Testing
       try fixture.file("export/first\(round)")
       let seen = try tree.change(of: root)
       try fixture.file("export/last\(round)")
-      let tick = HostClock.coarse
-      while HostClock.coarse == tick {}
+      // On a busy machine, the kernel's timestamps can be more than one tick ahead of its clock.
+      let now = HostClock.change()
+      while HostClock.coarse <= (Int64(now >> 30), UInt32(now & 0x3fff_ffff)) {}
       if try tree.change(of: root) <= seen { missed += 1 }
     }
     #expect(missed == 0)
