@@ -212,6 +212,8 @@ final class MetadataMaintenance: Sendable {
     for problem in operations.fileSystem.monitor.checkFileSystems() {
       problems.report(problem, for: Problem.recurrence)
     }
+    let moved = operations.fileSystem.registry.takeExportsWithMovedMounts()
+    if !moved.isEmpty { exportsChanged(rulesOf: moved) }
     guard operations.fileSystem.mountTracker.takeRetirement() else {
       return
     }

@@ -88,9 +88,11 @@ import VFS
     let tree = try fixture.tree([outer, inner])
     let file = try tree.walk("p/a/d/f")
     #expect(!tree.writer.isReadOnly(file, for: rootCaller))
+    _ = tree.monitor.checkFileSystems()
     try fixture.shell(move)
-    tree.monitor.retireReplacedMounts()
+    _ = tree.monitor.checkFileSystems()
     #expect(tree.writer.isReadOnly(file, for: rootCaller))
+    #expect(tree.registry.takeExportsWithMovedMounts() == [outer.exportID])
   }
 
   @Test("a file system's handles outlast crossmnt for the clients of its own export", .needsRoot)

@@ -28,6 +28,7 @@ public final class ExportRegistry: Sendable {
   private let replacing = Mutex(())
   private let served: Mutex<ExportTable>
   private let aliases = Mutex(ExportAliases())
+  private let movedIDs = Mutex<Set<UInt32>>([])
   private let hasAliases = Atomic<Bool>(false)
 
   init(
@@ -269,6 +270,13 @@ public final class ExportRegistry: Sendable {
     guard !moved.isEmpty else { return }
     events.observer?.exportsWillChange()
     events.permissionsChanged(of: nil)
+    movedIDs.withLock { $0.formUnion(moved.map(\.id)) }
+  }
+
+  /// Returns the exports in which a mount has moved since the previous call. The caller must revoke
+  /// the state that the rules at its new place do not allow.
+  public func takeExportsWithMovedMounts() -> Set<UInt32> {
+    movedIDs.withLock { exchange(&$0, with: []) }
   }
 
   private func open(_ definition: ExportDefinition) throws(StorageError) -> Export {
@@ -325,7 +333,7 @@ public final class ExportRegistry: Sendable {
     for (entry, definition) in zip(next.entries, definitions) {
       entry.export?.adopt(definition, among: definitions)
     }
-    for export in kept { _ = mountTracker.locateMounts(of: export) }
+    followMovedMounts()
     events.observer?.exportsWillChange()
     served.withLock { $0 = next }
     events.permissionsChanged(of: nil)

@@ -169,6 +169,11 @@ public final class MountTracker: Sendable {
       generations: fileSystemGenerations)
   }
 
+  /// The paths of an export's nested mounts in use, which reveal a rename above them.
+  func places(of export: Export) -> Set<[UInt8]?> {
+    Set(export.knownMounts.filter { $0.id != 0 }.map { export.relativePath(of: $0.root, procFD) })
+  }
+
   private func effectivePath(of info: MountInfo, among table: [MountInfo], _ export: Export)
     -> [ArraySlice<UInt8>]
   {

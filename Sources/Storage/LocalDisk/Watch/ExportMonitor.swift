@@ -11,6 +11,7 @@ public final class ExportMonitor: Sendable {
   private let problems: ProblemTracker
   /// For `checkFileSystems`. A watch reports each change only once, so it cannot be shared.
   private let replacementWatch = MountWatch()
+  private let lastPlaces = Mutex<[Set<[UInt8]?>]>([])
   /// The state of `takeExportsWithChangedMounts`: a watch, and each export's last known submounts.
   private let nestingWatch = MountWatch()
   private let nestedMounts = Mutex<[UInt32: [MountInfo]]>([:])
@@ -29,7 +30,10 @@ public final class ExportMonitor: Sendable {
   /// nested mounts. May block on a local disk. Call it about once a second.
   public func checkFileSystems() -> [Problem] {
     // A client that has crossed a mount point does not look it up again, so lookups are not enough.
-    if replacementWatch.haveChanged { retireReplacedMounts() }
+    // The mount table reports no change if a directory above a mount point is renamed.
+    let places = registry.exports.map(mountTracker.places)
+    let hasMoved = lastPlaces.withLock { exchange(&$0, with: places) } != places
+    if replacementWatch.haveChanged || hasMoved { retireReplacedMounts() }
     var problems: [Problem] = []
     for export in registry.exports {
       let definition = export.definition
