@@ -77,25 +77,40 @@ public struct KernelExports: Sendable {
     }
     return all.map { path, configured in
       var export = configured
-      var found = entries(for: path)
+      let found = entries(for: path, isOwnMount: export.mountPoint != nil)
       // With its own `mountpoint`, the export waits for the file system instead.
-      if export.mountPoint == nil, !found.compactMap(\.mountPoint).allSatisfy(Self.isMountPoint) {
-        found = []
-      }
-      export.clients = Self.clients(found)
-      export.crossesMounts = !found.isEmpty && found.allSatisfy(\.crossesMounts)
+      let isMounted =
+        export.mountPoint != nil || found.compactMap(\.mountPoint).allSatisfy(Self.isMountPoint)
+      // Stop at an entry that cannot be translated: a later one could give its hosts more access.
+      let usable = found.prefix { isMounted && $0.host != nil && !$0.options.isEmpty }
+      export.clients = Self.clients(usable)
+      // The hosts of the other entries must not get an enclosing export's options instead.
+      if usable.count < found.count { export.nesting = .exclusive }
+      export.crossesMounts = !found.isEmpty && !hasPartialCrossing(at: path, found)
       return export
     }
   }
 
+  /// Whether some entries of a directory lack `crossmnt`, or only some of an export below it have
+  /// that option. An export crosses mounts for all of its clients or for none.
+  private func hasPartialCrossing(at path: String, _ own: [Line]) -> Bool {
+    !own.allSatisfy(\.crossesMounts)
+      || lines.contains { inner, entries in
+        inner.hasPrefix(path == "/" ? "/" : path + "/") && entries.contains(where: \.crossesMounts)
+          && !entries.allSatisfy { $0.crossesMounts && $0.host != nil && !$0.options.isEmpty }
+      }
+  }
+
   /// The entries of a directory, or else those of the nearest export that reaches it.
-  private func entries(for path: String) -> [Line] {
+  /// - Parameter isOwnMount: whether it is served only while a file system is mounted there.
+  private func entries(for path: String, isOwnMount: Bool) -> [Line] {
     if let own = lines[path] { return own }
     guard let top = lines.keys.filter({ path.hasPrefix($0 == "/" ? "/" : $0 + "/") }).max() else {
       return []
     }
     // A bind mount has the device of its source, so compare the mounts.
-    let isSameMount = Self.mountID(of: top).map { $0 == Self.mountID(of: path) } == true
+    let isSameMount =
+      !isOwnMount && Self.mountID(of: top).map { $0 == Self.mountID(of: path) } == true
     return lines[top]?.filter { $0.crossesMounts || isSameMount } ?? []
   }
 
@@ -113,12 +128,11 @@ public struct KernelExports: Sendable {
     return status.flatMap { $0.mask & UInt32(CLINUX_STATX_MNT_ID) == 0 ? nil : $0.mnt_id }
   }
 
-  private static func clients(_ lines: [Line]) -> [ClientEntry] {
+  private static func clients(_ lines: some Sequence<Line>) -> [ClientEntry] {
     var entries: [ClientEntry] = []
     var networks: [CIDR] = []
     for line in lines {
-      // Stop at an entry that cannot be translated: a later one could give its hosts more access.
-      guard let host = line.host, !line.options.isEmpty else { break }
+      guard let host = line.host else { continue }
       // The kernel takes the first network that matches, and not the narrowest one.
       if case .range(let range) = host {
         if networks.contains(where: { $0.covers(range) }) { continue }

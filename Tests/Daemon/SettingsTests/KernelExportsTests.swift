@@ -3,14 +3,19 @@ import Testing
 
 @Suite struct KernelExportsTests {
   /// Returns the exports of a trial of a directory, given lines as exportfs 2.6.2 writes them.
-  private func exports(_ lines: String..., of path: String = "/none/data") throws -> [String] {
+  private func applied(_ lines: [String], to path: String = "/none/data") throws -> [ExportSettings]
+  {
     let text =
       "{role: mds, state_dir: /s, trial: true, exports: [{path: \(path), clients: ['*']}]}"
     guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml") else {
       return []
     }
     let table = Array(lines.joined(separator: "\n").utf8)
-    return KernelExports(table: table).applied(to: settings.exports).map { export in
+    return KernelExports(table: table).applied(to: settings.exports)
+  }
+
+  private func exports(_ lines: String..., of path: String = "/none/data") throws -> [String] {
+    try applied(lines, to: path).map { export in
       ([export.pseudo] + export.clients.map { $0.text(defaults: export.defaults) }).joined(
         separator: " ")
     }
@@ -57,6 +62,20 @@ import Testing
     let above = line("/", "a.lan")
     #expect(try exports(above, of: "/etc") == ["/etc a.lan"])
     #expect(try exports(above, of: "/proc") == ["/proc"])
+  }
+
+  @Test("the hosts of an unusable entry do not get the options of the export above")
+  func unusableNested() throws {
+    let found = try applied([line("/none/data", "*"), line("/none/data/a", "*", "sec=none,ro")])
+    #expect(found.last?.nesting == .exclusive && found.last?.clients.isEmpty == true)
+  }
+
+  @Test("an export crosses no mounts if one below it does for only some hosts")
+  func partialCrossing() throws {
+    let lines = [line("/none/data", "*", "crossmnt"), line("/none/data/a", "*", "crossmnt")]
+    #expect(try applied(lines).map(\.crossesMounts) == [true, true])
+    let mixed = try applied(lines + [line("/none/data/a", "a.lan")])
+    #expect(mixed.map(\.crossesMounts) == [false, false])
   }
 
   @Test("a new export within the trial's is added")
