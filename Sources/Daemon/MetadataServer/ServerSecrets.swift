@@ -1,4 +1,3 @@
-import ClusterControl
 import Exports
 import Glibc
 import Telemetry
@@ -43,8 +42,7 @@ struct ServerSecrets {
       return
     }
     guard try Self.names.allSatisfy({ try state.read($0) == nil }) else { return }
-    // The revocations come first, so that a crash cannot leave the CA without them.
-    for name in [NodeAuthority.documentName] + Self.names {
+    for name in Self.names {
       guard let bytes = try copy.read(name) else { continue }
       try state.replace(name, with: bytes)
       problems.report(Problem(.stateRestored, subject: directory), for: .seconds(Int32.max))

@@ -270,12 +270,22 @@ extension ProcessTests {
       try await cluster.mds.start()
       let bad = try await RogueMember.join(cluster, name: "bad")
       try await cluster.peer.start()
+      let table = cluster.mds.configuration.stateDirectory + "/identities.json"
+      let earlier = try Data(contentsOf: URL(filePath: table))
       try await peers("revoke", "bad", in: cluster)
 
-      let rebuilt = try await cluster.mds.start { $0.stateDirectory += "-empty" }
-      #expect(try await bad.isAccepted(by: rebuilt) == false)
+      var mds = try await cluster.mds.start { $0.stateDirectory += "-empty" }
+      #expect(try await bad.isAccepted(by: mds) == false)
       await #expect(throws: JoinRefusal1.suspended) { try await RogueMember.join(cluster) }
       try await cluster.waitUntilRegistered(cluster.peer)
+
+      // A table from before the revocation is restored, first in state_dir and then in the copy.
+      for folder in [cluster.mds.configuration.stateDirectory, cluster.directory + "/mds.secrets"] {
+        await mds.kill()
+        try earlier.write(to: URL(filePath: folder + "/identities.json"))
+        mds = try await cluster.mds.start()
+        #expect(try await bad.isAccepted(by: mds) == false)
+      }
     }
 
     @Test("a peer whose identity is unusable accepts no other CA")

@@ -68,6 +68,18 @@ struct IdentityTable: Codable, Sendable {
 
   var excluded: Set<MemberID> { Set(records.filter { $0.value.isExcluded }.keys) }
 
+  /// Adds the nodes and the revocations that only another copy of the table has.
+  mutating func merge(_ other: IdentityTable) {
+    for (id, record) in other.records {
+      let isUnknown = records[id] == nil && replaced?[id] == nil && records.count < Self.limit
+      if isUnknown || record.isRevoked && records[id]?.isRevoked != true { records[id] = record }
+    }
+    if let gone = other.replaced?.filter({ records[$0.key] == nil }) {
+      replaced = gone.merging(replaced ?? [:], uniquingKeysWith: max)
+    }
+    expose(other.exposedKeys.filter { !exposedKeys.contains($0) })
+  }
+
   /// Admits a node by its public key. A known node keeps its name, and may rejoin even while
   /// joining is disabled or suspended. A new node replaces an absent one that has its name.
   /// - Parameter presence: is given a node, and whether it had the new node's address.

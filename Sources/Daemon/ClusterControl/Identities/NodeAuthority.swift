@@ -95,7 +95,7 @@ package final class NodeAuthority: IdentitySource {
     }
   }
 
-  package static let documentName = "identities.json"
+  static let documentName = "identities.json"
   /// The maximum number of pending JOIN and RENEW calls per address. The limit keeps a host from
   /// delaying its own revocation by filling the queue.
   private static let pendingPerAddress = 64
@@ -128,7 +128,8 @@ package final class NodeAuthority: IdentitySource {
 
   /// Loads the table. Excluded members are refused from then on.
   /// - Parameters:
-  ///   - backup: gets a copy of the table, so that a rebuilt server knows the revocations.
+  ///   - backup: keeps a copy of the table. Either can be the older one after a restore, so the
+  ///     two are merged.
   ///   - ca: nil with a site's CA.
   /// - Throws: if the file is unreadable or corrupt. Starting without it would undo revocations.
   package init(
@@ -145,6 +146,13 @@ package final class NodeAuthority: IdentitySource {
             + " cluster key")
       }
       saved = read
+    }
+    if let bytes = try? backup?.read(Self.documentName),
+      let copy = try? JSONText.decoded(Saved.self, from: bytes)
+    {
+      let before = saved.table.excluded
+      saved.table.merge(copy.table)
+      if saved.table.excluded != before { saved.gossipKey = GossipKeyRotation.newKey() }
     }
     state = Mutex(
       State(
@@ -168,7 +176,7 @@ package final class NodeAuthority: IdentitySource {
     queue.sync {
       if !isInherited { self.applyKeys() }
       self.publish()
-      self.backUp(self.state.withLock { $0.saved })
+      if backup != nil { self.save() }
     }
     keys.onChange { [self] _ in enqueue { self.applyKeys() } }
   }
