@@ -66,7 +66,7 @@ extension TreeFixture {
     try fixture.shell("mkdir -p export/a/b")
     let old = try fixture.leader(of: "export/a/b").walk("data").handle
     fixture.expectRefusal(of: "export/a/typo", because: "cannot be opened")
-    try fixture.shell("mv export/a/b export/a/old; mkdir export/a/b")
+    try fixture.shell("mv export/a export/old; mkdir -p export/a/b")
     let successor = try fixture.leader(of: "export/a/b")
     _ = try successor.walk("data")
     #expect(throws: Nfsstat4.NFS4ERR_STALE) { try successor.object(old, for: rootCaller) }
@@ -76,14 +76,16 @@ extension TreeFixture {
     #expect(try fixture.leader(of: "export/a/b").registry.unavailable.count == 1)
   }
 
-  @Test("a server does not lead if a directory is missing because it has mounted something else")
-  func otherMount() throws {
+  @Test(
+    "a server does not lead if it has mounted something else on the way to an export",
+    arguments: ["export/a": "cannot be opened", "export/a/b": "not the directory"])
+  func otherMount(point: String, reason: String) throws {
     let fixture = try TreeFixture(on: .tmpfs)
     try fixture.shell("mkdir -p export/a/b export/empty")
     _ = try fixture.leader(of: "export/a/b")
-    try fixture.shell("mount --bind export/empty export/a")
-    defer { try? fixture.shell("umount -l export/a") }
-    fixture.expectRefusal(of: "export/a/b", because: "cannot be opened")
+    try fixture.shell("mount --bind export/empty \(point)")
+    defer { try? fixture.shell("umount -l \(point)") }
+    fixture.expectRefusal(of: "export/a/b", because: reason)
   }
 
   @Test("a local file system is refused on another machine, and gets a new generation at a reboot")

@@ -42,11 +42,7 @@ struct ExportPortability: Sendable {
       let local = try PortableRoot(root, of: export, options: options)
       guard let served else { continue }
       if let difference = local.difference(from: served) {
-        if local.fileSystemDifference(from: served) == nil,
-          served.hasSameWay(to: export, options: options)
-        {
-          continue
-        }
+        if served.hasSameWay(to: export, options: options) { continue }
         throw PortableRoot.refusal(
           export, difference + "; mount the same shared directory on every MDS")
       }

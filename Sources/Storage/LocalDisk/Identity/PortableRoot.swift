@@ -94,11 +94,18 @@ struct PortableRoot: Codable, Hashable, Sendable {
   /// Whether this machine follows the export's path from a directory in which the leader did. If
   /// they do not arrive at the same one, it has been removed or replaced for every server.
   func hasSameWay(to export: ExportDefinition, options: PosixTree.Options) -> Bool {
-    let nearest = Self.directories(above: export.path).min { $0.key.count < $1.key.count }
-    guard let nearest, let known = ancestors?[nearest.key],
-      let local = try? PortableRoot(nearest.value, of: export, options: options)
+    let above = Self.directories(above: export.path)
+    let own = try? Linux.open(path: export.path, flags: Linux.pathFlag | O_CLOEXEC)
+    guard let last = own ?? above.min(by: { $0.key.count < $1.key.count })?.value,
+      let mount = try? Linux.status(of: last).mnt_id
     else { return false }
-    return local.fileSystemDifference(from: self) == nil && local.handle == known
+    return above.contains { rest, directory in
+      // Another mount on the way would be this machine's own.
+      guard let known = ancestors?[rest], (try? Linux.status(of: directory).mnt_id) == mount,
+        let local = try? PortableRoot(directory, of: export, options: options)
+      else { return false }
+      return local.fileSystemDifference(from: self) == nil && local.handle == known
+    }
   }
 
   /// Opens those that exist, and returns them by the rest of the path.
@@ -123,8 +130,7 @@ struct PortableRoot: Codable, Hashable, Sendable {
     return nil
   }
 
-  /// The same for the file system alone.
-  func fileSystemDifference(from served: PortableRoot) -> String? {
+  private func fileSystemDifference(from served: PortableRoot) -> String? {
     let leader = "the leader on \(served.hostName)"
     guard fileSystem == served.fileSystem else {
       return "its file system is \(fileSystem), but \(leader) served \(served.fileSystem)"
