@@ -50,7 +50,7 @@ final class AccessControl: Sendable {
     guard export.rule(for: caller) != own else { return }
     problems.report(
       Problem(
-        .mountLimited, subject: "client \(caller.addressText)", detail: "export \(export.pseudo)"),
+        .mountLimited, subject: "\(export.pseudo) on \(caller.addressText)"),
       for: .seconds(600))
   }
 
