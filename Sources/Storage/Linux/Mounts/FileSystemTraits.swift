@@ -187,9 +187,11 @@ extension FileSystemTraits {
     isChangedElsewhere =
       !isImage && (isSharedBetweenHosts || remote.contains(driver) || driver.hasPrefix("fuse"))
     if ([driver] + options).contains(where: caseless.contains) { caseFolding = .always }
+    // ext3 and devtmpfs have the numbers of ext4 and tmpfs.
+    if driver != name { hasMultigrainTimestamps = false }
+    hasOpenState = driver == "nfs4"
     switch driver {
-    case "nfs4": hasOpenState = true
-    case "ext2", "ext3": hasMultigrainTimestamps = false
+    case "nfs", "nfs4": isFiler = true
     case "fuseblk": forgetsHandles = false
     case "fuse.squashfuse": forgetsHandles = true
     default: break
