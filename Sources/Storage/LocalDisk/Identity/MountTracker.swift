@@ -169,9 +169,13 @@ public final class MountTracker: Sendable {
       generations: fileSystemGenerations)
   }
 
-  /// The paths of an export's nested mounts in use, which reveal a rename above them.
-  func places(of export: Export) -> Set<[UInt8]?> {
-    Set(export.knownMounts.filter { $0.id != 0 }.map { export.relativePath(of: $0.root, procFD) })
+  /// The path of each nested mount in use, by its kernel ID. It reveals a rename above the mount.
+  func places(of export: Export) -> [UInt64: [UInt8]] {
+    var places: [UInt64: [UInt8]] = [:]
+    for mount in export.knownMounts where mount.id != 0 {
+      places[mount.kernelID] = export.relativePath(of: mount.root, procFD) ?? []
+    }
+    return places
   }
 
   private func effectivePath(of info: MountInfo, among table: [MountInfo], _ export: Export)

@@ -11,7 +11,7 @@ public final class ExportMonitor: Sendable {
   private let problems: ProblemTracker
   /// For `checkFileSystems`. A watch reports each change only once, so it cannot be shared.
   private let replacementWatch = MountWatch()
-  private let lastPlaces = Mutex<[Set<[UInt8]?>]>([])
+  private let lastPlaces = Mutex<[[UInt64: [UInt8]]]>([])
   /// The state of `takeExportsWithChangedMounts`: a watch, and each export's last known submounts.
   private let nestingWatch = MountWatch()
   private let nestedMounts = Mutex<[UInt32: [MountInfo]]>([:])
