@@ -286,6 +286,11 @@ extension ProcessTests {
         mds = try await cluster.mds.start()
         #expect(try await bad.isAccepted(by: mds) == false)
       }
+      await mds.kill()
+      try earlier.dropLast(5).write(
+        to: URL(filePath: cluster.directory + "/mds.secrets/identities.json"))
+      let refused = try await cluster.mds.run { $0.stateDirectory += "-again" }
+      #expect(refused.status == 1 && refused.text.contains("corrupt"), "\(refused.text)")
     }
 
     @Test("a peer whose identity is unusable accepts no other CA")

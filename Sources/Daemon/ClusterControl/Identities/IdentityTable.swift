@@ -73,6 +73,8 @@ struct IdentityTable: Codable, Sendable {
     for (id, record) in other.records {
       let isUnknown = records[id] == nil && replaced?[id] == nil && records.count < Self.limit
       if isUnknown || record.isRevoked && records[id]?.isRevoked != true { records[id] = record }
+      // A node that is wrongly taken for forgotten only has to join again.
+      if record.isForgotten { records[id]?.isForgotten = true }
     }
     if let gone = other.replaced?.filter({ records[$0.key] == nil }) {
       replaced = gone.merging(replaced ?? [:], uniquingKeysWith: max)

@@ -138,7 +138,8 @@ package final class NodeAuthority: IdentitySource {
     problems: ProblemTracker, logger: Logger
   ) throws {
     var saved = Saved()
-    if let bytes = try store.read(Self.documentName) {
+    let stored = try store.read(Self.documentName)
+    if let bytes = stored {
       guard let read = try? JSONText.decoded(Saved.self, from: bytes) else {
         throw StartError(
           "\(Self.documentName) in \(store.location) is corrupt; restore it from a backup, or"
@@ -147,9 +148,7 @@ package final class NodeAuthority: IdentitySource {
       }
       saved = read
     }
-    if let bytes = try? backup?.read(Self.documentName),
-      let copy = try? JSONText.decoded(Saved.self, from: bytes)
-    {
+    if let copy = try Self.copy(in: backup, isOnlyOne: stored == nil) {
       let before = saved.table.excluded
       saved.table.merge(copy.table)
       if saved.table.excluded != before { saved.gossipKey = GossipKeyRotation.newKey() }
@@ -179,6 +178,18 @@ package final class NodeAuthority: IdentitySource {
       if backup != nil { self.save() }
     }
     keys.onChange { [self] _ in enqueue { self.applyKeys() } }
+  }
+
+  /// - Throws: if the copy is unusable, and no other table has the revocations.
+  private static func copy(in backup: (any StateStore)?, isOnlyOne: Bool) throws -> Saved? {
+    do {
+      return try backup?.read(documentName).map { try JSONText.decoded(Saved.self, from: $0) }
+    } catch {
+      guard isOnlyOne else { return nil }
+      throw StartError(
+        "\(documentName) in mds.secrets is unreadable or corrupt; restore it from a backup, or"
+          + " remove it. Then repeat the revocations, and rotate the cluster key")
+    }
   }
 
   /// The current gossip keys.
