@@ -439,17 +439,19 @@ final class RPCChannelHandler: ChannelDuplexHandler {
 
   /// - Parameter promises: one for each expected reply, in the order of their XIDs.
   func sendCall(
-    _ call: RPCCall, payload: [ByteBuffer] = [], timeout: TimeAmount,
+    _ call: RPCCall, keepsXid: Bool = false, payload: [ByteBuffer] = [], timeout: TimeAmount,
     promises: some Collection<EventLoopPromise<ByteBuffer>>
   ) {
-    guard let context, outstanding.count + promises.count <= limits.callsOutstanding else {
+    guard let context, outstanding.count + promises.count <= limits.callsOutstanding,
+      !keepsXid || outstanding[call.xid] == nil
+    else {
       let error: RPCCallError = self.context == nil ? .closed : .tooManyCalls
       for promise in promises { promise.fail(error) }
       return
     }
     let count = UInt32(promises.count)
     var call = call
-    call.xid = takeXids(count)
+    if !keepsXid { call.xid = takeXids(count) }
     if identity?.member != nil { MemberCallCounts.add(call, isSent: true) }
     let deadline = context.eventLoop.now + timeout
     for (offset, promise) in zip(0..<count, promises) {

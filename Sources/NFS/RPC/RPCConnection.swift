@@ -221,6 +221,21 @@ public final class RPCConnection: Sendable {
     return promise.futureResult
   }
 
+  /// Sends a call under its own XID, so that a server's duplicate request cache recognizes a
+  /// retransmission. Thread-safe.
+  /// - Returns: the results, as for any call. Fails with `tooManyCalls` if the XID is outstanding.
+  public func send(
+    _ call: RPCCall, payload: [ByteBuffer] = [], timeout: TimeAmount
+  ) -> EventLoopFuture<ByteBuffer> {
+    let promise = eventLoop.makePromise(of: ByteBuffer.self)
+    eventLoop.execute {
+      self.handler.value.sendCall(
+        call, keepsXid: true, payload: payload, timeout: timeout,
+        promises: CollectionOfOne(promise))
+    }
+    return promise.futureResult
+  }
+
   /// Sends one call that takes `replyCount` consecutive XIDs and gets a reply for each, in any
   /// order. This extends RFC 5531, so only members understand it. Call it on the event loop.
   /// - Parameters:
