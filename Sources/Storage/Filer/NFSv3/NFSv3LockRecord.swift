@@ -1,0 +1,213 @@
+import Exports
+import NFSv4
+import NIOCore
+import ONCRPC
+import Synchronization
+import VFS
+import XDR
+
+/// A locked range of bytes.
+struct NFSv3Lock: Hashable, Sendable {
+  /// One more than the last byte that can be locked. A range that ends here has no end.
+  private static let limit: UInt64 = 1 << 63
+  static let wholeFile = NFSv3Lock(bytes: 0..<limit, isExclusive: false)
+
+  var bytes: Range<UInt64>
+  var isExclusive: Bool
+
+  var range: LockRange {
+    LockRange(offset: bytes.lowerBound, count: length == 0 ? .max : length)
+  }
+
+  /// The length in the form of NLM.
+  var length: UInt64 { bytes.upperBound == Self.limit ? 0 : bytes.upperBound - bytes.lowerBound }
+}
+
+extension NFSv3Lock {
+  init(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) {
+    guard range.count > 0 else { throw .NFS4ERR_INVAL }
+    guard range.offset < Self.limit, range.count == .max || range.count <= Self.limit - range.offset
+    else { throw .NFS4ERR_BAD_RANGE }
+    bytes = range.offset..<(range.count == .max ? Self.limit : range.offset + range.count)
+    self.isExclusive = isExclusive
+  }
+
+  /// Decodes an offset and a length in the form of NLM.
+  init(isExclusive: Bool, from decoder: inout XDRDecoder) throws {
+    let (offset, length) = (min(try decoder.uint64(), Self.limit - 1), try decoder.uint64())
+    bytes = offset..<(length == 0 ? Self.limit : offset + min(length, Self.limit - offset))
+    self.isExclusive = isExclusive
+  }
+}
+
+/// An owner of locks on one file, with all that the next run needs to resume or release them.
+struct NFSv3LockRecord: Sendable {
+  struct Key: Hashable {
+    var id: UInt64
+    var file: NfsFh4
+  }
+
+  static let lockLimit = 1024
+
+  var key: Key
+  var user: AuthsysParms
+  /// The process ID, which together with the address is all that Linux knows about an owner.
+  var svid: UInt32
+  /// The MDS's address. A filer may resolve this name to report its restart. The kernel's client
+  /// uses the host's name instead.
+  var caller: String
+  /// The NSM state number of the MDS's host.
+  var hostState: UInt32 = 0
+  /// In the order of their offsets.
+  var locks: [NFSv3Lock] = []
+
+  /// Applies a LOCK or an UNLOCK as fcntl(2) does.
+  mutating func apply(_ new: NFSv3Lock, isUnlock: Bool) {
+    var pieces = isUnlock ? [] : [new]
+    for old in locks {
+      for side in [0..<new.bytes.lowerBound, new.bytes.upperBound..<UInt64.max] {
+        let rest = old.bytes.clamped(to: side)
+        if !rest.isEmpty { pieces.append(NFSv3Lock(bytes: rest, isExclusive: old.isExclusive)) }
+      }
+    }
+    locks = []
+    for var piece in pieces.sorted(by: { $0.bytes.lowerBound < $1.bytes.lowerBound }) {
+      if let last = locks.last, last.isExclusive == piece.isExclusive,
+        last.bytes.upperBound == piece.bytes.lowerBound
+      {
+        piece.bytes = locks.removeLast().bytes.lowerBound..<piece.bytes.upperBound
+      }
+      locks.append(piece)
+    }
+  }
+
+  // MARK: Calls of NLM version 4 (RFC 1813 §6, X/Open XNFS chapter 10)
+
+  /// - Parameter client: the name of the export, which makes the owner's handle unique.
+  func test(_ lock: NFSv3Lock, client: UInt64) -> NFSv3Request {
+    request(1, flags: [lock.isExclusive], lock, client, trailer: [])
+  }
+
+  func lock(_ lock: NFSv3Lock, isReclaim: Bool = false, client: UInt64) -> NFSv3Request {
+    let trailer = [isReclaim ? 1 : 0, hostState]
+    return request(2, flags: [false, lock.isExclusive], lock, client, trailer: trailer)
+  }
+
+  func unlock(_ lock: NFSv3Lock, client: UInt64) -> NFSv3Request {
+    request(4, flags: [], lock, client, trailer: [])
+  }
+
+  private func request(
+    _ procedure: UInt32, flags: [Bool], _ lock: NFSv3Lock, _ client: UInt64, trailer: [UInt32]
+  ) -> NFSv3Request {
+    NFSv3Request(.nlm, procedure, as: user) { encoder in
+      // The cookie, which a filer may use to recognize a retransmission.
+      encoder.count(8)
+      encoder.uint64(.random(in: 0...(.max)))
+      for flag in flags { encoder.bool(flag) }
+      encoder.opaque(caller.utf8)
+      key.file.encode(to: &encoder)
+      encoder.opaque("\(svid)@p2pnfs-\(String(client, radix: 16))".utf8)
+      encoder.uint32(svid)
+      encoder.uint64(lock.bytes.lowerBound)
+      encoder.uint64(lock.length)
+      for word in trailer { encoder.uint32(word) }
+    }
+  }
+}
+
+extension NFSv3LockRecord {
+  init(from decoder: inout XDRDecoder) throws {
+    key = Key(id: try decoder.uint64(), file: try decoder.nfsFh3())
+    user = try AuthsysParms(from: &decoder)
+    (svid, hostState) = try decoder.uint32s()
+    caller = String(buffer: try decoder.opaque(limit: 255))
+    for _ in 0..<(try decoder.count(limit: Self.lockLimit)) {
+      locks.append(try NFSv3Lock(isExclusive: decoder.bool(), from: &decoder))
+    }
+  }
+
+  var encoded: [UInt8] {
+    var encoder = XDREncoder()
+    encoder.uint64(key.id)
+    key.file.encode(to: &encoder)
+    user.encode(to: &encoder)
+    encoder.uint32s(svid, hostState)
+    encoder.opaque(caller.utf8)
+    encoder.array(locks) {
+      $1.bool($0.isExclusive)
+      $1.uint64($0.bytes.lowerBound)
+      $1.uint64($0.length)
+    }
+    return Array(encoder.finishContiguous().readableBytesView)
+  }
+}
+
+/// The stored records. A later one replaces an earlier one with the same key.
+///
+/// NLM has no lease, so a lock whose owner is forgotten stays for ever. An owner is therefore
+/// stored durably before its first LOCK. Changes of its ranges are only appended: the next run asks
+/// the filer about them anyway, and releases an owner's locks for the whole file.
+final class NFSv3LockJournal: Sendable {
+  private struct State {
+    var records: [NFSv3LockRecord.Key: [UInt8]] = [:]
+    var appendedCount = 0
+    /// Whether the document has records that have been removed since.
+    var isOutdated = false
+  }
+
+  /// The number of appended records after which the document is written anew.
+  private static let appendLimit = 1024
+
+  private let store: any StateStore
+  private let name: String
+  /// Held during a write, because the writes to a document must not overlap.
+  private let state = Mutex(State())
+
+  init(_ store: any StateStore, suffix: String) {
+    self.store = store
+    name = "nlm-locks-" + suffix
+  }
+
+  /// Returns the records of the previous run, without one that a crash has cut short.
+  func load() throws(StateStoreError) -> [NFSv3LockRecord] {
+    var decoder = XDRDecoder(ByteBuffer(bytes: try store.read(name) ?? []))
+    var records: [NFSv3LockRecord.Key: NFSv3LockRecord] = [:]
+    while let record = try? NFSv3LockRecord(from: &decoder) { records[record.key] = record }
+    state.withLock { $0 = State(records: records.mapValues(\.encoded), appendedCount: .max) }
+    return Array(records.values)
+  }
+
+  func save(_ record: NFSv3LockRecord, durably: Bool) throws(StateStoreError) {
+    try state.withLock { state throws(StateStoreError) in
+      let bytes = record.encoded
+      state.records[record.key] = bytes
+      let count = state.appendedCount
+      // After a failure, the document may end within a record.
+      state.appendedCount = .max
+      if durably || count >= Self.appendLimit { return try rewrite(&state) }
+      try store.append(bytes, to: name)
+      state.appendedCount = count + 1
+    }
+  }
+
+  /// Forgets an owner without locks at the next rewrite. Until then it can only cost an UNLOCK.
+  func remove(_ key: NFSv3LockRecord.Key) {
+    state.withLock { if $0.records.removeValue(forKey: key) != nil { $0.isOutdated = true } }
+  }
+
+  /// Drops the removed records from the document.
+  func compact() throws(StateStoreError) {
+    try state.withLock { state throws(StateStoreError) in
+      if state.isOutdated { try rewrite(&state) }
+    }
+  }
+
+  private func rewrite(_ state: inout State) throws(StateStoreError) {
+    state.appendedCount = .max
+    state.isOutdated = false
+    if state.records.isEmpty { return try store.remove(name) }
+    try store.replace(name, with: Array(state.records.values.joined()))
+    state.appendedCount = 0
+  }
+}
