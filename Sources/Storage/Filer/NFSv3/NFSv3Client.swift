@@ -298,7 +298,9 @@ final class NFSv3Client: FilerClient {
       } catch {
         guard error == .NFS4ERR_EXIST, let stamps,
           let old = try? lookup(name, in: directory, as: user, .forever), old.type == .NF4REG,
-          old.size == 0, [old.timeAccess?.seconds, old.timeModify?.seconds] == stamps
+          old.size == 0, old.timeModify?.seconds == stamps[1],
+          // rclone 1.73 keeps no atime, and reports the mtime in its place.
+          old.timeAccess?.seconds == stamps[0] || old.timeAccess == old.timeModify
         else { throw error }
         return (old, FilerDirectoryChange())
       }

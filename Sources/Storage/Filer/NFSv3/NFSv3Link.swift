@@ -9,7 +9,7 @@ import Synchronization
 import Telemetry
 import XDR
 
-/// The ports and time limits that only tests change.
+/// The ports, time limits and name service, which only tests change.
 struct NFSv3Environment: Sendable {
   var filerRpcbindPort = 111
   var hostRpcbindPort = 111
@@ -21,6 +21,7 @@ struct NFSv3Environment: Sendable {
   /// How long a call waits before it is sent again. A shorter value notices a dead address sooner,
   /// but interrupts more of the calls that a busy filer is still working on.
   var retransmissionDelay = Duration.seconds(15)
+  var resolve: @Sendable (String) -> Set<String> = { SystemHosts.lookUp(.addresses(of: $0)) ?? [] }
 }
 
 /// A TCP connection to one RPC program, which is established again when it is needed.
@@ -263,6 +264,8 @@ final class NFSv3Link: Sendable {
 
   private func reconnect() async -> Result<RPCConnection, Failure> {
     let previous = latest
+    // The observer must have learned of the old connection's end before a call gets a reply.
+    try? await previous?.channel.closeFuture.get()
     var result = Result<RPCConnection, Failure>.failure(.unreachable("its name has no address"))
     func attempt(_ addresses: some Sequence<String>) async {
       for address in addresses where (try? result.get()) == nil && !isClosed {
@@ -283,7 +286,7 @@ final class NFSv3Link: Sendable {
       if wasAlive { await attempt(old) }
       if case .failure = result {
         let isNumeric = (try? SocketAddress(ipAddress: name, port: 0)) != nil
-        let all = isNumeric ? [name] : SystemHosts.lookUp(.addresses(of: name)) ?? []
+        let all = isNumeric ? [name] : environment.resolve(name)
         await attempt(all.subtracting(old).sorted().prefix(Self.addressLimit))
       }
       if !wasAlive { await attempt(old) }

@@ -115,12 +115,16 @@ struct NFSv3Mount: Sendable {
   {
     do {
       let end = min(deadline, NFSv3Link.deadline(in: link.environment.probeLimit))
-      try link.call(NFSv3ACL.get(root, as: superuser), .once(end)) { try $0.nfsstat3() }
-      return true
+      return try link.call(NFSv3ACL.get(root, as: superuser), .once(end)) {
+        try $0.nfsstat3()
+        try $0.postOpAttr()
+        return try NFSv3ACL.aces(from: &$0, isDirectory: true) != nil
+      }
     } catch Nfsstat4.NFS4ERR_DELAY {
       throw Nfsstat4.NFS4ERR_DELAY
     } catch NFSv3Link.Failure.unreachable(let reason) {
-      link.options.logger.warning(
+      // rclone 1.73 replies with a PROG_MISMATCH that lacks its versions, which ends the connection.
+      link.options.logger.notice(
         "a filer has not replied to GETACL, so the export has no ACLs",
         metadata: ["filer": "\(link.options.address)", "error": "\(reason)"])
       return false

@@ -151,7 +151,8 @@ extension XDRDecoder {
         throw XDRError.badValue("filename3")
       }
       let cookie = try uint64()
-      if isPlus, case (let all?, let handle?) = try (postOpAttr(), postOpFh3()) {
+      let all = isPlus ? try postOpAttr() : nil
+      if isPlus, let handle = try postOpFh3(), let all {
         attributes = all
         attributes.filehandle = handle
       }
@@ -225,7 +226,8 @@ enum NFSv3ACL {
   static func aces(from reply: inout XDRDecoder, isDirectory: Bool) throws -> [Nfsace4]? {
     guard try reply.uint32() & accessList != 0 else { return nil }
     let (access, inherited) = try (list(from: &reply), list(from: &reply))
-    guard let access else { return inherited == nil ? [] : nil }
+    // nfs-ganesha 4.3 sends empty lists where it cannot read ACLs, and ignores SETACL there.
+    guard let access else { return nil }
     if inherited == nil, access.mask == nil, access.users.isEmpty, access.groups.isEmpty {
       return []
     }
