@@ -5,6 +5,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
+import Support
 import Synchronization
 import Telemetry
 import XDR
@@ -272,7 +273,8 @@ final class NFSv3Link: Sendable {
         do {
           result = .success(try await connect(to: address, after: previous))
         } catch {
-          result = .failure(error as? Failure ?? .unreachable("\(error)"))
+          let reason = (error as? IOError)?.reasonText ?? "\(error)"
+          result = .failure(error as? Failure ?? .unreachable(reason))
         }
       }
     }
@@ -298,11 +300,13 @@ final class NFSv3Link: Sendable {
       state.connection = connection ?? previous
       return state.isFailing
     }
+    // A first failure during the setup is thrown instead.
+    let isSetUp = if case .sameAs = host { true } else { previous != nil }
     if isClosed {
       connection?.close()
-    } else if case .failure(let error) = result, previous != nil, !wasFailing {
+    } else if case .failure(let error) = result, isSetUp, !wasFailing {
       options.logger.warning(
-        "cannot connect to a filer again; will retry",
+        "cannot connect to a filer; will retry",
         metadata: [
           "filer": "\(options.address)", "service": "\(program.name)", "error": "\(error)",
         ]

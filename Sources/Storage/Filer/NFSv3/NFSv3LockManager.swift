@@ -129,7 +129,6 @@ final class NFSv3LockManager: Sendable {
     for owner in owners where !keepsLocks {
       do {
         try withTurn(of: owner, until: deadline) { try release(owner, deadline) }
-        journal?.remove(owner.now.record.key)
       } catch {
         remains = true
         report("a lock stays at the filer until the export is served again")
@@ -466,7 +465,8 @@ final class NFSv3LockManager: Sendable {
         $0.record.locks = []
       }
       report("the filer has restarted, and a lock could not be reclaimed", .filerLockLost)
-      try? journal?.save(owner.now.record, durably: true)
+      do { try journal?.save(owner.now.record, durably: true) } catch { report("\(error)") }
+      // If this fails, releasing the owner repeats it.
       _ = try? call(old.record.unlock(.wholeFile, client: client), deadline)
     }
     owner.state.withLock {
@@ -555,9 +555,11 @@ final class NFSv3LockManager: Sendable {
           "the filer keeps locks of \(old.record.caller); reboot that host or clear them there")
       }
     }
-    journal?.remove(old.record.key)
     var record = old.record
     record.locks = []
+    // If this fails, the next run finds out from the filer that the ranges are gone.
+    if !old.record.locks.isEmpty { try? journal?.save(record, durably: false) }
+    journal?.remove(record.key)
     owner.state.withLock { $0 = Owner.State(record: record, epoch: 0) }
   }
 }

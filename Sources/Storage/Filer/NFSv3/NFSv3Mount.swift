@@ -123,7 +123,7 @@ struct NFSv3Mount: Sendable {
     } catch Nfsstat4.NFS4ERR_DELAY {
       throw Nfsstat4.NFS4ERR_DELAY
     } catch NFSv3Link.Failure.unreachable(let reason) {
-      // rclone 1.73 replies with a PROG_MISMATCH that lacks its versions, which ends the connection.
+      // rclone 1.73 sends PROG_MISMATCH without its versions, which ends the connection.
       link.options.logger.notice(
         "a filer has not replied to GETACL, so the export has no ACLs",
         metadata: ["filer": "\(link.options.address)", "error": "\(reason)"])
