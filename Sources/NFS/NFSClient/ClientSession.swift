@@ -263,6 +263,14 @@ public final class ClientSession: Sendable {
     _ reply: Result<ByteBuffer, any Error>, to sequence: SEQUENCE4args, sentAt: Instant,
     on connection: RPCConnection
   ) {
+    var reply = reply
+    if case .failure(RPCCallError.timedOut) = reply,
+      state.withLock({ $0.machine.parameters.recovery }) == .sameSlot
+    {
+      // A request is repeated only on a new connection (RFC 8881 §2.9.2).
+      connection.close()
+      reply = .failure(RPCCallError.closed)
+    }
     let (outcome, results): (CallOutcome, CompoundResults?) =
       switch reply {
       case .success(let bytes): CallOutcome.decode(bytes, to: sequence)

@@ -4,7 +4,7 @@ import NIOCore
 
 /// A request as ``ClientStateMachine`` sees it. The driver decides what else it holds.
 public protocol SessionRequest {
-  /// Whether executing the request twice is harmless. Only `probe` recovery takes it into account.
+  /// Whether executing the request twice is harmless. `retransmit` recovery ignores it.
   var isRepeatable: Bool { get }
 }
 
@@ -128,10 +128,11 @@ public struct ClientStateMachine<Request: SessionRequest> {
   private mutating func occupy(
     _ use: SlotTable.Use, of sessionid: Sessionid4, with request: Request?
   ) -> Call {
+    let needsReply = parameters.recovery == .sameSlot && request?.isRepeatable == false
     let sequence = SEQUENCE4args(
       sessionid: sessionid, sequenceid: use.sequenceid, slotid: use.slotid,
       highestSlotid: parameters.claimsAllSlots ? UInt32(slots.count - 1) : slots.highestInUse,
-      cachethis: parameters.cachesReplies)
+      cachethis: parameters.cachesReplies || needsReply)
     let call = Call(request: request, sequence: sequence, minorversion: parameters.minorversion)
     calls[Int(use.slotid)] = call
     return call
@@ -156,7 +157,7 @@ public struct ClientStateMachine<Request: SessionRequest> {
       return refused(call, status)
     case (.notSent, _):
       return fail(call, .tooManyRequests)
-    case (.connectionClosed, .retransmit):
+    case (.connectionClosed, .retransmit), (.connectionClosed, .sameSlot):
       slots.doubt(call.use)
       return .awaitConnection
     case (.malformed(let reason), .retransmit), (.rpcFailed(let reason), .retransmit):
@@ -166,7 +167,8 @@ public struct ClientStateMachine<Request: SessionRequest> {
       return interrupt(call, "closed")
     case (.rpcFailed(let reason), .probe):
       return interrupt(call, reason)
-    case (.malformed(let reason), .probe):
+    case (.malformed(let reason), .probe), (.malformed(let reason), .sameSlot),
+      (.rpcFailed(let reason), .sameSlot):
       abandon(call)
       return .disconnect(call.request, .malformed(reason))
     }
@@ -176,18 +178,23 @@ public struct ClientStateMachine<Request: SessionRequest> {
     switch (status, parameters.recovery) {
     case (.NFS4ERR_DELAY, _):
       return .retry(call)
-    case (.NFS4ERR_SEQ_FALSE_RETRY, .probe) where call.request == nil:
+    case (.NFS4ERR_SEQ_FALSE_RETRY, .probe) where call.request == nil,
+      (.NFS4ERR_SEQ_FALSE_RETRY, .sameSlot) where call.request == nil:
       // The server had received the request that the probe replaces.
       release(call, wasUsed: true)
       return .sendWaiting
     case (.NFS4ERR_CONN_NOT_BOUND_TO_SESSION, .probe):
       return interrupt(call, "\(status)")
-    case (.NFS4ERR_CONN_NOT_BOUND_TO_SESSION, .retransmit):
+    case (.NFS4ERR_CONN_NOT_BOUND_TO_SESSION, _):
       return .bindAndRetry(call)
     case (.NFS4ERR_RETRY_UNCACHED_REP, .retransmit):
       requeue(call)
       return .sendWaiting
-    case (_, .probe), (.NFS4ERR_BADSESSION, _), (.NFS4ERR_DEADSESSION, _), (.NFS4ERR_BADSLOT, _),
+    case (.NFS4ERR_RETRY_UNCACHED_REP, .sameSlot):
+      release(call, wasUsed: true)
+      return call.request.map { .fail($0, .status(status, operation: "SEQUENCE")) } ?? .sendWaiting
+    case (.NFS4ERR_EXPIRED, .sameSlot), (.NFS4ERR_STALE_CLIENTID, .sameSlot),
+      (_, .probe), (.NFS4ERR_BADSESSION, _), (.NFS4ERR_DEADSESSION, _), (.NFS4ERR_BADSLOT, _),
       (.NFS4ERR_BAD_HIGH_SLOT, _), (.NFS4ERR_SEQ_MISORDERED, _), (.NFS4ERR_SEQ_FALSE_RETRY, _):
       slots.doubt(call.use)
       return .sessionLost(status)

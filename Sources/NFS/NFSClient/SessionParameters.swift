@@ -16,6 +16,11 @@ public struct SessionParameters: Sendable {
     /// slot's sequence ID, whether or not the server had received the request. An unexpected error
     /// from SEQUENCE means that the session is lost.
     case probe
+    /// The request is sent again in the same slot, also after a timeout, and never in another one.
+    /// The server is asked to cache the reply unless the request is repeatable. If it has not, the
+    /// request gets NFS4ERR_RETRY_UNCACHED_REP. The owner must end a lost session before it creates
+    /// the next one.
+    case sameSlot
   }
 
   /// Identifies the client and its current incarnation (RFC 8881 §2.4).
