@@ -1,0 +1,306 @@
+import NFSv4
+import ONCRPC
+import Synchronization
+import VFS
+import XDR
+
+/// One lock-owner's locks on one file.
+final class NFSv4Lock: NFSv4State {
+  struct Range: Equatable {
+    var first: UInt64
+    /// `.max` for a range without an end.
+    var last: UInt64
+    var isExclusive: Bool
+
+    static let whole = Range(first: 0, last: .max, isExclusive: false)
+
+    var length: UInt64 { last == .max ? .max : last &- first &+ 1 }
+    var type: NfsLockType4 { isExclusive ? .WRITE_LT : .READ_LT }
+
+    func overlaps(_ other: Range) -> Bool { first <= other.last && other.first <= last }
+  }
+
+  private struct State {
+    var held: NFSv4Stateid?
+    /// They are sorted and do not overlap.
+    var ranges: [Range] = []
+    var isLost = false
+    var isInherited = false
+    /// Keeps the file open until the locks have been released.
+    var open: NFSv4Open?
+  }
+
+  /// The maximum number of separate ranges. Further locks are refused.
+  static let rangeLimit = 4096
+
+  let id: UInt64
+  let open: NFSv4OpenState
+  let locks: NFSv4LockTable
+  private let isResumed: Bool
+  private let state: Mutex<State>
+  /// It is locked during LOCK and LOCKU.
+  private let turn = Mutex(())
+
+  init(
+    _ id: UInt64, under open: NFSv4Open, in locks: NFSv4LockTable,
+    resuming record: NFSv4LockTable.Record? = nil
+  ) {
+    self.id = id
+    self.open = open.state
+    self.locks = locks
+    isResumed = record != nil
+    let ranges = record?.ranges ?? []
+    let held = record?.lock.map { NFSv4Stateid(value: $0.latest, epoch: 0) }
+    state = Mutex(State(held: held, ranges: ranges, isInherited: !ranges.isEmpty, open: open))
+  }
+
+  var file: NfsFh4 { open.file }
+  var table: NFSv4StateTable { open.table }
+  var isLost: Bool { state.withLock { $0.isLost } }
+  var isInherited: Bool { state.withLock { $0.isInherited && !$0.isLost } }
+
+  var record: NFSv4LockTable.Record? {
+    let state = state.withLock { $0 }
+    return open.held.map {
+      .init(
+        id: id, file: file, access: open.access, user: open.user, open: $0.value,
+        lock: state.held?.value, ranges: state.isLost ? [] : state.ranges)
+    }
+  }
+
+  func stateid(in view: NFSv4Session.View) throws(Nfsstat4) -> Stateid4 {
+    let (held, isLost) = state.withLock { ($0.ranges.isEmpty ? nil : $0.held, $0.isLost) }
+    guard !isLost else { throw .NFS4ERR_IO }
+    guard let held else { return try open.stateid(in: view) }
+    return try held.stateid(in: view).latest
+  }
+
+  func repair() throws(Nfsstat4) {
+    if !isLost, let held = state.withLock({ $0.held }) {
+      if try table.confirm(held) { return }
+      drop(held, because: "the filer has revoked a lock")
+    }
+    guard !isLost else { throw .NFS4ERR_IO }
+    try open.repair()
+  }
+
+  /// Forgets a stateid unless it has been replaced. Any ranges are lost with it.
+  private func drop(_ held: NFSv4Stateid, because reason: String) {
+    let isNewlyLost = state.withLock { state in
+      guard state.held?.epoch == held.epoch, state.held?.value.other == held.value.other,
+        !state.isLost
+      else { return false }
+      state.isLost = !state.ranges.isEmpty
+      if !state.isLost { state.held = nil }
+      return state.isLost
+    }
+    guard isNewlyLost else { return }
+    locks.reportLoss(reason)
+    locks.remove(self) { _ in true }
+  }
+
+  private func lockJob(
+    _ range: Range, after held: NFSv4Stateid?, reclaims: Bool, in view: NFSv4Session.View
+  ) throws(Nfsstat4) -> NFSv4Job {
+    let owner = StateOwner4(clientid: view.clientid, owner: NFSv4LockTable.owner(id))
+    let locker: Locker4 =
+      if let held {
+        .lockOwner(.init(lockStateid: try held.stateid(in: view).latest, lockSeqid: 0))
+      } else {
+        .openOwner(
+          .init(
+            openSeqid: 0, openStateid: try open.stateid(in: view), lockSeqid: 0, lockOwner: owner))
+      }
+    let arguments = LOCK4args(
+      locktype: range.type, reclaim: reclaims, offset: range.first, length: range.length,
+      locker: locker)
+    return NFSv4Job([.put(file), .init(LOCK.self, arguments)], as: open.user)
+  }
+
+  private func unlockJob(_ range: Range, of held: NFSv4Stateid, in view: NFSv4Session.View)
+    throws(Nfsstat4) -> NFSv4Job
+  {
+    let arguments = LOCKU4args(
+      locktype: .WRITE_LT, seqid: 0, lockStateid: try held.stateid(in: view).latest,
+      offset: range.first, length: range.length)
+    return NFSv4Job([.put(file), .init(LOCKU.self, arguments)], as: open.user)
+  }
+
+  /// Locks or unlocks a range, and stores the result.
+  func set(_ range: Range, isLocked: Bool) throws(Nfsstat4) -> RangeConflict? {
+    try turn.withLock { _ throws(Nfsstat4) in
+      let old = state.withLock { $0.ranges }
+      guard old.count < (isLocked ? 1 : 2) * Self.rangeLimit - 1 else {
+        throw table.refuse("an owner has locked \(Self.rangeLimit) ranges of a file")
+      }
+      if let conflict = try send(range, isLocked: isLocked) { return conflict }
+      guard table === locks.table, state.withLock({ $0.ranges }) != old else { return nil }
+      do throws(Nfsstat4) { try locks.save() } catch {
+        guard isLocked else { return nil }
+        if !old.contains(where: range.overlaps) { _ = try? send(range, isLocked: false) }
+        throw error
+      }
+      return nil
+    }
+  }
+
+  private func send(_ range: Range, isLocked: Bool) throws(Nfsstat4) -> RangeConflict? {
+    while true {
+      let reply = try table.call(.state, using: [self]) { view throws(Nfsstat4) in
+        let (held, isLost) = state.withLock { ($0.held, $0.isLost) }
+        guard !isLost else { throw .NFS4ERR_IO }
+        if isLocked { return try lockJob(range, after: held, reclaims: false, in: view) }
+        guard let held else { throw .NFS4_OK }
+        return try unlockJob(range, of: held, in: view)
+      }
+      if reply.status == .NFS4_OK, reply.values.isEmpty { return nil }
+      if let conflict = try table.session.conflict(in: reply) { return conflict }
+      let stateid = try reply.result(LOCK.self, at: 1).lockStateid
+      let isRecorded = state.withLock { state in
+        // A reclaim that has begun does not know this change, so it must be made again.
+        guard table.session.view.epoch == reply.epoch, !state.isLost else { return false }
+        state.held = NFSv4Stateid(value: stateid, epoch: reply.epoch)
+        state.ranges = Self.ranges(state.ranges, setting: range, isLocked: isLocked)
+        return true
+      }
+      if isRecorded { return nil }
+    }
+  }
+
+  private static func ranges(_ old: [Range], setting new: Range, isLocked: Bool) -> [Range] {
+    let before = old.filter { $0.first < new.first }.map {
+      Range(first: $0.first, last: min($0.last, new.first - 1), isExclusive: $0.isExclusive)
+    }
+    let after = old.filter { $0.last > new.last }.map {
+      Range(first: max($0.first, new.last + 1), last: $0.last, isExclusive: $0.isExclusive)
+    }
+    return (before + (isLocked ? [new] : []) + after).reduce(into: []) { merged, range in
+      guard let last = merged.last, last.isExclusive == range.isExclusive,
+        last.last &+ 1 == range.first
+      else { return merged.append(range) }
+      merged[merged.count - 1].last = range.last
+    }
+  }
+
+  /// Takes the locks again in the filer's grace period, after their open has been reclaimed.
+  /// - Throws: NFS4ERR_DELAY if it was interrupted.
+  func reclaim() throws(Nfsstat4) {
+    let (old, ranges) = state.withLock { ($0.held, $0.ranges) }
+    guard let old, old.epoch != table.session.view.epoch else { return }
+    var new: NFSv4Stateid?
+    for range in ranges {
+      let reply = table.session.call(.recovery) { view throws(Nfsstat4) in
+        try lockJob(range, after: new, reclaims: true, in: view)
+      }
+      if reply.status == .NFS4ERR_DELAY { throw reply.status }
+      guard let stateid = try? reply.result(LOCK.self, at: 1).lockStateid else {
+        // The ranges that have been reclaimed must be released.
+        state.withLock { $0.held = new ?? old }
+        return drop(new ?? old, because: "a lock could not be reclaimed: \(reply.status)")
+      }
+      new = NFSv4Stateid(value: stateid, epoch: reply.epoch)
+    }
+    state.withLock { $0.held = new }
+  }
+
+  /// Unlocks everything and gives up the open. Closing that frees the locks' stateid.
+  func release() {
+    var (held, isLocked) = state.withLock { ($0.held, !$0.ranges.isEmpty) }
+    if held == nil, isResumed {
+      // The previous run may have ended before it stored its first lock. Another one reveals the
+      // stateid.
+      let range = Range(first: 1 << 62, last: 1 << 62, isExclusive: !open.access.contains(.read))
+      let reply = table.session.call(.state) { view throws(Nfsstat4) in
+        try lockJob(range, after: nil, reclaims: false, in: view)
+      }
+      held = (try? reply.result(LOCK.self, at: 1)).map {
+        NFSv4Stateid(value: $0.lockStateid, epoch: reply.epoch)
+      }
+    }
+    if let held, isLocked || isResumed {
+      _ = table.session.call(.state) { view throws(Nfsstat4) in
+        try unlockJob(.whole, of: state.withLock { $0.held } ?? held, in: view)
+      }
+    }
+    _ = state.withLock { $0.open.take() }
+  }
+}
+
+extension NFSv4Lock.Range {
+  init(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) {
+    let (end, overflows) = range.offset.addingReportingOverflow(range.count)
+    guard range.count == .max || range.count > 0 && !overflows else { throw .NFS4ERR_INVAL }
+    self.init(
+      first: range.offset, last: range.count == .max ? .max : end - 1, isExclusive: isExclusive)
+  }
+}
+
+/// A holder of an owner's locks.
+final class NFSv4Locks: FilerLocks {
+  let state: NFSv4Lock
+  let open: NFSv4Open
+
+  init(_ state: NFSv4Lock, through open: NFSv4Open) {
+    self.state = state
+    self.open = open
+  }
+
+  deinit {
+    state.locks.remove(state) { holderCount in
+      holderCount -= 1
+      return holderCount == 0
+    }
+  }
+
+  var file: NfsFh4 { open.file }
+  var access: FileAccess { open.access }
+  var user: AuthsysParms { open.user }
+  var isLost: Bool { state.isLost }
+  var isInherited: Bool { state.isInherited }
+  var descriptionID: ObjectIdentifier { ObjectIdentifier(state) }
+
+  func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    guard !isLost else { throw .NFS4ERR_IO }
+    try state.locks.settle()
+    return try state.set(.init(range, isExclusive: isExclusive), isLocked: true)
+  }
+
+  func unlock(_ range: LockRange) throws(Nfsstat4) {
+    do { _ = try state.set(.init(range, isExclusive: false), isLocked: false) } catch {
+      if !isLost { throw error }
+    }
+  }
+
+  func conflict(with range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    try state.locks.settle()
+    return try state.table.session.conflict(
+      with: .init(range, isExclusive: isExclusive), on: file,
+      owner: NFSv4LockTable.owner(state.id), as: user)
+  }
+}
+
+extension NFSv4Session {
+  /// Returns a lock of another owner that conflicts with a range.
+  func conflict(with range: NFSv4Lock.Range, on file: NfsFh4, owner: [UInt8], as user: AuthsysParms)
+    throws(Nfsstat4) -> RangeConflict?
+  {
+    let reply = call(.query) { view in
+      let arguments = LOCKT4args(
+        locktype: range.type, offset: range.first, length: range.length,
+        owner: StateOwner4(clientid: view.clientid, owner: owner))
+      return NFSv4Job([.put(file), .init(LOCKT.self, arguments)], as: user)
+    }
+    if let conflict = try conflict(in: reply) { return conflict }
+    try reply.result(LOCKT.self, at: 1)
+    return nil
+  }
+
+  fileprivate func conflict(in reply: NFSv4Reply) throws(Nfsstat4) -> RangeConflict? {
+    guard reply.status == .NFS4ERR_DENIED else { return nil }
+    guard let denied = try? LOCK4denied(xdr: reply.refusal) else { throw invalid("LOCK4denied") }
+    let isBounded = denied.length > 0 && denied.length <= .max - denied.offset
+    return RangeConflict(
+      range: LockRange(offset: denied.offset, count: isBounded ? denied.length : .max),
+      isExclusive: [.WRITE_LT, .WRITEW_LT].contains(denied.locktype), processID: nil)
+  }
+}
