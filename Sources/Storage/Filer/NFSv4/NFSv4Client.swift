@@ -38,6 +38,7 @@ final class NFSv4Client: FilerClient {
     contents = NFSv4Contents(table, limits: root)
     do {
       locks = try options.store.map { try NFSv4LockTable(beside: found.table, store: $0) }
+      locks?.table.session.setLease(seconds: root.leaseTime)
     } catch {
       found.table.session.shutDown(keepsState: false)
       throw StorageError("cannot read the locks of \(options.address): \(error)", .outage)

@@ -262,7 +262,9 @@ final class NFSv4Contents: FilerExtensions {
   func seek(in file: NfsFh4, from offset: UInt64, to what: DataContent4, as user: User)
     throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64)
   {
-    let result = try call(.query, on: file, through: nil, for: .read, as: user) {
+    // With the anonymous stateid, nfs-ganesha 4.3 succeeds and reports a hole at offset 0.
+    let open = try table.open(file, access: .read, as: user)
+    let result = try call(.query, on: file, through: open, for: .read, as: user) {
       NFSv4Job(
         [.put(file), .init(SEEK.self, .init(stateid: $0, offset: offset, what: what))], as: user)
     }.result(SEEK.self, at: 1)

@@ -60,7 +60,7 @@ final class NFSv4LockTable: Sendable {
     table.session.whileSuspended {
       for record in old?.locks ?? [] {
         let open = NFSv4OpenState(
-          record.file, record.access, as: record.user, owner: Self.owner(record.id), in: table)
+          record.file, record.access, as: record.user, owner: record.openOwner, in: table)
         open.adopt(NFSv4Stateid(value: record.open.latest, epoch: 0))
         let lock = NFSv4Lock(record.id, under: NFSv4Open(open), in: self, resuming: record)
         locks.withLock { $0[Key(id: record.id, file: open.file)] = (lock, 0) }
@@ -103,7 +103,8 @@ final class NFSv4LockTable: Sendable {
     guard count < Self.limit else { throw table.refuse("\(Self.limit) owners hold locks") }
     try settle()
     var own = NFSv4Open(
-      NFSv4OpenState(open.file, open.access, as: open.user, owner: Self.owner(id), in: table))
+      NFSv4OpenState(open.file, open.access, as: open.user, owner: try table.makeOwner(), in: table)
+    )
     do {
       try own.state.open()
     } catch .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_STALE, .NFS4ERR_NOENT, .NFS4ERR_SHARE_DENIED {
@@ -139,6 +140,12 @@ final class NFSv4LockTable: Sendable {
   func releaseInherited() { for lock in all(in: table) { remove(lock) { $0 == 0 } } }
 
   func reclaim(in table: NFSv4StateTable) throws(Nfsstat4) {
+    if table === main, self.table.session.wasRecentlyUsed {
+      // A filer ends its grace period early only when all of its clients are back.
+      self.table.queue.async { [session = self.table.session] in
+        _ = session.call(.query) { _ in NFSv4Job([], as: NFSv4Session.machine) }
+      }
+    }
     let locks = all(in: table)
     for lock in locks { try lock.reclaim() }
     // After a failure, the next run finds stale stateids, and so reports the locks as lost.
@@ -183,6 +190,7 @@ final class NFSv4LockTable: Sendable {
     var file: NfsFh4
     var access: FileAccess
     var user: AuthsysParms
+    var openOwner: [UInt8]
     var open: Stateid4
     var lock: Stateid4?
     var ranges: [NFSv4Lock.Range]
@@ -206,7 +214,8 @@ final class NFSv4LockTable: Sendable {
       locks = try decoder.array(limit: 2 * limit) { d throws(XDRError) in
         try Record(
           id: d.uint64(), file: NfsFh4(from: &d), access: FileAccess(rawValue: d.uint32()),
-          user: AuthsysParms(from: &d), open: Stateid4(from: &d),
+          user: AuthsysParms(from: &d), openOwner: d.bytes(limit: NFS4.OPAQUE_LIMIT),
+          open: Stateid4(from: &d),
           lock: d.optional(Stateid4.init(from:)),
           ranges: d.array(limit: 2 * NFSv4Lock.rangeLimit) { d throws(XDRError) in
             try NFSv4Lock.Range(first: d.uint64(), last: d.uint64(), isExclusive: d.bool())
@@ -224,6 +233,7 @@ final class NFSv4LockTable: Sendable {
         record.file.encode(to: &encoder)
         encoder.uint32(record.access.rawValue)
         record.user.encode(to: &encoder)
+        encoder.opaque(record.openOwner)
         record.open.encode(to: &encoder)
         encoder.bool(record.lock != nil)
         record.lock?.encode(to: &encoder)

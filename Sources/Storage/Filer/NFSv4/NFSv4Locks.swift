@@ -63,7 +63,8 @@ final class NFSv4Lock: NFSv4State {
     let state = state.withLock { $0 }
     return open.held.map {
       .init(
-        id: id, file: file, access: open.access, user: open.user, open: $0.value,
+        id: id, file: file, access: open.access, user: open.user, openOwner: open.owner,
+        open: $0.value,
         lock: state.held?.value, ranges: state.isLost ? [] : state.ranges)
     }
   }
@@ -196,7 +197,8 @@ final class NFSv4Lock: NFSv4State {
       guard let stateid = try? reply.result(LOCK.self, at: 1).lockStateid else {
         // The ranges that have been reclaimed must be released.
         state.withLock { $0.held = new ?? old }
-        return drop(new ?? old, because: "a lock could not be reclaimed: \(reply.status)")
+        let reason = reply.rejectsStateid ? "its open is lost" : "\(reply.status)"
+        return drop(new ?? old, because: "a lock could not be reclaimed: \(reason)")
       }
       new = NFSv4Stateid(value: stateid, epoch: reply.epoch)
     }
@@ -220,6 +222,13 @@ final class NFSv4Lock: NFSv4State {
     if let held, isLocked || isResumed {
       _ = table.session.call(.state) { view throws(Nfsstat4) in
         try unlockJob(.whole, of: state.withLock { $0.held } ?? held, in: view)
+      }
+    }
+    if let held, table !== locks.table {
+      // This open is shared and may stay, and the owner's next first lock must find no stateid.
+      _ = table.session.call(.state) { view throws(Nfsstat4) in
+        let free = FREE_STATEID4args(stateid: try held.stateid(in: view).latest)
+        return NFSv4Job([.init(FREE_STATEID.self, free)], as: open.user)
       }
     }
     _ = state.withLock { $0.open.take() }

@@ -39,6 +39,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     var backoff = Duration.zero
     var lease = Duration.seconds(30)
     var renewedAt = Instant.zero
+    var renewalSentAt = Instant.zero
     var flags: Seq4Status = []
     var nextAudit = Instant.zero
     var nextBind = Instant.zero
@@ -92,6 +93,11 @@ final class NFSv4Session: SessionDelegate, RPCService {
 
   var hasRecentReply: Bool {
     slots.connection?.lastHeard.map { $0.at + .seconds(2) > .now() } ?? false
+  }
+
+  /// Whether the filer may still remember the client ID, even if it has no state.
+  var wasRecentlyUsed: Bool {
+    state.withLock { $0.sequence != nil && MonotonicClock.now() < $0.renewedAt + $0.lease * 2 }
   }
 
   /// Whether the lease is certainly valid, and the filer has reported nothing that endangers a
@@ -178,6 +184,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
       }
       if try !rebind(connection) { try createSession(on: connection) }
       slots.attach(connection)
+      guard connection.channel.isActive else { throw RPCCallError.closed }
       if state.withLock({ $0.needsReclaim }) { try reclaim() }
       try state.withLock { state in
         guard state.connection === connection, !state.isSessionLost else {
@@ -347,7 +354,11 @@ final class NFSv4Session: SessionDelegate, RPCService {
     if endsSession { slots.end() }
     // A recall may have been lost with the connection.
     table?.delegations.returnAll()
-    state.withLock { if $0.connection === connection { $0.connection = nil } }
+    state.withLock { state in
+      guard state.connection === connection else { return }
+      state.connection = nil
+      suspend(&state)
+    }
     reconnect()
   }
 
@@ -410,7 +421,8 @@ final class NFSv4Session: SessionDelegate, RPCService {
     let interval = state.withLock { state -> Duration? in
       guard !state.isRenewing, !state.isShutDown else { return nil }
       state.isRenewing = true
-      return state.lease / 4
+      // The lease may turn out to be shorter than is known now.
+      return min(state.lease / 6, .seconds(1))
     }
     guard let interval else { return }
     reconnect()
@@ -418,7 +430,11 @@ final class NFSv4Session: SessionDelegate, RPCService {
       guard let self else { return }
       let (table, isDue) = state.withLock { state in
         state.isRenewing = false
-        return (state.table, state.isReady && state.renewedAt + interval <= MonotonicClock.now())
+        let now = MonotonicClock.now()
+        let isDue =
+          state.isReady && max(state.renewedAt, state.renewalSentAt) + state.lease / 3 <= now
+        if isDue { state.renewalSentAt = now }
+        return (state.table, isDue)
       }
       guard table?.holdsState == true else { return }
       if isDue {

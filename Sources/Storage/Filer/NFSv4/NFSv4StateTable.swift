@@ -146,6 +146,12 @@ final class NFSv4StateTable: Sendable {
     }
     for (open, reply) in zip(opens, replies) { try? open.adopt(reply) }
     if replies.contains(where: { $0.status == .NFS4ERR_DELAY }) { throw .NFS4ERR_DELAY }
+    let refusals = Set(replies.map(\.status)).subtracting([.NFS4_OK])
+    if !refusals.isEmpty {
+      session.options.logger.notice(
+        "the filer has refused to reclaim opens; they will be opened again",
+        metadata: ["filer": "\(session.options.address)", "errors": "\(refusals.map { "\($0)" })"])
+    }
     try locks?.reclaim(in: self)
   }
 
