@@ -1,0 +1,123 @@
+import Exports
+import Foundation
+import Logging
+import NFSv4
+import NIOCore
+import NIOPosix
+import ONCRPC
+import RPC
+import Support
+import Synchronization
+import Telemetry
+import XDR
+
+@testable import Filer
+
+/// An NFSv4.1 and NFSv4.2 server on loopback, with a tree in memory and switches for its faults.
+final class ScriptedNFSv4Filer: RPCService, @unchecked Sendable {
+  /// Holds the documents of the MDS in memory.
+  final class Store: StateStore {
+    let location = "memory"
+    let isShared = false
+    let documents = Mutex<[String: [UInt8]]>([:])
+
+    func read(_ name: String) -> [UInt8]? { documents.withLock { $0[name] } }
+    func replace(_ name: String, with bytes: [UInt8]) { documents.withLock { $0[name] = bytes } }
+    func append(_ bytes: [UInt8], to name: String) { documents.withLock { $0[name]? += bytes } }
+    func remove(_ name: String) { documents.withLock { $0[name] = nil } }
+  }
+
+  let problems = ProblemTracker(logger: Logger(label: "") { _ in SwiftLogNoOpLogHandler() })
+  let store = Store()
+  private let condition = NSCondition()
+  private var server = ScriptedNFSv4Server()
+  private var connections: [ConnectionID: RPCConnection] = [:]
+  private var port = 0
+
+  /// Runs a test against a new filer, on a thread that may block.
+  static func run(_ body: @escaping @Sendable (ScriptedNFSv4Filer) throws -> Void) async throws {
+    let filer = ScriptedNFSv4Filer()
+    let listener = try await RPCListener.bind(
+      host: "127.0.0.1", port: 0, group: MultiThreadedEventLoopGroup.singleton, service: filer,
+      limits: RPCConnectionLimits(), connectionLimit: 64, logger: filer.problems.logger)
+    filer.port = listener.localAddress?.port ?? 0
+    let result = await withCheckedContinuation { continuation in
+      Thread { continuation.resume(returning: Result { try body(filer) }) }.start()
+    }
+    await listener.close()
+    try result.get()
+  }
+
+  func client(
+    _ name: String = "mds", path: String = "/a/b/c", readTimeout: Duration = .seconds(120)
+  ) throws(StorageError) -> NFSv4Client {
+    try NFSv4Client(
+      FilerOptions(
+        address: FilerAddress(host: "127.0.0.1", path: path, port: port), clientName: name,
+        store: store, documentSuffix: name, group: MultiThreadedEventLoopGroup.singleton,
+        readTimeout: readTimeout, problems: problems), timeout: .seconds(120))
+  }
+
+  /// Reads or changes the server.
+  @discardableResult
+  func with<Value>(_ body: (inout ScriptedNFSv4Server) -> Value) -> Value {
+    condition.withLock { body(&server) }
+  }
+
+  /// Returns whether calls make something true within two minutes.
+  func reaches(_ isReached: (ScriptedNFSv4Server) -> Bool) -> Bool {
+    condition.withLock {
+      let deadline = Date(timeIntervalSinceNow: 120)
+      while !isReached(server), condition.wait(until: deadline) {}
+      return isReached(server)
+    }
+  }
+
+  /// Forgets all clients. With a grace period, those that had state may reclaim it.
+  func restart(hasGrace: Bool = true) {
+    condition.withLock {
+      server.restart(hasGrace: hasGrace)
+      for connection in connections.values { connection.close() }
+    }
+  }
+
+  /// Sends a callback to the holder of a delegation, and waits for the reply.
+  func callBack<Op: NfsCbOperation>(_: Op.Type, _ arguments: (Stateid4) -> Op.Arguments) throws {
+    let found = condition.withLock { () -> (RPCConnection, ByteBuffer)? in
+      guard let (other, state) = server.states.first(where: \.value.isDelegation),
+        let (id, session) = server.sessions.first(where: { $0.value.client == state.client }),
+        let connection = connections[session.connection]
+      else { return nil }
+      server.sessions[id]?.callbackCount += 1
+      var builder = CbCompoundBuilder(minorversion: 2)
+      builder.append(
+        CB_SEQUENCE.self,
+        .init(
+          sessionid: id, sequenceid: session.callbackCount + 1, slotid: 0, highestSlotid: 0,
+          cachethis: false, referringCallLists: []))
+      builder.append(Op.self, arguments(Stateid4(seqid: 1, other: other)))
+      return (connection, builder.finish())
+    }
+    guard let (connection, call) = found else { throw RPCCallError.closed }
+    _ = try connection.call(
+      program: 0x4000_0000, version: 1, procedure: 1, arguments: call, timeout: .seconds(120)
+    ).wait()
+  }
+
+  func opened(_ connection: RPCConnection) {
+    condition.withLock { connections[connection.id] = connection }
+  }
+
+  func closed(_ connection: RPCConnection) {
+    condition.withLock { connections[connection.id] = nil }
+  }
+
+  func received(_ call: RPCCall, on connection: RPCConnection) {
+    let reply = condition.withLock {
+      defer { condition.broadcast() }
+      return server.reply(to: call.arguments, on: connection.id)
+    }
+    if reply == nil { connection.close() }
+    connection.reply(xid: call.xid, .success, results: reply.map { [$0] } ?? [])
+  }
+}

@@ -1,0 +1,472 @@
+import NFSv4
+import NIOCore
+import Support
+import XDR
+
+/// The state and the operations of a ``ScriptedNFSv4Filer``. The exported directory is /a/b/c.
+struct ScriptedNFSv4Server {
+  struct Node {
+    var type = NfsFtype4.NF4DIR
+    var data: [UInt8] = []
+    var entries: [[UInt8]: Int] = [:]
+    var mode: UInt32 = 0o755
+    var change: UInt64 = 1
+    var verifier: Verifier4?
+    /// The error for reading the ACL, or NFS4ERR_MOVED for a referral.
+    var refusal: Nfsstat4?
+    var aclCount = 1
+  }
+
+  struct Session {
+    var client: Clientid4
+    var connection: ConnectionID
+    var slots: [UInt32: (sequence: UInt32, reply: ByteBuffer?)] = [:]
+    var callbackCount: UInt32 = 0
+  }
+
+  /// An open, a delegation, or the locks under an open. Ranges are never split.
+  struct State {
+    var client: Clientid4
+    var node: Int
+    var owner: [UInt8]
+    var isDelegation = false
+    var open: StateidOther?
+    var ranges: [ClosedRange<UInt64>] = []
+    var isRevoked = false
+  }
+
+  var minorversion: UInt32 = 2
+  var operationLimit: UInt32 = 16
+  var transferBytes = 8192
+  /// The most that one READ or WRITE really transfers.
+  var shortBytes = Int.max
+  var refusesAnonymous = false
+  var cachesReplies = true
+  var forcesDelegations = false
+  var expireType: UInt32 = 0
+  var leaseSeconds: UInt32 = 600
+  /// Errors for the next executions of an operation.
+  var errors: [NfsOpnum4: [Nfsstat4]] = [:]
+  /// The next reply that contains this operation is lost with its connection.
+  var losesReplyTo: NfsOpnum4?
+  var dropsSessionsWithReply = false
+  /// Corrupts a quarter of the replies.
+  var fuzzer: SplitMix64?
+
+  var nodes = [
+    Node(entries: [[97]: 1]), Node(entries: [[98]: 2]), Node(entries: [[99]: 3]), Node(),
+  ]
+  var states: [StateidOther: State] = [:]
+  var sessions: [Sessionid4: Session] = [:]
+  private(set) var clients: [[UInt8]: (id: Clientid4, verifier: Verifier4, isConfirmed: Bool)] = [:]
+  private(set) var executions: [NfsOpnum4: Int] = [:]
+  private(set) var requestCount = 0
+  /// The clients that have sent a lone SEQUENCE.
+  private(set) var renewers: Set<Clientid4> = []
+  /// The grace period lasts until these clients have finished reclaiming.
+  private var awaited: Set<[UInt8]> = []
+  private var serial: UInt64 = 0
+  private var boot: UInt64 = 1
+  private var current = (node: 0, saved: 0, client: Clientid4(0), stateid: Stateid4.invalid)
+  private var refusal = ByteBuffer()
+
+  var lockedRanges: [ClosedRange<UInt64>] {
+    states.values.flatMap(\.ranges).sorted { $0.lowerBound < $1.lowerBound }
+  }
+
+  static func handle(_ node: Int) -> NfsFh4 {
+    var bytes = ByteBuffer(integer: node)
+    bytes.writeRepeatingByte(7, count: NFS4.FHSIZE - 8)
+    return NfsFh4(bytes)
+  }
+
+  /// Adds an object to the exported directory.
+  @discardableResult
+  mutating func add(_ name: String, _ node: Node = Node(type: .NF4REG)) -> NfsFh4 {
+    nodes[3].entries[Array(name.utf8)] = nodes.count
+    nodes.append(node)
+    return Self.handle(nodes.count - 1)
+  }
+
+  mutating func restart(hasGrace: Bool) {
+    let holders = Set(states.values.map(\.client))
+    awaited = Set(clients.filter { hasGrace && holders.contains($0.value.id) }.keys)
+    clients = [:]
+    sessions = [:]
+    states = [:]
+    boot += 1
+  }
+
+  mutating func revokeAll() {
+    states = states.mapValues {
+      State(client: $0.client, node: $0.node, owner: [], isRevoked: true)
+    }
+  }
+
+  /// Returns the reply to a COMPOUND, or nil if it is lost.
+  mutating func reply(to call: ByteBuffer, on connection: ConnectionID) -> ByteBuffer? {
+    requestCount += 1
+    let before = executions
+    guard var reply = try? execute(call, on: connection) else { return nil }
+    if let opnum = losesReplyTo, executions[opnum] != before[opnum] {
+      losesReplyTo = nil
+      if dropsSessionsWithReply { sessions = [:] }
+      return nil
+    }
+    guard var random = fuzzer else { return reply }
+    defer { fuzzer = random }
+    guard random.next() % 4 == 0 else { return reply }
+    // Most changes spare SEQUENCE, because they would only cost a connection.
+    let words = reply.readableBytes / 4
+    let word = Int.random(
+      in: (words > 14 && random.next() % 8 > 0 ? 14 : 0)..<words, using: &random)
+    if random.next() % 4 == 0 { return reply.getSlice(at: 0, length: word * 4) }
+    let values: [UInt32] = [
+      0, 1, 2, 10008, 10010, 10025, 1 << 31, .max, UInt32(random.next() >> 32),
+    ]
+    reply.setInteger(values.randomElement(using: &random) ?? 0, at: word * 4)
+    return reply
+  }
+
+  private mutating func execute(_ call: ByteBuffer, on connection: ConnectionID) throws
+    -> ByteBuffer
+  {
+    var input = XDRDecoder(call)
+    let header = try CompoundArguments(from: &input)
+    var status =
+      header.minorversion > minorversion ? Nfsstat4.NFS4ERR_MINOR_VERS_MISMATCH : .NFS4_OK
+    var results: [ByteBuffer] = []
+    var sequence: SEQUENCE4args?
+    while status == .NFS4_OK, results.count < header.operationCount {
+      let opnum = NfsOpnum4(rawValue: try input.uint32()) ?? .OP_ILLEGAL
+      var body: ByteBuffer
+      refusal = opnum == .OP_SETATTR ? Bitmap4().xdr : ByteBuffer()
+      do {
+        if let error = errors[opnum]?.first {
+          errors[opnum]?.removeFirst()
+          throw error
+        }
+        if opnum == .OP_SEQUENCE {
+          let new = try SEQUENCE4args(from: &input)
+          guard let session = sessions[new.sessionid] else { throw Nfsstat4.NFS4ERR_BADSESSION }
+          guard header.operationCount <= operationLimit else { throw Nfsstat4.NFS4ERR_TOO_MANY_OPS }
+          guard new.slotid < 2 else { throw Nfsstat4.NFS4ERR_BADSLOT }
+          if let slot = session.slots[new.slotid], slot.sequence == new.sequenceid {
+            guard let reply = slot.reply else { throw Nfsstat4.NFS4ERR_RETRY_UNCACHED_REP }
+            return reply
+          }
+          sequence = new
+          current.client = session.client
+          if header.operationCount == 1 { renewers.insert(session.client) }
+          let isRevoked = states.values.contains { $0.client == session.client && $0.isRevoked }
+          body =
+            SEQUENCE4resok(
+              sessionid: new.sessionid, sequenceid: new.sequenceid, slotid: new.slotid,
+              highestSlotid: 1, targetHighestSlotid: 1,
+              statusFlags: Seq4Status(rawValue: isRevoked ? 0x20 : 0)
+            ).xdr
+        } else {
+          body = try perform(opnum, &input, on: connection).xdr
+          executions[opnum, default: 0] += 1
+        }
+      } catch let error as Nfsstat4 {
+        status = error
+        body = refusal
+      }
+      var result = ByteBuffer(integer: opnum.rawValue)
+      result.writeInteger(status.rawValue)
+      result.writeBuffer(&body)
+      results.append(result)
+    }
+    var reply = status.xdr
+    reply.writeInteger(UInt64(results.count))
+    for result in results { reply.writeImmutableBuffer(result) }
+    if let sequence {
+      let cached = sequence.cachethis && cachesReplies ? reply : nil
+      sessions[sequence.sessionid]?.slots[sequence.slotid] = (sequence.sequenceid, cached)
+    }
+    return reply
+  }
+
+  private func attributes(of index: Int, _ mask: Bitmap4) throws(Nfsstat4) -> Fattr4 {
+    let node = nodes[index]
+    if let error = node.refusal, error == .NFS4ERR_MOVED || mask.contains(bit: FATTR4.ACL) {
+      throw error
+    }
+    var all = FileAttributes()
+    all.type = node.type
+    all.change = node.change
+    all.size = UInt64(node.data.count)
+    all.fsid = Fsid4(major: 1, minor: 1)
+    all.fileid = UInt64(index)
+    all.filehandle = Self.handle(index)
+    all.mode = node.mode
+    all.owner = .name(Array("ann@example.org".utf8))
+    all.acl = Array(
+      repeating: .init(type: 0, flag: 0, accessMask: 1, who: [65]), count: node.aclCount)
+    all.fhExpireType = expireType
+    all.leaseTime = leaseSeconds
+    all.maxread = UInt64(transferBytes)
+    all.maxwrite = UInt64(transferBytes)
+    all.suppattrExclcreat = Bitmap4()
+    all.supportedAttrs = all.present
+    return Fattr4(all, mask: mask)
+  }
+
+  private func check(_ stateid: Stateid4) throws(Nfsstat4) {
+    if stateid == .anonymous, !refusesAnonymous { return }
+    guard let state = states[stateid.other], state.client == current.client else {
+      throw .NFS4ERR_BAD_STATEID
+    }
+    if state.isRevoked { throw .NFS4ERR_ADMIN_REVOKED }
+  }
+
+  private func checkGrace(reclaims: Bool) throws(Nfsstat4) {
+    if reclaims == awaited.isEmpty { throw reclaims ? .NFS4ERR_NO_GRACE : .NFS4ERR_GRACE }
+  }
+
+  private mutating func stateid(for new: State) -> Stateid4 {
+    let old = states.first {
+      ($1.client, $1.node, $1.owner, $1.open) == (new.client, new.node, new.owner, new.open)
+    }
+    serial += 1
+    let other = old?.key ?? StateidOther(high: serial, low: 1)
+    states[other] = old?.value ?? new
+    return Stateid4(seqid: 1, other: other)
+  }
+
+  private mutating func checkConflict(_ offset: UInt64, _ length: UInt64, owner: [UInt8]) throws
+    -> ClosedRange<UInt64>
+  {
+    let range = offset...(length == .max ? .max : offset + length - 1)
+    let others = states.values.filter {
+      $0.node == current.node && ($0.client, $0.owner) != (current.client, owner)
+    }
+    guard let found = others.flatMap(\.ranges).first(where: range.overlaps) else { return range }
+    refusal =
+      LOCK4denied(
+        offset: found.lowerBound, length: found.upperBound &- found.lowerBound &+ 1,
+        locktype: .WRITE_LT, owner: .init(clientid: 0, owner: [])
+      ).xdr
+    throw Nfsstat4.NFS4ERR_DENIED
+  }
+
+  private mutating func set(_ name: [UInt8], to node: Int?, in directory: Int) -> ChangeInfo4 {
+    nodes[directory].entries[name] = node
+    nodes[directory].change += 1
+    let change = nodes[directory].change
+    return ChangeInfo4(atomic: true, before: change - 1, after: change)
+  }
+
+  private func find(_ name: [UInt8], in directory: Int) throws(Nfsstat4) -> Int {
+    guard let node = nodes[directory].entries[name] else { throw .NFS4ERR_NOENT }
+    return node
+  }
+
+  private mutating func create(_ name: [UInt8], _ node: Node) throws(Nfsstat4) -> ChangeInfo4 {
+    guard nodes[current.node].entries[name] == nil else { throw .NFS4ERR_EXIST }
+    nodes.append(node)
+    defer { current.node = nodes.count - 1 }
+    return set(name, to: nodes.count - 1, in: current.node)
+  }
+
+  private mutating func open(_ arguments: OPEN4args) throws -> OPEN4resok {
+    try checkGrace(reclaims: arguments.claim == .previous(.OPEN_DELEGATE_NONE))
+    var info = ChangeInfo4(atomic: false, before: 0, after: 0)
+    if case .null(let name) = arguments.claim {
+      var verifier: Verifier4?
+      if case .create(.exclusive41(let how)) = arguments.openhow {
+        guard how.attrs.attrmask.isEmpty else { throw Nfsstat4.NFS4ERR_INVAL }
+        verifier = how.verf
+      }
+      if let old = try? find(name, in: current.node), verifier != nil,
+        nodes[old].verifier == verifier
+      {
+        current.node = old
+      } else {
+        info = try create(name, Node(type: .NF4REG, verifier: verifier))
+      }
+    } else if arguments.claim == .fh, nodes[current.node].mode == 0 {
+      throw Nfsstat4.NFS4ERR_ACCESS
+    }
+    var state = State(client: current.client, node: current.node, owner: arguments.owner.owner)
+    current.stateid = stateid(for: state)
+    var delegation = OpenDelegation4.none
+    if forcesDelegations || arguments.shareAccess & 0xFF00 == OPEN4.SHARE_ACCESS_WANT_READ_DELEG {
+      state.owner = [0]
+      state.isDelegation = true
+      let ace = Nfsace4(type: 0, flag: 0, accessMask: 0, who: [])
+      delegation = .read(.init(stateid: stateid(for: state), recall: false, permissions: ace))
+    }
+    return OPEN4resok(
+      stateid: current.stateid, cinfo: info, rflags: 0, attrset: Bitmap4(), delegation: delegation)
+  }
+
+  private mutating func perform(
+    _ opnum: NfsOpnum4, _ input: inout XDRDecoder, on connection: ConnectionID
+  ) throws -> any XDRCodable {
+    switch opnum {
+    case .OP_EXCHANGE_ID:
+      let owner = try EXCHANGE_ID4args(from: &input).clientowner
+      var client = clients[owner.ownerid] ?? (0, owner.verifier &+ 1, false)
+      if client.verifier != owner.verifier {
+        states = states.filter { $1.client != client.id }
+        sessions = sessions.filter { $1.client != client.id }
+        serial += 1
+        client = (serial, owner.verifier, false)
+      }
+      clients[owner.ownerid] = client
+      return EXCHANGE_ID4resok(
+        clientid: client.id, sequenceid: 1, flags: client.isConfirmed ? .CONFIRMED_R : [],
+        stateProtect: .none, serverOwner: .init(minorId: 0, majorId: []), serverScope: [],
+        serverImplId: nil)
+    case .OP_CREATE_SESSION:
+      let arguments = try CREATE_SESSION4args(from: &input)
+      guard let name = clients.first(where: { $1.id == arguments.clientid })?.key else {
+        throw Nfsstat4.NFS4ERR_STALE_CLIENTID
+      }
+      clients[name]?.isConfirmed = true
+      serial += 1
+      let id = Sessionid4(high: serial, low: 0)
+      sessions[id] = Session(client: arguments.clientid, connection: connection)
+      var limits = arguments.foreChanAttrs
+      limits.maxoperations = operationLimit
+      limits.maxrequests = 2
+      return CREATE_SESSION4resok(
+        sessionid: id, sequence: arguments.sequence, flags: arguments.flags, foreChanAttrs: limits,
+        backChanAttrs: arguments.backChanAttrs)
+    case .OP_BIND_CONN_TO_SESSION:
+      let id = try BIND_CONN_TO_SESSION4args(from: &input).sessid
+      guard sessions[id] != nil else { throw Nfsstat4.NFS4ERR_BADSESSION }
+      sessions[id]?.connection = connection
+      return BIND_CONN_TO_SESSION4resok(sessid: id, dir: .CDFS4_BOTH, useConnInRdmaMode: false)
+    case .OP_DESTROY_SESSION: sessions[try Sessionid4(from: &input)] = nil
+    case .OP_DESTROY_CLIENTID:
+      let id = try input.uint64()
+      if states.values.contains(where: { $0.client == id }) { throw Nfsstat4.NFS4ERR_CLIENTID_BUSY }
+      clients = clients.filter { $1.id != id }
+    case .OP_RECLAIM_COMPLETE:
+      _ = try input.bool()
+      awaited = awaited.filter { clients[$0]?.id != current.client }
+    case .OP_PUTROOTFH: current.node = 0
+    case .OP_PUTFH:
+      let handle = try NfsFh4(from: &input)
+      let node: Int = handle.bytes.getInteger(at: 0) ?? -1
+      guard nodes.indices.contains(node) else { throw Nfsstat4.NFS4ERR_STALE }
+      current.node = node
+    case .OP_SAVEFH: current.saved = current.node
+    case .OP_GETFH:
+      _ = try attributes(of: current.node, Bitmap4())
+      return Self.handle(current.node)
+    case .OP_LOOKUP: current.node = try find(input.bytes(limit: 255), in: current.node)
+    case .OP_GETATTR: return try attributes(of: current.node, Bitmap4(from: &input))
+    case .OP_ACCESS:
+      let asked = try ACCESS4args(from: &input).access
+      return ACCESS4resok(supported: asked, access: asked)
+    case .OP_SETATTR:
+      let arguments = try SETATTR4args(from: &input)
+      let new = try FileAttributes(decoding: arguments.objAttributes)
+      if let size = new.size {
+        try check(arguments.stateid)
+        nodes[current.node].data = Array(nodes[current.node].data.prefix(Int(size)))
+      }
+      nodes[current.node].mode = new.mode ?? nodes[current.node].mode
+      return new.present
+    case .OP_READDIR:
+      let arguments = try READDIR4args(from: &input)
+      let all = nodes[current.node].entries.sorted { $0.value < $1.value }
+        .filter { $0.value > arguments.cookie }
+      let entries = all.prefix(8).map { name, node in
+        var failed = FileAttributes()
+        var values: Fattr4?
+        do throws(Nfsstat4) { values = try attributes(of: node, arguments.attrRequest) } catch {
+          failed.rdattrError = error
+        }
+        return Entry4(cookie: UInt64(node), name: name, attrs: values ?? Fattr4(failed))
+      }
+      return READDIR4resok(cookieverf: 5, entries: entries, eof: all.count <= 8)
+    case .OP_CREATE:
+      let info = try create(CREATE4args(from: &input).objname, Node())
+      return CREATE4resok(cinfo: info, attrset: Bitmap4())
+    case .OP_REMOVE:
+      let name = try input.bytes(limit: 255)
+      _ = try find(name, in: current.node)
+      return set(name, to: nil, in: current.node)
+    case .OP_LINK: return try set(input.bytes(limit: 255), to: current.saved, in: current.node)
+    case .OP_RENAME:
+      let arguments = try RENAME4args(from: &input)
+      let node = try find(arguments.oldname, in: current.saved)
+      return RENAME4resok(
+        sourceCinfo: set(arguments.oldname, to: nil, in: current.saved),
+        targetCinfo: set(arguments.newname, to: node, in: current.node))
+    case .OP_OPEN: return try open(OPEN4args(from: &input))
+    case .OP_CLOSE:
+      var stateid = try CLOSE4args(from: &input).openStateid
+      if stateid == .current { stateid = current.stateid }
+      try check(stateid)
+      if states.values.contains(where: { $0.open == stateid.other && !$0.ranges.isEmpty }) {
+        throw Nfsstat4.NFS4ERR_LOCKS_HELD
+      }
+      states = states.filter { $0 != stateid.other && $1.open != stateid.other }
+      return Stateid4.invalid
+    case .OP_DELEGRETURN, .OP_FREE_STATEID: states[try Stateid4(from: &input).other] = nil
+    case .OP_TEST_STATEID:
+      return TEST_STATEID4resok(
+        statusCodes: try TEST_STATEID4args(from: &input).stateids.map { stateid in
+          do throws(Nfsstat4) { try check(stateid) } catch { return error }
+          return .NFS4_OK
+        })
+    case .OP_READ:
+      let arguments = try READ4args(from: &input)
+      try check(arguments.stateid)
+      guard arguments.count <= transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
+      let rest = nodes[current.node].data.dropFirst(Int(arguments.offset))
+      let data = rest.prefix(min(Int(arguments.count), shortBytes))
+      return READ4resok(eof: data.count == rest.count, data: [ByteBuffer(bytes: data)])
+    case .OP_WRITE:
+      let arguments = try WRITE4args(from: &input)
+      try check(arguments.stateid)
+      guard arguments.data.readableBytes <= transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
+      let data = Array(Array(buffer: arguments.data).prefix(shortBytes))
+      let range = Int(arguments.offset)..<Int(arguments.offset) + data.count
+      let missing = max(0, range.upperBound - nodes[current.node].data.count)
+      nodes[current.node].data += Array(repeating: 0, count: missing)
+      nodes[current.node].data.replaceSubrange(range, with: data)
+      nodes[current.node].change += 1
+      return WRITE4resok(count: UInt32(data.count), committed: arguments.stable, writeverf: boot)
+    case .OP_COMMIT:
+      _ = try COMMIT4args(from: &input)
+      return COMMIT4resok(writeverf: boot)
+    case .OP_LOCK:
+      let arguments = try LOCK4args(from: &input)
+      try checkGrace(reclaims: arguments.reclaim)
+      var state = State(client: current.client, node: current.node, owner: [])
+      switch arguments.locker {
+      case .openOwner(let new):
+        try check(new.openStateid)
+        state.owner = new.lockOwner.owner
+        state.open = new.openStateid.other
+      case .lockOwner(let old):
+        try check(old.lockStateid)
+        state = states[old.lockStateid.other] ?? state
+      }
+      let range = try checkConflict(arguments.offset, arguments.length, owner: state.owner)
+      let stateid = stateid(for: state)
+      states[stateid.other]?.ranges.append(range)
+      return stateid
+    case .OP_LOCKT:
+      let arguments = try LOCKT4args(from: &input)
+      try checkGrace(reclaims: false)
+      _ = try checkConflict(arguments.offset, arguments.length, owner: arguments.owner.owner)
+    case .OP_LOCKU:
+      let arguments = try LOCKU4args(from: &input)
+      try check(arguments.lockStateid)
+      states[arguments.lockStateid.other]?.ranges.removeAll {
+        $0.lowerBound >= arguments.offset && $0.upperBound - arguments.offset <= arguments.length
+      }
+      return arguments.lockStateid
+    default: throw Nfsstat4.NFS4ERR_NOTSUPP
+    }
+    return Void4()
+  }
+}
