@@ -466,9 +466,10 @@ final class NFSv4Session: SessionDelegate, RPCService {
       try? send(Op.self, arguments, on: connection, timeout: .seconds(1)).wait()
     }
     // If the session is gone, another MDS may have taken over the name.
-    guard call(DESTROY_SESSION.self, .init(sessionid: id)) != nil,
-      call(DESTROY_CLIENTID.self, .init(clientid: clientid)) == nil
-    else { return }
+    guard call(DESTROY_SESSION.self, .init(sessionid: id)) != nil else { return }
+// nfs-ganesha 4.3 accepts DESTROY_CLIENTID for a client with locks, and then keeps them.
+let holdsState = state.withLock { $0.table }?.holdsState ?? false
+if !holdsState, call(DESTROY_CLIENTID.self, .init(clientid: clientid)) != nil { return }
     // A new verifier releases any amount of state at once (RFC 8881 §8.4.1).
     parameters.owner.verifier &+= 1
     guard let client = call(EXCHANGE_ID.self, parameters.exchangeId),
