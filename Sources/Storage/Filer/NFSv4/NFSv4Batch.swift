@@ -48,8 +48,11 @@ private struct NFSv4Batch {
   init(_ count: Int, _ kind: NFSv4Job.Kind, in session: NFSv4Session, until end: DispatchTime?) {
     self.session = session
     self.kind = kind
-    let isLimited = kind == .query || kind == .recovery
-    deadline = end ?? (isLimited ? .now() + session.options.readTimeout.inSeconds : .distantFuture)
+    switch kind {
+    case .query: deadline = end ?? .now() + session.options.readTimeout.inSeconds
+    case .recovery: deadline = .now() + 60
+    case .state, .change: deadline = .distantFuture
+    }
     replies = Array(repeating: NFSv4Reply(status: .NFS4ERR_DELAY), count: count)
     pending = (0..<count).reversed()
   }

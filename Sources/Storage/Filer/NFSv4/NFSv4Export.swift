@@ -120,8 +120,8 @@ struct NFSv4Export {
       }
       guard (attributes.fhExpireType ?? 0) & expiresAnyTime == 0 else {
         throw Failure(
-          "the filehandles of \(address) can expire at any time, and the MDS needs persistent ones; "
-            + "configure those there, or set 'filer_version: 3'")
+          "the filehandles of \(address) can expire at any time, and the MDS needs persistent "
+            + "ones; configure those there, or set 'filer_version: 3'")
       }
       return (handle, attributes)
     }

@@ -307,7 +307,8 @@ extension NFSv4Session {
   fileprivate func conflict(in reply: NFSv4Reply) throws(Nfsstat4) -> RangeConflict? {
     guard reply.status == .NFS4ERR_DENIED else { return nil }
     guard let denied = try? LOCK4denied(xdr: reply.refusal) else { throw invalid("LOCK4denied") }
-    let isBounded = denied.length > 0 && denied.length <= .max - denied.offset
+    // Linux 6.1 and 7.2 report a lock without an end as one that ends at 2^63.
+    let isBounded = denied.length > 0 && denied.length < (1 << 63) - min(denied.offset, 1 << 63)
     return RangeConflict(
       range: LockRange(offset: denied.offset, count: isBounded ? denied.length : .max),
       isExclusive: [.WRITE_LT, .WRITEW_LT].contains(denied.locktype), processID: nil)

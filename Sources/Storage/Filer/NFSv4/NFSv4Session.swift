@@ -66,6 +66,8 @@ final class NFSv4Session: SessionDelegate, RPCService {
   init(_ options: FilerOptions, owner: ClientOwner4, minorversion: UInt32, clientid: Clientid4 = 0)
   {
     var parameters = SessionParameters(owner: owner, minorversion: minorversion)
+    // Linux 6.1 and 7.2 may refuse the reclaims of a client whose name has fewer than 8 bytes.
+    parameters.owner.ownerid = Array("p2pnfs: ".utf8) + owner.ownerid
     parameters.exchangeFlags = [.USE_NON_PNFS]
     parameters.sessionFlags = [.CONN_BACK_CHAN]
     parameters.foreChannel = View().limits
@@ -467,9 +469,9 @@ final class NFSv4Session: SessionDelegate, RPCService {
     }
     // If the session is gone, another MDS may have taken over the name.
     guard call(DESTROY_SESSION.self, .init(sessionid: id)) != nil else { return }
-// nfs-ganesha 4.3 accepts DESTROY_CLIENTID for a client with locks, and then keeps them.
-let holdsState = state.withLock { $0.table }?.holdsState ?? false
-if !holdsState, call(DESTROY_CLIENTID.self, .init(clientid: clientid)) != nil { return }
+    // nfs-ganesha 4.3 accepts DESTROY_CLIENTID for a client with locks, and then keeps them.
+    let holdsState = state.withLock { $0.table }?.holdsState ?? false
+    if !holdsState, call(DESTROY_CLIENTID.self, .init(clientid: clientid)) != nil { return }
     // A new verifier releases any amount of state at once (RFC 8881 §8.4.1).
     parameters.owner.verifier &+= 1
     guard let client = call(EXCHANGE_ID.self, parameters.exchangeId),
