@@ -215,3 +215,20 @@ private struct Translation {
     return acl
   }
 }
+
+extension [Nfsace4] {
+  /// The rights to read (4) and to execute (1) that are allowed to EVERYONE@ and denied to no one.
+  /// The mode does not prove them, because a filer may report 0777 for an ACL that names a few
+  /// users. An empty ACL withholds nothing, because it belongs to an object that has only a mode.
+  package var rightsOfEveryone: UInt32 {
+    var (allowed, denied): (UInt32, UInt32) = (isEmpty ? .max : 0, 0)
+    for ace in self where ace.flag & ACE4.INHERIT_ONLY_ACE == 0 {
+      if ace.type == ACE4.ACCESS_DENIED_ACE_TYPE { denied |= ace.accessMask }
+      if ace.type == ACE4.ACCESS_ALLOWED_ACE_TYPE, ace.who.elementsEqual("EVERYONE@".utf8) {
+        allowed |= ace.accessMask
+      }
+    }
+    let granted = allowed & ~denied
+    return (granted & ACE4.READ_DATA != 0 ? 4 : 0) | (granted & ACE4.EXECUTE != 0 ? 1 : 0)
+  }
+}

@@ -156,7 +156,7 @@ extension PosixTree: AttributeReading {
   }
 
   public func supportedAttributes(of object: PosixObject) throws(Nfsstat4) -> Bitmap4 {
-    guard case .file(let file) = object.backing else { return AttributeReader.knownAttributes }
+    guard case .file(let file) = object.backing else { return FileAttributes.known }
     return file.mount.supportedAttributes
   }
 
@@ -242,7 +242,7 @@ extension PosixTree {
   public func rights(
     to object: PosixObject, in directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool) {
-    let above = try DirectoryInspector(directory, in: self).path
+    let above = try PosixInspector(directory, in: self).path
     guard case .file(let file) = object.backing, object.exportID == directory.exportID else {
       throw .NFS4ERR_ACCESS
     }

@@ -90,7 +90,7 @@ import Testing
     var inner: ChangeInfo4?
     let outer = try scene.change("e") { inner = try? scene.change("f") }
     #expect(!outer.atomic && inner?.atomic == false)
-    let inspector = try DirectoryInspector(scene.object, in: scene.tree)
+    let inspector = try PosixInspector(scene.object, in: scene.tree)
     #expect(try !scene.change("g") { inspector.advanceChange() }.atomic)
     #expect(try scene.change("h").atomic)
   }

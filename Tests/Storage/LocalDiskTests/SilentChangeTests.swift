@@ -111,7 +111,7 @@ import Testing
     tree.localWriters.settle()
     #expect(try change(in: tree) > shared)
     let listed = try tree.change(of: root)
-    try DirectoryInspector(root, in: tree).advanceChange()
+    try PosixInspector(root, in: tree).advanceChange()
     #expect(try tree.change(of: root) > listed)
     #expect(try times() == before)
   }

@@ -1,4 +1,5 @@
 import AdminAPI
+import Exports
 import LocalDisk
 import NFSServer
 import NFSSessions
@@ -137,9 +138,8 @@ package final class SharingMonitor: Sendable {
   /// The traffic of the exports on NFS mounts.
   package var filers: [FilerDocument] {
     let exports = operations.fileSystem.registry.exports.filter { $0.filerTraffic != nil }
-    let mounts = exports.isEmpty ? [:] : FilerTraffic.mountCounts()
     return exports.compactMap { export in
-      guard let traffic = export.filerTraffic, let counts = traffic.atFiler(in: mounts) else {
+      guard let traffic = export.filerTraffic, let counts = traffic.atFiler() else {
         return nil
       }
       var document = FilerDocument(

@@ -1,5 +1,6 @@
 import ClusterNode
 import ClusterWire
+import Exports
 import LocalDisk
 import Logging
 import NFSServer

@@ -2,6 +2,7 @@ import ClusterNode
 import ClusterWire
 import Coherence
 import Dispatch
+import Exports
 import LocalDisk
 import NFSServer
 import NFSv4

@@ -1,6 +1,7 @@
 import ClusterWire
 import Coherence
 import Crypto
+import Exports
 import LocalDisk
 import NFSServer
 import NFSv4
@@ -35,7 +36,7 @@ package struct DirectorySnapshot: Sendable {
   package var listed: [(name: [UInt8], fileid: UInt64)]?
   /// For a page, the cookie after which it starts.
   var start: UInt64?
-  /// For each entry, its `Observation.version` if it is stable, and else its `identity`.
+  /// For each entry, its `EntryObservation.version` if it is stable, and else its `identity`.
   var marks: [UInt64] = []
   /// Whether an entry was still being changed during the scan, so that it must be checked often.
   var hasUnstableEntries = false
@@ -131,7 +132,7 @@ package struct DirectoryScanner {
 
   private let operations: MetadataOperations<PosixTree>
   private let serveRules: ServeRules
-  private var inspector: DirectoryInspector
+  private var inspector: PosixInspector
   /// Starts to watch a directory for changes; nil if the result will not be distributed.
   private let watch: ((PosixObject) -> InodeWatch.Watch?)?
   /// The number of entries of a large directory that have been listed for its index.
@@ -150,7 +151,7 @@ package struct DirectoryScanner {
   ) throws(Failure) {
     let tree = operations.fileSystem
     inspector = try Self.attempt { () throws(Nfsstat4) in
-      try DirectoryInspector(tree.objectUnchecked(directory), in: tree)
+      try PosixInspector(tree.objectUnchecked(directory), in: tree)
     }
     self.operations = operations
     self.watch = watch
@@ -167,7 +168,7 @@ package struct DirectoryScanner {
     }
   }
 
-  private func observe(_ name: [UInt8] = []) throws(Failure) -> DirectoryInspector.Observation {
+  private func observe(_ name: [UInt8] = []) throws(Failure) -> EntryObservation {
     try Self.attempt { () throws(Nfsstat4) in try inspector.observe(name) }
   }
 
@@ -285,7 +286,7 @@ package struct DirectoryScanner {
     return result
   }
 
-  private func makeHead(_ entry: DirectoryObject.Entry, _ seen: DirectoryInspector.Observation)
+  private func makeHead(_ entry: DirectoryObject.Entry, _ seen: EntryObservation)
     -> (DirectoryObject, DirectorySnapshot)
   {
     let snapshot = DirectorySnapshot(
@@ -319,7 +320,7 @@ package struct DirectoryScanner {
   }
 
   /// Whether the export's `serve` rules let peers cache the data of an entry.
-  private func isCacheable(_ object: PosixObject, _ details: DirectoryInspector.Details) -> Bool {
+  private func isCacheable(_ object: PosixObject, _ details: EntryDetails) -> Bool {
     (inspector.classes[details.classIndex].value.isPublic || object.servesPrivateFiles)
       && serveRules.isSelected(object)
   }
@@ -354,7 +355,7 @@ package struct DirectoryScanner {
     return PROXY_SYNC.Region(export: inspector.directory.exportID, hash: hash, isHot: isHot)
   }
 
-  private func wire(_ known: DirectoryInspector.Class) -> DirectoryObject.Class {
+  private func wire(_ known: EntryClass) -> DirectoryObject.Class {
     var value = DirectoryObject.Class(id: known.value.id)
     value.isPublic = known.value.isPublic
     value.isWritable = inspector.isWritable
@@ -366,7 +367,7 @@ package struct DirectoryScanner {
   private struct Described {
     /// Its `classIndex` refers to the inspector's classes.
     var entry: DirectoryObject.Entry
-    let seen: DirectoryInspector.Observation
+    let seen: EntryObservation
     let member: Member
     /// Its ctime, in seconds.
     let changedAt: Int64
@@ -544,7 +545,7 @@ package struct DirectoryScanner {
     }
   }
 
-  /// See `DirectoryInspector.advanceChange`.
+  /// See `PosixInspector.advanceChange`.
   func advanceChange() { inspector.advanceChange() }
 
   /// Returns the position of a file in a snapshot, if it is listed in its current version.

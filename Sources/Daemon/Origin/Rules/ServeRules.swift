@@ -1,3 +1,4 @@
+import Exports
 import Linux
 import LocalDisk
 import NFSv4
@@ -64,7 +65,7 @@ public final class ServeRules: Sendable {
     try names(of: object).map(\.permissionClass)
   }
 
-  private func names(of object: PosixObject) throws(Nfsstat4) -> [Visibility.Name] {
+  private func names(of object: PosixObject) throws(Nfsstat4) -> [ClassifiedPath] {
     try visibility.names(of: object) { recordedPath(of: object) }
   }
 
@@ -154,23 +155,22 @@ public final class ServeRules: Sendable {
 extension ServeRules: TreeObserver {
   package func exportsWillChange() { excludedNames.withLock { $0.forget() } }
 
-  package func permissionsChanged(of status: FileStatus?, at path: @autoclosure () -> [UInt8]?) {
-    guard let status, !status.isDirectory else {
+  package func permissionsChanged(of status: ObjectStatus?, at path: @autoclosure () -> [UInt8]?) {
+    guard let status, status.type != .NF4DIR else {
       let path = path()
       return distributed.table.withLock { $0.suspectAll(below: path) }
     }
-    distributed.suspect(inodes: [status.ino])
+    distributed.suspect(inodes: [status.inode])
   }
 
-  package func unlinked(_ status: FileStatus) { distributed.suspect(inodes: [status.ino]) }
+  package func unlinked(_ status: ObjectStatus) { distributed.suspect(inodes: [status.inode]) }
 
   package func named(
-    _ handle: NfsFh4, _ status: FileStatus, at paths: @autoclosure () -> [[UInt8]?],
-    in export: Export
+    _ handle: NfsFh4, _ status: ObjectStatus, at paths: @autoclosure () -> [[UInt8]?],
+    in definition: ExportDefinition
   ) {
-    let definition = export.definition
     guard definition.hasServeRules else { return }
-    if status.isDirectory { movedDirectories.wrappingAdd(1, ordering: .releasing) }
+    if status.type == .NF4DIR { movedDirectories.wrappingAdd(1, ordering: .releasing) }
     guard status.type == .NF4REG else { return }
     let isAllowed = paths().allSatisfy { path in
       definition.mayServe(path.map { String(decoding: $0, as: UTF8.self) }, status.size)
@@ -179,7 +179,7 @@ extension ServeRules: TreeObserver {
   }
 
   /// If the file has outgrown the size limit for peers, the check records it as excluded.
-  package func written(_ object: PosixObject) { _ = isSelected(object) }
+  package func written(_ object: any FileObject) { _ = (object as? PosixObject).map(isSelected) }
 }
 
 extension ServeRules: ServePolicy {

@@ -159,11 +159,6 @@ final class AttributeReader: Sendable {
 
   private static let withoutStatus = Bitmap4(attributes: [FATTR4.RDATTR_ERROR])
 
-  private static let ofFileSystem = Bitmap4(attributes: [
-    FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.SPACE_AVAIL,
-    FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL, FATTR4.MAXNAME,
-  ])
-
   /// Builds the requested attributes of an object from its status.
   /// - Parameters:
   ///   - change: the result of `ChangeTracker.consistentStatus`.
@@ -175,7 +170,7 @@ final class AttributeReader: Sendable {
     _ descriptor: Descriptor, named name: [UInt8]? = nil, mask: Bitmap4, mountedOn: UInt64?
   ) throws(Nfsstat4) -> FileAttributes {
     guard let type = status.type else { throw .NFS4ERR_SERVERFAULT }
-    var attributes = Self.constant
+    var attributes = FileAttributes.constant
     attributes.type = type
     attributes.change = mount.generation.changeAttribute(change, of: status)
     attributes.size = status.size
@@ -212,7 +207,7 @@ final class AttributeReader: Sendable {
     attributes.cloneBlksize = mount.cloneBlockBytes
     // A transient change attribute is followed by a lower one.
     if mount.remote != nil { attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_UNDEFINED }
-    if !mask.intersection(Self.ofFileSystem).isEmpty {
+    if !mask.intersection(FileAttributes.ofFileSystem).isEmpty {
       let fileSystem: clinux_statfs
       do throws(Errno) {
         fileSystem = try Linux.fileSystemStatus(of: mount.id == 0 ? descriptor : mount.root)
@@ -254,7 +249,7 @@ final class AttributeReader: Sendable {
     of node: PseudoNode, mask: Bitmap4, handle: NfsFh4
   ) -> FileAttributes {
     let directory = node.directory
-    var attributes = Self.constant
+    var attributes = FileAttributes.constant
     attributes.type = .NF4DIR
     attributes.change = directory.change
     attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_UNDEFINED
@@ -281,56 +276,6 @@ final class AttributeReader: Sendable {
     attributes.maxname = UInt32(NFS4.nameLimitBytes)
     attributes.maxlink = 255
     attributes.filehandle = handle
-    return attributes
-  }
-
-  /// The attributes that are the same for every object.
-  private static let constant: FileAttributes = {
-    var attributes = FileAttributes()
-    attributes.rdattrError = .NFS4_OK
-    // FH4_PERSISTENT
-    attributes.fhExpireType = 0
-    attributes.linkSupport = true
-    attributes.symlinkSupport = true
-    attributes.namedAttr = false
-    attributes.uniqueHandles = true
-    attributes.aclsupport = 0
-    attributes.cansettime = true
-    attributes.caseInsensitive = false
-    attributes.casePreserving = true
-    attributes.chownRestricted = true
-    attributes.noTrunc = true
-    attributes.homogeneous = true
-    attributes.maxfilesize = UInt64(Int64.max)
-    attributes.timeDelta = Nfstime4(seconds: 0, nseconds: 1)
-    // FSCHARSET_CAP4_CONTAINS_NON_UTF8
-    attributes.fsCharsetCap = 1
-    attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_TIME_METADATA
-    attributes.xattrSupport = false
-    return attributes
-  }()
-
-  /// The attributes that the file system layer provides, excluding those that the server adds.
-  static let knownAttributes = Bitmap4(attributes: [
-    FATTR4.TYPE, FATTR4.FH_EXPIRE_TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.LINK_SUPPORT,
-    FATTR4.SYMLINK_SUPPORT, FATTR4.NAMED_ATTR, FATTR4.FSID, FATTR4.UNIQUE_HANDLES,
-    FATTR4.RDATTR_ERROR, FATTR4.ACLSUPPORT, FATTR4.CANSETTIME, FATTR4.CASE_INSENSITIVE,
-    FATTR4.CASE_PRESERVING, FATTR4.CHOWN_RESTRICTED, FATTR4.FILEHANDLE, FATTR4.FILEID,
-    FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.HOMOGENEOUS,
-    FATTR4.MAXFILESIZE, FATTR4.MAXLINK, FATTR4.MAXNAME, FATTR4.MODE, FATTR4.NO_TRUNC,
-    FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.RAWDEV, FATTR4.SPACE_AVAIL,
-    FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL, FATTR4.SPACE_USED, FATTR4.TIME_ACCESS,
-    FATTR4.TIME_CREATE, FATTR4.TIME_DELTA, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY,
-    FATTR4.MOUNTED_ON_FILEID, FATTR4.FS_CHARSET_CAP, FATTR4.CHANGE_ATTR_TYPE,
-    FATTR4.XATTR_SUPPORT,
-  ])
-}
-
-extension FileAttributes {
-  /// Returns the attributes of an unreadable entry, which consist only of `rdattr_error`.
-  static func refused(_ status: Nfsstat4) -> FileAttributes {
-    var attributes = FileAttributes()
-    attributes.rdattrError = status
     return attributes
   }
 }

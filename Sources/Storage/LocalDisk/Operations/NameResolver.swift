@@ -101,8 +101,9 @@ final class NameResolver: Sendable {
     try child.checkLookups(.pending, for: caller)
     try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
     guard child.isVisible(to: caller) else {
-      try permissions.checkPort(of: caller, for: child.exports)
-      try permissions.checkTransport(of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)
+      try permissions.admission.checkPort(of: caller, for: child.exports)
+      try permissions.admission.checkTransport(
+        of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)
       throw .NFS4ERR_NOENT
     }
     return try resolver.objectAt(child, for: caller)

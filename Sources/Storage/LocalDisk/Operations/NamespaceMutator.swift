@@ -58,9 +58,9 @@ struct NamespaceMutator: NamespaceMutation {
       record(name, in: parent, of: indexed)
     }
     events.observer?.named(
-      object.handle, status,
+      object.handle, ObjectStatus(status),
       at: [file.export.relativePath(of: file.descriptor, host.procFD), path(of: name, in: parent)],
-      in: file.export)
+      in: file.export.definition)
     try storage.synchronize(file, object.type, for: caller)
     try storage.synchronize(parent, .NF4DIR, for: caller)
     return checkingReload(change, of: directory)
@@ -97,7 +97,11 @@ struct NamespaceMutator: NamespaceMutation {
         }
       }
     }.change
-    if let entry { forget(name, in: parent, of: entry) } else { events.observer?.unlinked(removed) }
+    if let entry {
+      forget(name, in: parent, of: entry)
+    } else {
+      events.observer?.unlinked(ObjectStatus(removed))
+    }
     try storage.synchronize(parent, .NF4DIR, for: caller)
     return checkingReload(change, of: directory)
   }
@@ -171,15 +175,15 @@ struct NamespaceMutator: NamespaceMutation {
     if let target {
       forget(newName, in: to, of: target)
     } else if let replaced {
-      events.observer?.unlinked(replaced)
+      events.observer?.unlinked(ObjectStatus(replaced))
     }
     if let indexed {
       record(newName, in: to, of: indexed)
       forgetLocation(name, in: from, of: indexed)
     }
     events.observer?.named(
-      source.handle, source.status,
-      at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export)
+      source.handle, ObjectStatus(source.status),
+      at: [to.export.relativePath(of: source.descriptor, host.procFD)], in: to.export.definition)
     try storage.synchronize(to, .NF4DIR, for: caller)
     if from.identity != to.identity { try storage.synchronize(from, .NF4DIR, for: caller) }
     return RenameResult(
@@ -387,7 +391,7 @@ struct NamespaceMutator: NamespaceMutation {
   /// Updates the index and caches after a name was unlinked, and drops the object if that was its
   /// last link. An open file stays usable.
   private func forget(_ name: [UInt8], in parent: PosixObject.File, of entry: Entry) {
-    events.observer?.unlinked(entry.status)
+    events.observer?.unlinked(ObjectStatus(entry.status))
     guard let status = try? host.status(of: entry.descriptor) else { return }
     let isGone = status.nlink == 0 || status.isDirectory
     // If the export is an NFS mount, the local NFS client silly-renames a removed file for as long

@@ -1,4 +1,5 @@
 import Accounts
+import Exports
 import Linux
 import NFSv4
 
@@ -38,12 +39,6 @@ struct NewAttributes {
 
   var setsTimes: Bool { access != .unchanged || modify != .unchanged }
 
-  /// The attributes that can be set. `ACL` also needs support from the file system.
-  static let settable = Bitmap4(attributes: [
-    FATTR4.SIZE, FATTR4.ACL, FATTR4.MODE, FATTR4.OWNER, FATTR4.OWNER_GROUP,
-    FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET, FATTR4.MODE_SET_MASKED, FATTR4.MODE_UMASK,
-  ])
-
   /// The attributes that store the verifier of an exclusive create.
   static let times = Bitmap4(attributes: [FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET])
 
@@ -59,7 +54,7 @@ struct NewAttributes {
   ) throws(Nfsstat4) {
     asked = attributes.present
     guard asked.isSubset(of: supported) else { throw .NFS4ERR_ATTRNOTSUPP }
-    guard asked.isSubset(of: Self.settable) else { throw .NFS4ERR_INVAL }
+    guard asked.isSubset(of: FileAttributes.settable) else { throw .NFS4ERR_INVAL }
     if let size = attributes.size {
       switch type {
       case .NF4REG: break
@@ -118,19 +113,11 @@ struct NewAttributes {
 
 extension FileSystemMount {
   var supportedAttributes: Bitmap4 {
-    var all = AttributeReader.knownAttributes.union(NewAttributes.settable)
+    var all = FileAttributes.known.union(FileAttributes.settable)
     if !hasACLs { all = Bitmap4(all.word0 & ~(1 << FATTR4.ACL), all.word1, all.word2) }
     if cloneBlockBytes != nil { all.insert(bit: FATTR4.CLONE_BLKSIZE) }
     return all
   }
 
-  /// Returns the settable attributes except the times, which store the verifier, and the size,
-  /// which shows whether the file has been written since.
-  var exclusiveCreateAttributes: Bitmap4 {
-    let all = NewAttributes.settable.intersection(supportedAttributes)
-    let word1 = NewAttributes.times.word1 | 1 << (FATTR4.MODE_SET_MASKED - 32)
-    return Bitmap4(
-      all.word0 & ~(1 << FATTR4.SIZE), all.word1 & ~word1,
-      all.word2 & ~(1 << (FATTR4.MODE_SET_MASKED - 64)))
-  }
+  var exclusiveCreateAttributes: Bitmap4 { FileAttributes.exclusive(among: supportedAttributes) }
 }

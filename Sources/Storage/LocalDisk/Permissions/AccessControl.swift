@@ -14,6 +14,7 @@ final class AccessControl: Sendable {
   private let registry: ExportRegistry
   private let accounts: NameService
   private let problems: ProblemTracker
+  var admission: Admission { Admission(problems: problems) }
   /// Cached permission checks. Only a security module can change an object's permissions without
   /// changing its ctime.
   private let rights = TableLock(
@@ -38,20 +39,10 @@ final class AccessControl: Sendable {
     if let group = CredentialSalt.displacedGroup(of: user) {
       problems.report(Problem(.groupNotSent, subject: "uid \(user.uid)", detail: "gid \(group)"))
     }
-    if let peer = caller.relay?.address, peer != caller.address {
-      reportLimit(of: caller, in: export.rules(on: mount, for: caller).definition)
+    if caller.relay != nil {
+      admission.reportLimit(of: caller, in: export.rules(on: mount, for: caller).definition)
     }
     return user
-  }
-
-  /// A mount cannot leave its peer, whose entry may have been narrowed since the referral.
-  private func reportLimit(of caller: Caller, in export: ExportDefinition) {
-    let own = export.rule(at: caller.address, through: nil, caller.flavor)
-    guard export.rule(for: caller) != own else { return }
-    problems.report(
-      Problem(
-        .mountLimited, subject: "\(export.pseudo) on \(caller.addressText)"),
-      for: .seconds(600))
   }
 
   // MARK: Export rules
@@ -63,7 +54,7 @@ final class AccessControl: Sendable {
     case .pseudo(let node):
       try node.checkLookups(.pending, for: caller)
       if node.isVisible(to: caller) { return }
-      try checkPort(of: caller, for: node.exports)
+      try admission.checkPort(of: caller, for: node.exports)
       guard node.isRoot else { throw .NFS4ERR_ACCESS }
     case .file(let file):
       guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
@@ -80,47 +71,8 @@ final class AccessControl: Sendable {
     }
   }
 
-  /// - Throws: NFS4ERR_ACCESS if the export does not admit the caller's address, port or transport,
-  ///   or NFS4ERR_WRONGSEC if it would admit the caller with another flavor. NFS4ERR_DELAY while
-  ///   its entry is unknown, because a refusal would lose the writes that it has cached.
   func checkAdmitted(_ caller: Caller, by rules: Export.Rules) throws(Nfsstat4) {
-    if rules.definition.admits(caller) { return }
-    let export = rules.definition
-    if [.pending, .failed].contains(where: { export.hasLookup($0, for: caller) }) {
-      throw .NFS4ERR_DELAY
-    }
-    // The lookup may have ended since the first check.
-    if export.admits(caller) { return }
-    if export.admits(caller.withAnyFlavor) { throw .NFS4ERR_WRONGSEC }
-    try checkPort(of: caller, for: [export])
-    try checkTransport(of: caller, for: [export], else: .NFS4ERR_ACCESS)
-    throw .NFS4ERR_ACCESS
-  }
-
-  /// Reports a caller that one of these exports admits by its address but not by its transport.
-  /// - Throws: `status` in that case.
-  func checkTransport(
-    of caller: Caller, for exports: some Sequence<ExportDefinition>, else status: Nfsstat4
-  ) throws(Nfsstat4) {
-    let export = exports.first { $0.rule(for: caller)?.acceptsTransport(of: caller) == false }
-    guard let export else { return }
-    problems.reportTransport(of: caller, using: "export \(export.pseudo)")
-    throw status
-  }
-
-  /// Reports a caller that one of these exports rejects only because of its source port.
-  /// A caller whose address none of them admits is audited.
-  /// - Throws: NFS4ERR_ACCESS if the port is the reason.
-  func checkPort(of caller: Caller, for exports: some Sequence<ExportDefinition>) throws(Nfsstat4) {
-    if !exports.contains(where: { $0.isClientAllowed(caller.address) }) {
-      let paths = exports.map { $0.pseudo }.joined(separator: ", ")
-      problems.logger.audit(.hostRefused, by: caller, object: "export \(paths)")
-    }
-    guard !caller.isPrivileged, !caller.usesKerberos,
-      let export = exports.first(where: { $0.rule(for: caller)?.isSecure == true })
-    else { return }
-    problems.reportUnprivileged(caller, using: "export \(export.pseudo)")
-    throw .NFS4ERR_ACCESS
+    if !rules.definition.admits(caller) { try admission.check(caller, by: rules.definition) }
   }
 
   /// Returns an object's file and the caller's identity if the export lets the caller modify it.
@@ -357,10 +309,4 @@ final class AccessControl: Sendable {
   func expire(now: Instant) { rights.withLock { $0.expire(now: now) } }
 
   var tableSizes: [TableSize] { [TableSize("access_checks", rights.withLock { $0.count })] }
-}
-
-extension Problem.Kind {
-  static let mountLimited = Problem.Kind(
-    "mount_limited", summary: "a client has fewer rights than its entry, because it mounts a peer",
-    remedy: "give that peer's address the same options in 'clients', or mount the export again")
 }

@@ -1,17 +1,9 @@
 import CLinux
+import Exports
 import Glibc
 import Linux
 import NFSv4
 import XDR
-
-/// The objects to which each user has the same rights, and that the same users can reach.
-public struct PermissionClass: Hashable, Sendable {
-  /// A keyed digest of the objects' permissions and of those of the directories above them. It is
-  /// never 0, and stays the same across restarts.
-  public let id: UInt64
-  /// Whether every user may read the objects and reach them.
-  public let isPublic: Bool
-}
 
 /// An object's extended attributes, with the values of those that can affect its permissions.
 struct SecurityAttributes {

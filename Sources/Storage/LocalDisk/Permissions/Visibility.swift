@@ -1,4 +1,5 @@
 import Crypto
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -31,13 +32,7 @@ package final class Visibility: Sendable {
     /// The path of the object's latest lookup, which its descriptor may not report.
     var otherPath: [UInt8]?
     /// The result of `names`, with the stamp and the ctime for which it holds.
-    var names: (stamp: Stamp, changed: Int64, list: [Name])?
-  }
-
-  /// A path of an object below its export, and the object's class at that path.
-  package struct Name: Sendable {
-    package var path: [UInt8]
-    package var permissionClass: PermissionClass
+    var names: (stamp: Stamp, changed: Int64, list: [ClassifiedPath])?
   }
 
   private struct Directory: Hashable, Sendable {
@@ -117,7 +112,9 @@ package final class Visibility: Sendable {
 
   /// Returns the known paths of an object. A file with hard links can have a class for each.
   /// - Parameter hint: see `publicPath`.
-  package func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [Name] {
+  package func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4)
+    -> [ClassifiedPath]
+  {
     guard case .file(let file) = object.backing else { return [] }
     let stamp = self.stamp
     let status = try host.liveStatus(of: object, file)
@@ -129,13 +126,13 @@ package final class Visibility: Sendable {
     }
     let permissions = try permissions(of: file.descriptor, status, file.export, file.mount)
     let local = file.export.relativePath(of: file.descriptor, host.procFD)
-    var names: [Name] = []
+    var names: [ClassifiedPath] = []
     for case let path? in [local, memo.otherPath, hint()] {
       guard !names.contains(where: { $0.path == path }),
         try leads(path, to: status, in: file.export),
         let value = try classify(permissions, file, status, at: path)
       else { continue }
-      names.append(Name(path: path, permissionClass: value))
+      names.append(ClassifiedPath(path: path, permissionClass: value))
     }
     object.visibility.withLock { [names] in $0.names = (stamp, status.changed, names) }
     return names

@@ -56,25 +56,11 @@ extension WorldRights {
       rawValue: Int32((acl.users + acl.groups).reduce(acl.group) { $0 & $1.rights }))
   }
 
-  /// A right must be allowed to EVERYONE@ and denied to no one. The mode does not prove the former,
-  /// because a filer may report 0777 for an ACL that names a few users.
   private static func ofNFS4ACL(_ encoded: [UInt8]) -> WorldRights {
     var decoder = XDRDecoder(ByteBuffer(bytes: encoded))
     let entries = try? decoder.array(limit: Nfsace4.countLimit) { d throws(XDRError) in
       try Nfsace4(from: &d)
     }
-    guard let entries else { return [] }
-    // A server may report an empty ACL for an object that has only a mode.
-    var (allowed, denied): (UInt32, UInt32) = (entries.isEmpty ? .max : 0, 0)
-    for ace in entries where ace.flag & ACE4.INHERIT_ONLY_ACE == 0 {
-      if ace.type == ACE4.ACCESS_DENIED_ACE_TYPE { denied |= ace.accessMask }
-      if ace.type == ACE4.ACCESS_ALLOWED_ACE_TYPE, ace.who.elementsEqual("EVERYONE@".utf8) {
-        allowed |= ace.accessMask
-      }
-    }
-    var rights: WorldRights = []
-    if allowed & ~denied & ACE4.READ_DATA != 0 { rights.insert(.read) }
-    if allowed & ~denied & ACE4.EXECUTE != 0 { rights.insert(.execute) }
-    return rights
+    return WorldRights(rawValue: Int32(entries?.rightsOfEveryone ?? 0))
   }
 }

@@ -1,3 +1,4 @@
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -8,49 +9,19 @@ import VFS
 /// Reads a directory in order to describe it to peers. May block.
 ///
 /// An empty name stands for the directory itself.
-public struct DirectoryInspector {
-  /// What one statx(2) shows of an entry.
-  public struct Observation {
-    public let fileid: UInt64
-    /// An even hash that changes when the entry is replaced or mounted over.
-    public let identity: UInt64
-    /// An odd hash that also changes with its attributes; nil if it is on another file system.
-    public let version: UInt64?
-    /// Whether any later change will alter `version`.
-    public let isSettled: Bool
-  }
-
-  /// An entry whose attributes are final.
-  public struct Details {
-    /// The index of its class in `classes`.
-    public let classIndex: Int
-    public let target: [UInt8]
-    /// Whether the file system has extended attributes, and the object has none for clients.
-    public let hasNoExtendedAttributes: Bool
-    /// The time since its last change; zero if the file system has another clock.
-    public let age: Duration
-  }
-
-  /// A permission class, with the replies that are the same for all of its objects.
-  public struct Class {
-    public let value: PermissionClass
-    /// The ACCESS bits for reading and executing if they are the same for every user, or else 0.
-    public let commonAccess: UInt32
-    public let acl: Fattr4
-  }
-
-  public let directory: PosixObject
+package struct PosixInspector {
+  package let directory: PosixObject
   /// The directory's path below the export.
-  public let path: [UInt8]
+  package let path: [UInt8]
   /// The classes of the entries that have been inspected.
-  public private(set) var classes: [Class] = []
+  package private(set) var classes: [EntryClass] = []
   private var indices: [Permissions: Int] = [:]
   private let tree: PosixTree
   private let file: PosixObject.File
   private let status: FileStatus
 
   /// - Throws: NFS4ERR_NOTDIR; NFS4ERR_ACCESS if the directory's path is not known; I/O errors.
-  public init(_ directory: PosixObject, in tree: PosixTree) throws(Nfsstat4) {
+  package init(_ directory: PosixObject, in tree: PosixTree) throws(Nfsstat4) {
     guard directory.type == .NF4DIR, case .file(let file) = directory.backing else {
       throw .NFS4ERR_NOTDIR
     }
@@ -66,23 +37,23 @@ public struct DirectoryInspector {
   }
 
   /// Whether clients may write to the directory's export.
-  public var isWritable: Bool { file.export.isWritable }
+  package var isWritable: Bool { file.export.isWritable }
 
   /// Whether the directory's export has `atime: relatime`.
-  public var updatesAccessTimes: Bool { file.export.updatesAccessTimes }
+  package var updatesAccessTimes: Bool { file.export.updatesAccessTimes }
 
   /// The file ID of the directory.
-  public var fileid: UInt64 { file.mount.fileid(status) }
+  package var fileid: UInt64 { file.mount.fileid(status) }
 
   /// The file ID of the parent directory; nil for an export's root.
-  public var parentFileid: UInt64? {
+  package var parentFileid: UInt64? {
     path.isEmpty ? nil : (try? status(of: Array("..".utf8))).map(file.mount.fileid)
   }
 
   /// Lists the directory from a READDIR cookie on. Calls `body` with each name and its cookie,
   /// until that returns false.
   /// - Throws: I/O errors.
-  public func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
+  package func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
     var stream = try tree.directoryReader.openStream(file, at: cookie, as: nil)
     // One READDIR renews the attributes of many entries, each of which would need a GETATTR.
     if file.mount.traits.isFiler { Linux.dropPages(of: stream.descriptor) }
@@ -102,7 +73,7 @@ public struct DirectoryInspector {
 
   /// Observes the entry with a name.
   /// - Throws: NFS4ERR_NOENT; I/O errors.
-  public func observe(_ name: [UInt8]) throws(Nfsstat4) -> Observation {
+  package func observe(_ name: [UInt8]) throws(Nfsstat4) -> EntryObservation {
     try observe { () throws(Nfsstat4) in
       guard !name.isEmpty else { return try tree.host.liveStatus(of: directory, file) }
       let status = try status(of: name)
@@ -128,7 +99,9 @@ public struct DirectoryInspector {
     }
   }
 
-  private func observe(_ read: () throws(Nfsstat4) -> FileStatus) throws(Nfsstat4) -> Observation {
+  private func observe(_ read: () throws(Nfsstat4) -> FileStatus) throws(Nfsstat4)
+    -> EntryObservation
+  {
     let first = try read()
     var bytes = ByteBuffer()
     bytes.writeMultipleIntegers(first.mnt_id, first.device, first.ino)
@@ -136,7 +109,7 @@ public struct DirectoryInspector {
       first.mnt_id == status.mnt_id && first.device == status.device
         && !file.mount.isAutomount(first)
       ? try tree.changes.version(first, file.mount, nil, read) : nil
-    return Observation(
+    return EntryObservation(
       fileid: file.mount.fileid(first), identity: xxh3Hash64(bytes, seed: 0) & ~1,
       version: version.map { xxh3Hash64(bytes, seed: $0.change) | 1 },
       isSettled: version?.isSettled == true)
@@ -144,14 +117,14 @@ public struct DirectoryInspector {
 
   /// Observes an object that was found in the directory.
   /// - Throws: I/O errors.
-  public func observe(_ object: PosixObject) throws(Nfsstat4) -> Observation {
+  package func observe(_ object: PosixObject) throws(Nfsstat4) -> EntryObservation {
     guard case .file(let entry) = object.backing else { throw .NFS4ERR_ACCESS }
     try tree.host.revalidate(entry)
     return try observe { () throws(Nfsstat4) in try tree.host.status(of: entry.descriptor) }
   }
 
   /// Gives the directory a new change attribute, so that clients look its names up again.
-  public func advanceChange() {
+  package func advanceChange() {
     if isWritable {
       _ = try? tree.changes.changing(file.descriptor, file.mount) {}
     } else {
@@ -163,7 +136,7 @@ public struct DirectoryInspector {
 
   /// Looks up a name.
   /// - Throws: NFS4ERR_NOENT; I/O errors.
-  public func object(named name: [UInt8]) throws(Nfsstat4) -> PosixObject {
+  package func object(named name: [UInt8]) throws(Nfsstat4) -> PosixObject {
     guard !name.isEmpty else { return directory }
     let child = try tree.host.open(name, file, as: nil)
     let status = try tree.host.status(of: child)
@@ -176,7 +149,7 @@ public struct DirectoryInspector {
   /// Reads what peers need to know about an object. Observe it before and afterwards.
   /// - Returns: nil if a local process has it open for writing.
   /// - Throws: NFS4ERR_ACCESS if its permissions cannot be read; I/O errors.
-  public mutating func details(of object: PosixObject) throws(Nfsstat4) -> Details? {
+  package mutating func details(of object: PosixObject) throws(Nfsstat4) -> EntryDetails? {
     guard case .file(let entry) = object.backing else { return nil }
     let status = try tree.host.status(of: entry.descriptor)
     let attributes = try tree.host.securityAttributes(
@@ -205,7 +178,7 @@ public struct DirectoryInspector {
       if WriterWatch.isBeingWritten(reading) { return nil }
     }
     let age = entry.mount.traits.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
-    return Details(
+    return EntryDetails(
       classIndex: index, target: target,
       hasNoExtendedAttributes: entry.mount.hasExtendedAttributes
         && attributes.lacksUserAttributes,
@@ -215,14 +188,14 @@ public struct DirectoryInspector {
   private func makeClass(
     _ permissions: Permissions, of object: PosixObject, _ entry: PosixObject.File,
     _ status: FileStatus
-  ) throws(Nfsstat4) -> Class {
+  ) throws(Nfsstat4) -> EntryClass {
     let name = object === directory ? path : Visibility.path(ofEntryIn: path)
     guard let value = try tree.visibility.classify(permissions, entry, status, at: name)
     else { throw .NFS4ERR_ACCESS }
     let mask = Bitmap4(attributes: [FATTR4.ACL])
     // A filer would be asked in every directory, whereas a peer asks once for the class.
     let isUniform = value.isPublic && !permissions.isIndividual && !object.isRemote
-    return Class(
+    return EntryClass(
       value: value, commonAccess: isUniform ? try tree.permissions.commonAccess(to: object) : 0,
       acl: Fattr4(try tree.attributes(of: object, mask: mask), mask: mask))
   }
