@@ -81,7 +81,9 @@ extension MemoryTree {
   package func separatesOwners(of file: OpenFile) -> Bool { false }
   package func lockedFile(of holder: any RangeLockHolder, for file: OpenFile) -> OpenFile? { file }
 
-  package func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder {
+  package func makeLockHolder(on file: OpenFile, owner: UInt64 = 0) throws(Nfsstat4)
+    -> any RangeLockHolder
+  {
     let owner = nextLocks.withLock { next in
       defer { next += 1 }
       return next

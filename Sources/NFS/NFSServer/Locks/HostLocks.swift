@@ -48,7 +48,11 @@ struct HostLocks: Sendable {
     held: () -> [FileLocks.Run]
   ) throws(Nfsstat4) -> RangeConflict? {
     let previous: any RangeLockHolder
-    if let locks { previous = locks } else { previous = try fileSystem.makeLockHolder(on: file) }
+    if let locks {
+      previous = locks
+    } else {
+      previous = try fileSystem.makeLockHolder(on: file, owner: 0)
+    }
     locks = previous
     do throws(Nfsstat4) {
       return try previous.lock(
@@ -59,7 +63,7 @@ struct HostLocks: Sendable {
     }
     // The description came from a read-only open, so it holds only read locks. Move them to a
     // writable one.
-    let writable = try fileSystem.makeLockHolder(on: file)
+    let writable = try fileSystem.makeLockHolder(on: file, owner: 0)
     try writable.lockShared(whole == .no ? held().map(\.span) : [.all])
     locks = writable
     // The old description is still open, and its read locks would conflict with the write lock.

@@ -2,6 +2,7 @@ import ClusterWire
 import NFSSessions
 import NFSState
 import NFSv4
+import NIOCore
 import Support
 import VFS
 import XDR
@@ -177,7 +178,10 @@ extension MetadataOperations {
           foreign = try locks.owners.lock(request, for: owner) { owner in
             withState { $0.locks.spans(of: owner, on: file) }
           } makeHolder: { () throws(Nfsstat4) in
-            try locking.makeLockHolder(on: state.openFile)
+            let client = sessions.withTable { $0.client(clientid)?.owner.ownerid } ?? []
+            let name = ByteBuffer(bytes: client + state.lock.owner)
+            return try locking.makeLockHolder(
+              on: state.openFile, owner: xxh3Hash64(name, seed: UInt64(client.count)))
           }
         } else {
           foreign = try locks.lock(request, through: state.openFile, of: locking) {

@@ -5,8 +5,10 @@ import NFSv4
 public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
   /// Creates a lock holder for a file. It starts without locks. Unless the file is open for
   /// writing, it may refuse write locks with NFS4ERR_OPENMODE.
+  /// - Parameter owner: with `separatesOwners`, a hash of the client's and the lock-owner's names,
+  ///   which is the same after a restart of the server; otherwise 0.
   /// - Throws: NFS4ERR_ACCESS or an I/O error if the file cannot be opened for locking.
-  func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder
+  func makeLockHolder(on file: OpenFile, owner: UInt64) throws(Nfsstat4) -> any RangeLockHolder
 
   /// Returns a lock of any holder or local process that conflicts with the given lock, or nil.
   /// - Throws: NFS4ERR_INVAL or NFS4ERR_BAD_RANGE for an invalid range, or an I/O error.

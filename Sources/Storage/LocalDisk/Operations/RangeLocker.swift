@@ -32,7 +32,8 @@ struct RangeLocker: ByteRangeLocking {
     }
   }
 
-  func makeLockHolder(on file: PosixFile) throws(Nfsstat4) -> any RangeLockHolder {
+  func makeLockHolder(on file: PosixFile, owner: UInt64 = 0) throws(Nfsstat4) -> any RangeLockHolder
+  {
     if let proxy = try lockProxy(for: file) {
       let opened = try host.reopen(proxy.descriptor, flags: O_RDWR | O_CLOEXEC, as: nil)
       return PosixRangeLocks(opened, file: nil, proxy: proxy)
