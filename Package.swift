@@ -63,6 +63,8 @@ let package = Package(
     .library("Sources/Storage/Accounts", ["Kerberos", "Linux", "VFS", .deque, .nioPosix]),
     .library("Sources/Storage/Exports", ["Linux", "VFS", .crypto]),
     .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", "NFSClient", .grdb]),
+    .library("Sources/Storage/Filer", ["Accounts", "Exports", "NFSClient"]),
+    .library("Sources/Storage/Backends", ["Filer", "LocalDisk"]),
 
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
     .library("Sources/Cluster/Availability", ["Support"]),
@@ -90,7 +92,7 @@ let package = Package(
         "AdminAPI", "Settings", "Swarm", .hummingbird, .hummingbirdCore, .lifecycle, .nioHTTPTypes,
         .nioTLS,
       ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
-    .library("Sources/Daemon/Origin", ["BlockStore", "ClusterNode", "LocalDisk", "NFSServer"]),
+    .library("Sources/Daemon/Origin", ["Backends", "BlockStore", "ClusterNode", "NFSServer"]),
     .library(
       "Sources/Daemon/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
     .library(
@@ -170,6 +172,7 @@ let package = Package(
     .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
     .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
     .tests("Tests/Storage/ExportsTests", ["Exports"]),
+    .tests("Tests/Storage/FilerTests", ["Filer", "TestSupport"]),
     .tests("Tests/Storage/LinuxTests", ["Linux"]),
     .tests("Tests/Storage/LocalDiskTests", ["LocalDisk", "TestTree"]),
     .tests("Tests/Cluster/AvailabilityTests", ["Availability"]),

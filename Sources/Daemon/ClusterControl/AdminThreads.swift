@@ -1,8 +1,8 @@
 import AdminAPI
 import AdminServer
+import Backends
 import Dispatch
 import FoundationEssentials
-import LocalDisk
 import NFSv4
 import NIOCore
 import ServiceLifecycle
@@ -12,11 +12,11 @@ import Synchronization
 final class AdminThreads: Sendable {
   private static let limit = 64
 
-  private let tree: PosixTree
+  private let tree: ExportTree
   /// The number of requests that occupy a thread.
   private let count = Atomic<Int>(0)
 
-  init(_ tree: PosixTree) { self.tree = tree }
+  init(_ tree: ExportTree) { self.tree = tree }
 
   /// Runs `body` on a thread of its own, which may block on file access. The caller stops waiting
   /// when the server stops.
@@ -24,7 +24,7 @@ final class AdminThreads: Sendable {
   func run<Value: Sendable>(
     for paths: [String] = [], _ body: @escaping @Sendable () throws(AdminRefusal) -> Value
   ) async -> Result<Value, AdminRefusal> {
-    for pseudo in tree.registry.unavailable.map(\.pseudo) {
+    for pseudo in tree.unavailable.map(\.pseudo) {
       if paths.contains(where: {
         $0.split(separator: "/").starts(with: pseudo.split(separator: "/"))
       }) {
@@ -61,7 +61,7 @@ final class AdminThreads: Sendable {
   private func path(_ handle: String) -> String? {
     guard let bytes = Data(base64Encoded: handle) else { return nil }
     let file = NfsFh4(ByteBuffer(bytes: bytes))
-    guard tree.registry.export(id: tree.exportID(of: file))?.isResponsive != false else {
+    guard tree.export(id: tree.exportID(of: file))?.isResponsive != false else {
       return nil
     }
     return tree.paths.path(of: file)

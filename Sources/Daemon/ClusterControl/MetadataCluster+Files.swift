@@ -2,6 +2,7 @@ import Accounts
 import AdminAPI
 import AdminServer
 import Availability
+import Backends
 import ClusterWire
 import Coherence
 import Linux
@@ -19,7 +20,7 @@ import VFS
 /// Admin requests that access files. They may block on disk I/O.
 extension MetadataCluster {
   private struct Found {
-    var object: PosixObject
+    var object: ExportedObject
     var version: ContentVersion
     /// Why peers may not cache the file; nil if they may.
     var refusal: String?
@@ -27,11 +28,11 @@ extension MetadataCluster {
     var bundles: [ObjectName]
   }
 
-  private func object(_ path: String) throws(AdminRefusal) -> PosixObject {
+  private func object(_ path: String) throws(AdminRefusal) -> ExportedObject {
     try FileSelection.object(at: path, in: service.operations.fileSystem).object
   }
 
-  private func find(_ object: PosixObject, at path: String) throws(AdminRefusal) -> Found {
+  private func find(_ object: ExportedObject, at path: String) throws(AdminRefusal) -> Found {
     guard object.type == .NF4REG else { throw .invalid("\(path): not a regular file") }
     do throws(Nfsstat4) {
       let version = try service.operations.fileSystem.version(of: object)
@@ -46,7 +47,7 @@ extension MetadataCluster {
   }
 
   /// Returns the bundles that have a file, according to its directory's object.
-  private func bundles(of file: PosixObject, at path: String) -> [ObjectName] {
+  private func bundles(of file: ExportedObject, at path: String) -> [ObjectName] {
     let names = path.split(separator: "/")
     guard file.isMetadataServedByPeers, let name = names.last,
       let parent = try? object("/" + names.dropLast().joined(separator: "/"))
@@ -144,7 +145,7 @@ extension MetadataCluster {
   }
 
   /// Returns the total blocks and bytes that each peer caches for the files below a directory.
-  private func treeMap(of top: PosixObject, at path: String) -> FileMapDocument {
+  private func treeMap(of top: ExportedObject, at path: String) -> FileMapDocument {
     var map = FileMapDocument(path: path, sizeBytes: 0, change: 0, isServable: true, reason: nil)
     var tree = FileMapDocument.Tree()
     var held = [MemberID: (blocks: Int, bytes: Int)]()
@@ -190,7 +191,7 @@ extension MetadataCluster {
   // MARK: Explaining the choice of a peer
 
   /// - Parameter path: the path of `target`, without links.
-  func choice(of target: PosixObject, at path: String, client: IPAddress) throws(AdminRefusal)
+  func choice(of target: ExportedObject, at path: String, client: IPAddress) throws(AdminRefusal)
     -> ChoiceDocument
   {
     let restriction = restriction(ofClientsAt: client.host)
@@ -211,7 +212,7 @@ extension MetadataCluster {
         state.devices.clientHysteresis
       )
     }
-    let mayServe = service.operations.fileSystem.peersAllowed(for: found.object)
+    let mayServe = found.object.definition?.isPeerAllowed
     let isTrusted = service.serveRules.peersTrusted(with: found.object, readBy: client.host)
     let permitted = candidates.filter {
       let address = $0.addresses.first ?? []
@@ -269,7 +270,7 @@ extension MetadataCluster {
   }
 
   /// - Parameter ids: a uid, a gid and further gids.
-  func rights(of ids: [UInt32], to target: PosixObject, at path: String, client: IPAddress)
+  func rights(of ids: [UInt32], to target: ExportedObject, at path: String, client: IPAddress)
     throws(AdminRefusal) -> String
   {
     let isDirectory = target.type == .NF4DIR
@@ -381,10 +382,10 @@ extension FileMapDocument.Holder {
   }
 }
 
-extension MetadataOperations where FileSystem == PosixTree {
+extension MetadataOperations where FileSystem == ExportTree {
   /// Returns why peers would not get the file. LAYOUTGET's checks come first, in their order.
   fileprivate func refusal(
-    _ object: PosixObject, _ version: ContentVersion, under serveRules: ServeRules
+    _ object: ExportedObject, _ version: ContentVersion, under serveRules: ServeRules
   ) -> String? {
     if !policy.grantsLayouts { return "layouts are disabled ('layouts: none', or no cluster key)" }
     if let reason = FileSelection.exclusion(of: object, under: serveRules) { return reason }
@@ -396,8 +397,7 @@ extension MetadataOperations where FileSystem == PosixTree {
       return "a client is writing it, or has written or locked it and still has it open"
     }
     guard version.isSettled else { return "it was changed less than two seconds ago" }
-    guard !object.isRemote, let file = try? fileSystem.openUnchecked(object) else { return nil }
-    return fileSystem.silentChanges.obstacle(toProtecting: file).map {
+    return fileSystem.shared.obstacle(toReading: object).map {
       $0 == .NFS4ERR_DELAY
         ? "a program on the server has it open for writing"
         : "the MDS could miss a change of its contents; see the problem writers_undetectable"

@@ -1,8 +1,8 @@
 import AdminAPI
 import AdminServer
+import Backends
 import Dispatch
 import FoundationEssentials
-import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4

@@ -1,4 +1,4 @@
-import LocalDisk
+import Backends
 import Logging
 import NFSServer
 import NFSSessions
@@ -10,7 +10,7 @@ import Telemetry
 /// The parts of a running MDS that an operator's requests inspect and control.
 package protocol ServerParts: Sendable {
   var sessions: SessionService { get }
-  var operations: MetadataOperations<PosixTree> { get }
+  var operations: MetadataOperations<ExportTree> { get }
   var serveRules: ServeRules { get }
   var blocks: BlockExport { get }
   var origin: BlockOrigin { get }

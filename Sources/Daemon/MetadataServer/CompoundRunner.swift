@@ -1,7 +1,7 @@
+import Backends
 import ClusterControl
 import ClusterWire
 import Dispatch
-import LocalDisk
 import NFSServer
 import NFSSessions
 import NFSv4
@@ -33,7 +33,7 @@ final class CompoundRunner: Sendable {
   private let jobCount = Atomic<Int>(0)
   private let isDraining = Atomic<Bool>(false)
   private let sessions: SessionService
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let directories: DirectoryExport?
   private let threads: ExportThreads
   private let connections: Connections
@@ -46,7 +46,7 @@ final class CompoundRunner: Sendable {
 
   /// - Parameter clients: the serial queue on which clients are created and removed.
   init(
-    operations: MetadataOperations<PosixTree>, sharing: SharingMonitor, threads: ExportThreads,
+    operations: MetadataOperations<ExportTree>, sharing: SharingMonitor, threads: ExportThreads,
     connections: Connections,
     clients: DispatchQueue, callbacks: CallbackSender, prober: DataServerProber,
     diagnostics: ClientDiagnostics, directories: DirectoryExport?,
@@ -147,7 +147,7 @@ final class CompoundRunner: Sendable {
 
   /// A running COMPOUND and the destination of its reply.
   private struct Job: Sendable {
-    var work: MetadataOperations<PosixTree>.Work
+    var work: MetadataOperations<ExportTree>.Work
     let call: RPCCall
     let connection: RPCConnection
     /// The time until which it may wait for recalls and leases.
@@ -220,7 +220,7 @@ final class CompoundRunner: Sendable {
   }
 
   private func finish(
-    _ work: inout MetadataOperations<PosixTree>.Work, _ call: RPCCall, _ connection: RPCConnection
+    _ work: inout MetadataOperations<ExportTree>.Work, _ call: RPCCall, _ connection: RPCConnection
   ) {
     operations.dropIfGone(work)
     var results = operations.close(&work)
@@ -240,7 +240,7 @@ final class CompoundRunner: Sendable {
   }
 
   /// Returns the statement on a relayed COMPOUND that has run in a session.
-  private func statement(on work: MetadataOperations<PosixTree>.Work) -> RelayStatement1 {
+  private func statement(on work: MetadataOperations<ExportTree>.Work) -> RelayStatement1 {
     var statement = RelayStatement1()
     statement.hasRun = true
     statement.lock = work.lockPoint

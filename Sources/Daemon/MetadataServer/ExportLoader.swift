@@ -1,4 +1,6 @@
+import Backends
 import Exports
+import LocalDisk
 import Settings
 import Synchronization
 
@@ -65,16 +67,16 @@ final class ExportLoader: Sendable {
 
   private func apply(_ state: inout State, in service: MetadataService) throws(StorageError) {
     let tree = service.operations.fileSystem
-    tree.accounts.invalidate()
+    tree.disk.accounts.invalidate()
     named.names.invalidate()
-    tree.monitor.retireReplacedMounts()
+    tree.disk.monitor.retireReplacedMounts()
     let current = state.current
     let exports = current.map { ExportDefinition($0, named: named) }
     // The new definitions do not know which hosts the names have matched so far.
     let changed = zip(current, exports).filter { [applied = state.applied] in
       !applied.contains($0.0) || ClientList($0.0.clients).hasNames
     }
-    guard current != state.applied || !changed.isEmpty || !tree.registry.serves(exports) else {
+    guard current != state.applied || !changed.isEmpty || !tree.serves(exports) else {
       return
     }
     try service.maintenance.reload(exports, changed: Set(changed.map(\.1.exportID)))

@@ -1,3 +1,4 @@
+import Backends
 import CLinux
 import Dispatch
 import Glibc
@@ -12,7 +13,7 @@ import Synchronization
 ///
 /// Each export is polled on its own threads, and only after its previous round has finished.
 final class ExportMaintenance: Sendable {
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let sessions: SessionService
   private let threads: ExportThreads
   private let busy = Mutex<Set<UInt32>>([])
@@ -24,7 +25,7 @@ final class ExportMaintenance: Sendable {
   private let pageFaults = Atomic<Int>(0)
 
   init(
-    operations: MetadataOperations<PosixTree>, sessions: SessionService, threads: ExportThreads
+    operations: MetadataOperations<ExportTree>, sessions: SessionService, threads: ExportThreads
   ) {
     self.operations = operations
     self.sessions = sessions
@@ -35,10 +36,10 @@ final class ExportMaintenance: Sendable {
   /// restart, except those that clients have open again.
   func settleRemovedFiles() {
     let tree = operations.fileSystem
-    tree.removedFiles.settle()
-    for export in tree.registry.exports {
+    tree.disk.removedFiles.settle()
+    for export in tree.disk.registry.exports {
       threads.submit(UInt64(export.id)) { turn in
-        if case .now = turn { tree.mountTracker.settleRemovedFiles(of: export) }
+        if case .now = turn { tree.disk.mountTracker.settleRemovedFiles(of: export) }
       }
     }
   }
@@ -46,17 +47,17 @@ final class ExportMaintenance: Sendable {
   /// Closes idle cached descriptors, which would otherwise pin removed files and mounts.
   private func forgetIdle(withMounts: Bool) {
     let tree = operations.fileSystem
-    tree.cache.closeIdleReaders()
-    let objects = tree.cache.localObjectsByExport
+    tree.disk.cache.closeIdleReaders()
+    let objects = tree.disk.cache.localObjectsByExport
     // `objects` keeps them open until the threads of their exports release them.
-    if withMounts { tree.cache.evictUnused() }
-    for export in tree.registry.exports
+    if withMounts { tree.disk.cache.evictUnused() }
+    for export in tree.disk.registry.exports
     where objects[export.id] != nil || withMounts && export.hasNestedMounts {
       guard busyWithCache.withLock({ $0.insert(export.id).inserted }) else { continue }
       threads.submit(UInt64(export.id)) { turn in
         if case .now = turn {
-          tree.forgetRemoved(objects[export.id] ?? [])
-          if withMounts { tree.mountTracker.releaseIdleMounts(of: export) }
+          tree.disk.forgetRemoved(objects[export.id] ?? [])
+          if withMounts { tree.disk.mountTracker.releaseIdleMounts(of: export) }
         }
         _ = self.busyWithCache.withLock { $0.remove(export.id) }
       }

@@ -1,3 +1,4 @@
+import Backends
 import ClusterControl
 import Dispatch
 import Exports
@@ -51,7 +52,7 @@ final class MetadataMaintenance: Sendable {
   private let isReviewing = Atomic<Bool>(false)
   let namedClients: NamedClients
   private let sessions: SessionService
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let origin: BlockOrigin
   private let blocks: BlockExport
   private let peers: PeerDirectory
@@ -68,7 +69,7 @@ final class MetadataMaintenance: Sendable {
 
   /// - Parameter clients: the serial queue on which clients are created and removed.
   init(
-    operations: MetadataOperations<PosixTree>, origin: BlockOrigin,
+    operations: MetadataOperations<ExportTree>, origin: BlockOrigin,
     blocks: BlockExport, peers: PeerDirectory, recovery: RecoveryMaintenance,
     threads: ExportThreads, pool: NIOThreadPool, connections: Connections, clients: DispatchQueue,
     prober: DataServerProber, diagnostics: ClientDiagnostics, namedClients: NamedClients,
@@ -132,7 +133,7 @@ final class MetadataMaintenance: Sendable {
     threads.tick()
     checkExports()
     reviewNamedClients()
-    operations.fileSystem.registry.startWaitingExports { self.exportsChanged(rulesOf: []) }
+    operations.fileSystem.startWaitingExports { self.exportsChanged(rulesOf: []) }
     // Do this only every five seconds, because every peer then has to request its grants again.
     if Int(now.sinceOrigin / .seconds(1)) % 5 == 0 {
       let moves = blocks.serveRules.movedDirectories.load(ordering: .acquiring)
@@ -151,8 +152,8 @@ final class MetadataMaintenance: Sendable {
     queue.async {
       defer { self.isInMaintenance.store(false, ordering: .releasing) }
       guard !self.isStopping.load(ordering: .relaxed) else { return }
-      self.operations.fileSystem.localWriters.settle()
-      if self.operations.fileSystem.silentChanges.tick() {
+      self.operations.fileSystem.disk.localWriters.settle()
+      if self.operations.fileSystem.disk.silentChanges.tick() {
         self.operations.directories.logging { $0.renewEpoch() }
       }
       self.checkFileSystems()
@@ -205,16 +206,16 @@ final class MetadataMaintenance: Sendable {
   private func checkFileSystems() {
     if !isCheckingPaths.exchange(true, ordering: .acquiringAndReleasing) {
       pathChecks.async {
-        self.operations.fileSystem.monitor.checkExportPaths()
+        self.operations.fileSystem.disk.monitor.checkExportPaths()
         self.isCheckingPaths.store(false, ordering: .releasing)
       }
     }
-    for problem in operations.fileSystem.monitor.checkFileSystems() {
+    for problem in operations.fileSystem.disk.monitor.checkFileSystems() {
       problems.report(problem, for: Problem.recurrence)
     }
-    let moved = operations.fileSystem.registry.takeExportsWithMovedMounts()
+    let moved = operations.fileSystem.disk.registry.takeExportsWithMovedMounts()
     if !moved.isEmpty { exportsChanged(rulesOf: moved) }
-    guard operations.fileSystem.mountTracker.takeRetirement() else {
+    guard operations.fileSystem.disk.mountTracker.takeRetirement() else {
       return
     }
     operations.directories.logging { $0.renewEpoch() }
@@ -233,7 +234,7 @@ final class MetadataMaintenance: Sendable {
   /// Refreshes the count of descriptors and reports the limits on client state that were reached.
   /// Call about once a second, after the round of recalls that reacts to an exhaustion.
   private func checkStateLimits() {
-    let descriptors = operations.fileSystem.cache.budget
+    let descriptors = operations.fileSystem.disk.cache.budget
     let wasExhausted = descriptors.update(connections: connections.count)
     let limitText = "limit \(descriptors.limit)"
     if wasExhausted {
@@ -263,14 +264,14 @@ final class MetadataMaintenance: Sendable {
   /// Releases cache entries and connections that are no longer used.
   private func expireCaches(now: Instant) {
     operations.expireCaches(now: now)
-    operations.fileSystem.expireCaches(now: now)
+    operations.fileSystem.disk.expireCaches(now: now)
     origin.withExchange { $0.expire(now: now) }
     blocks.expire(now: now)
     peers.grantKeys.withLock { $0.expire(now: now) }
     peers.gossip?.closeIdleLinks()
   }
 
-  private var stalled: Set<UInt32> { operations.fileSystem.registry.unresponsiveIDs }
+  private var stalled: Set<UInt32> { operations.fileSystem.unresponsiveIDs }
 
   private func checkExports() {
     let silent = threads.silent(for: .seconds(10))
@@ -283,7 +284,7 @@ final class MetadataMaintenance: Sendable {
         uniqueKeysWithValues: stalled.map { ($0, starts[$0] ?? now - .seconds(2)) })
       return starts
     }
-    for export in operations.fileSystem.registry.exports {
+    for export in operations.fileSystem.exports {
       let subject = export.definition.pseudo
       let blocked = silent.first { UInt32(truncatingIfNeeded: $0.export) == export.id }?.since
       if let since = blocked ?? starts[export.id].map({ now - $0 }), since >= .seconds(10) {
@@ -305,7 +306,7 @@ final class MetadataMaintenance: Sendable {
   /// - Parameter changed: the exports whose rules changed.
   /// - Throws: the errors of `ExportRegistry.reload`, in which case nothing has changed.
   func reload(_ exports: [ExportDefinition], changed: Set<UInt32>) throws(StorageError) {
-    let (added, withdrawn) = try operations.fileSystem.registry.reload(exports)
+    let (added, withdrawn) = try operations.fileSystem.reload(exports)
     let secureExports = operations.fileSystem.secureExports
     sessions.withTable { $0.secureExports = secureExports }
     if withdrawn > 0 { operations.revoker.endWithdrawn(stalled: stalled) }

@@ -1,5 +1,6 @@
 import Accounts
 import AdminServer
+import Backends
 import ClusterControl
 import ClusterRPC
 import Exports
@@ -99,9 +100,9 @@ public struct MetadataRole: Service {
       names: HostNames(problems: problems, metrics: metrics, now: MonotonicClock.now),
       now: MonotonicClock.now)
     let exports = ExportLoader(settings, store: store, named: named)
-    let tree: PosixTree
+    let disk: PosixTree
     do throws(StorageError) {
-      tree = try PosixTree(
+      disk = try PosixTree(
         exports: exports.initial, stateDirectory: settings.stateDirectory, store: store,
         logger: logger, options: options)
     } catch {
@@ -109,6 +110,8 @@ public struct MetadataRole: Service {
     }
     let lock = try leadership?.lock ?? StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
+    // A second MDS must not disturb the state that the first has at a filer, so the lock comes first.
+    let tree = ExportTree(disk)
     // Without the document, the format is 1, so a full disk need not keep the server from starting.
     if !store.isShared, (try? store.read(StateFormat.documentName)) == nil {
       try? store.replace(StateFormat.documentName, with: StateFormat.document)
@@ -221,7 +224,7 @@ public struct MetadataRole: Service {
       service.maintenance.flush()
       service.clientConnections.flush()
       documents.flush(cluster)
-      tree.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
+      tree.disk.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
     }
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger
@@ -244,9 +247,10 @@ public struct MetadataRole: Service {
     ticks.cancel()
     kernelChecks.cancel()
     documents.flush(cluster)
+    tree.disconnect()
     // Stop the worker threads first, because they send their replies on the event loops.
     await threads.stop()
-    tree.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
+    tree.disk.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
     manifests?.close()
     try? await pool.shutdownGracefully()
     try? await group.shutdownGracefully()
@@ -311,7 +315,7 @@ public struct MetadataRole: Service {
 
   /// Returns the server's identity. The instance is new for each run, so that old client IDs and
   /// stateids are recognised as stale. The name is the same as before, so that clients reclaim.
-  private func identity(_ tree: PosixTree) -> ServerIdentity {
+  private func identity(_ tree: ExportTree) -> ServerIdentity {
     let instance = UInt32.random(in: 1..<(.max))
     let major = tree.serverName
     return ServerIdentity(
@@ -370,6 +374,13 @@ extension ExportDefinition {
       isPeerAllowed = { suitsPeer(match($0).value ?? []) && serve.admits(peer: $0) }
     }
     mountPoint = export.mountPoint
+    filer = export.filer.map {
+      FilerAddress(
+        host: $0.host, path: $0.path,
+        version: $0.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) }, port: $0.port)
+    }
+    hasLocalLocks = export.filer?.hasLocalLocks == true
+    filerMayDelegate = export.filer?.mayDelegate != false
     servesMetadata = serve.metadata && !requiresKerberos
     servesPrivateFiles = serve.privateFiles
     crossesMounts = export.crossesMounts

@@ -1,4 +1,5 @@
 import AdminAPI
+import Backends
 import ClusterControl
 import ClusterNode
 import ClusterRPC
@@ -27,7 +28,7 @@ import VFS
 /// Assembles the metadata server, routes incoming RPC calls to its parts, and passes the NFS
 /// server's events on to the parts that act on them.
 final class MetadataService: RPCService, ServerParts {
-  typealias Tree = PosixTree
+  typealias Tree = ExportTree
 
   /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
   /// not.
@@ -75,7 +76,7 @@ final class MetadataService: RPCService, ServerParts {
     let connections = Connections()
     var policy = policy
     policy.probesAddresses = true
-    policy.delegatedFiles = tree.cache.budget.delegatedFiles
+    policy.delegatedFiles = tree.disk.cache.budget.delegatedFiles
     admitRequests = metrics.counter(
       "admit_requests", "Requests from peers for a user's rights to a permission class.")
     serveRules = ServeRules(tree)
@@ -83,7 +84,7 @@ final class MetadataService: RPCService, ServerParts {
       serveRules: serveRules, signer: tree.blockSigner, manifests: manifests, metrics: metrics)
     origin = BlockOrigin(
       local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
-      exports: { tree.registry.exportIDs(forPeerAt: $0) }, secureExports: { tree.secureExports },
+      exports: { tree.disk.registry.exportIDs(forPeerAt: $0) }, secureExports: { tree.secureExports },
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
     let peers = PeerDirectory(
@@ -97,7 +98,7 @@ final class MetadataService: RPCService, ServerParts {
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: reclaims.history, leaseSeconds: identity.leaseSeconds, now: clock.now,
-          clock: tree.settledChange),
+          clock: tree.disk.settledChange),
         now: { clock.now },
         store: store),
       intents: intents, cluster: peers,
@@ -158,7 +159,7 @@ final class MetadataService: RPCService, ServerParts {
     self.logger = logger
     operations.serverState.events = self
     // A local writer will create a version that differs from every delegated one.
-    tree.localWriters.onLeaseBreak = { [state = operations.serverState] in
+    tree.disk.localWriters.onLeaseBreak = { [state = operations.serverState] in
       state.observe(.max, of: $0)
     }
   }
@@ -348,7 +349,7 @@ final class MetadataService: RPCService, ServerParts {
       return
     }
     guard let principal = try? call.principal(), case .sys = principal,
-      !operations.fileSystem.exports(for: connection.remoteHost).isEmpty
+      !operations.fileSystem.disk.exports(for: connection.remoteHost).isEmpty
     else { return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK)) }
     guard let question: ChoiceDocument.Question = REPORT1.decode(call.arguments),
       question.path.utf8.count <= 4096, let cluster = hooks.withLock({ $0.cluster })
@@ -482,7 +483,7 @@ extension MetadataService: MetadataEvents {
   }
 
   func refusedFlavor(of caller: Caller, export id: UInt32) {
-    let path = operations.fileSystem.registry.export(id: id)?.definition.pseudo ?? "?"
+    let path = operations.fileSystem.export(id: id)?.definition.pseudo ?? "?"
     let (subject, detail) = ("client \(caller.addressText)", "\(path), sec=\(caller.flavor)")
     problems.report(
       Problem(.kerberosFlavorRefused, subject: subject, detail: detail), for: .seconds(120))

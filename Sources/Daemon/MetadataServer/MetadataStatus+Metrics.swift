@@ -1,4 +1,5 @@
 import AdminAPI
+import Backends
 import ClusterRPC
 import LocalDisk
 import NFSServer
@@ -25,7 +26,7 @@ extension MetadataStatus {
   }
 
   var exportPaths: [UInt32: String] {
-    let exports = service.operations.fileSystem.registry.exports
+    let exports = service.operations.fileSystem.exports
     return Dictionary(exports.map { ($0.id, $0.definition.pseudo) }) { first, _ in first }
   }
 
@@ -125,10 +126,10 @@ extension MetadataStatus {
         "limit", StateLimit.allCases.map { ($0.rawValue, state.limitHits[$0] ?? 0) }),
       .single(
         "descriptors", "File descriptors in use, connections included.", .gauge,
-        service.operations.fileSystem.cache.budget.used),
+        service.operations.fileSystem.disk.cache.budget.used),
       .single(
         "descriptor_limit", "The maximum number of file descriptors.", .gauge,
-        service.operations.fileSystem.cache.budget.limit),
+        service.operations.fileSystem.disk.cache.budget.limit),
     ]
   }
 

@@ -1,5 +1,6 @@
 import AdminAPI
 import AdminServer
+import Backends
 import ClusterControl
 import LocalDisk
 import NFSServer
@@ -132,7 +133,7 @@ struct MetadataStatus: ServingLeader {
   }
 
   private var hostShares: [HostShare] {
-    let budget = service.operations.fileSystem.cache.budget
+    let budget = service.operations.fileSystem.disk.cache.budget
     let watches = InodeWatch.share
     let limits = [
       "directory_watches": watches, "file_watches": watches,

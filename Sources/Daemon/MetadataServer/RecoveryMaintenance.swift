@@ -1,3 +1,4 @@
+import Backends
 import LocalDisk
 import Logging
 import NFSServer
@@ -19,7 +20,7 @@ final class RecoveryMaintenance: Sendable {
     var seen: Changeid4 = 0
   }
 
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let rounds: ExportMaintenance
   private let revalidator: Revalidator
   private let store: TimedRecoveryStore
@@ -28,7 +29,7 @@ final class RecoveryMaintenance: Sendable {
   private let state = Mutex(State())
 
   init(
-    operations: MetadataOperations<PosixTree>, rounds: ExportMaintenance, revalidator: Revalidator,
+    operations: MetadataOperations<ExportTree>, rounds: ExportMaintenance, revalidator: Revalidator,
     store: TimedRecoveryStore,
     leaseSeconds: UInt32, logger: Logger
   ) {
@@ -53,7 +54,7 @@ final class RecoveryMaintenance: Sendable {
     operations.recovery.advance()
     operations.admission.forgetIdleClients()
     endGrace()
-    operations.fileSystem.remoteLocks.save(mayReclaim: operations.admission.mayReclaimLocks)
+    operations.fileSystem.maintain(mayReclaim: operations.admission.mayReclaimLocks)
     rounds.begin()
     checkDelegatedFiles()
     operations.recovery.flush()
@@ -77,7 +78,7 @@ final class RecoveryMaintenance: Sendable {
   /// has been checked after that time and all delegations on older versions have been returned.
   /// Files whose delegations are yet to be reclaimed are not checked.
   private func checkDelegatedFiles() {
-    let settled = operations.fileSystem.settledChange
+    let settled = operations.fileSystem.disk.settledChange
     revalidator.begin { self.recordSeenChanges(settled) }
   }
 

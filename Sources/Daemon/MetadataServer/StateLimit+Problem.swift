@@ -1,4 +1,4 @@
-import LocalDisk
+import Backends
 import NFSServer
 import NFSState
 import Settings

@@ -1,4 +1,4 @@
-import LocalDisk
+import Backends
 import NFSServer
 import Support
 import Synchronization
@@ -19,16 +19,16 @@ package final class Revalidator: Sendable {
     case delegations, directories, cachedFiles
   }
 
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let serveRules: ServeRules
-  private let delegations: ChangeWatch<PosixTree>
+  private let delegations: ChangeWatch<ExportTree>
   private let directories: DirectoryExport
   private let threads: ExportThreads
   /// The exports in which each kind of check is running.
   private let running = Mutex<[Kind: Set<UInt32>]>([:])
 
   package init(
-    operations: MetadataOperations<PosixTree>, serveRules: ServeRules, directories: DirectoryExport,
+    operations: MetadataOperations<ExportTree>, serveRules: ServeRules, directories: DirectoryExport,
     threads: ExportThreads
   ) {
     self.operations = operations
@@ -80,7 +80,7 @@ package final class Revalidator: Sendable {
     {
       checks[check.export] = { [operations, directories] in
         guard check.run(hasPack: directories.hasPack) else { return }
-        operations.revoker.rulesChanged(in: [], stalled: tree.registry.unresponsiveIDs)
+        operations.revoker.rulesChanged(in: [], stalled: tree.unresponsiveIDs)
       }
     }
     return checks

@@ -20,9 +20,11 @@ public struct ExportSettings: Hashable, Sendable {
     case outerFirst = "outer_first"
   }
 
-  /// The absolute path of the local directory, without a trailing slash.
+  /// The absolute path of the local directory, without a trailing slash, or `HOST:/PATH` for a filer.
   public var path: String
-  /// The absolute path that clients mount, `path` by default. It is unique among the exports.
+  /// The NFS server that has the directory; nil if it is local.
+  public var filer: FilerSettings?
+  /// The absolute path that clients mount, the directory's by default. It is unique among the exports.
   public var pseudo: String
   /// Whether file systems that are mounted below `path` are exported too (key `crossmnt`); true by
   /// default.
@@ -51,8 +53,8 @@ public struct ExportSettings: Hashable, Sendable {
   static let keys = [
     "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
     "manage_gids", "atime", "xprtsec", "sec", "async", "revalidate_seconds", "serve",
-    "crossmnt", "nesting",
-  ]
+    "crossmnt", "nesting", "filer",
+  ] + FilerSettings.keys
 
   /// Whether at least one entry may write.
   public var hasWriters: Bool { clients.contains { $0.options.access == .readWrite } }
@@ -71,17 +73,18 @@ public struct ExportSettings: Hashable, Sendable {
   }
 
   init(_ section: Section) {
-    path =
-      section.required(
-        "path", .absolutePath("the absolute path of a directory, such as /srv/images")) ?? "/"
+    filer = FilerSettings(section)
+    let directory = Kind.absolutePath("the absolute path of a directory, such as /srv/images")
+    path = section.has("filer") ? filer?.source ?? "/" : section.required("path", directory) ?? "/"
     pseudo =
       section.optional(
-        "pseudo", .absolutePath("the absolute path clients mount, such as /images")) ?? path
+        "pseudo", .absolutePath("the absolute path clients mount, such as /images"))
+      ?? filer?.path ?? path
     crossesMounts = section.optional("crossmnt", .boolean) ?? true
     nesting = section.optional("nesting", .word()) ?? .exclusive
     let above = "the export's path or a directory above it"
     mountPoint = section.optional("mountpoint", .absolutePath(above))
-    if let mountPoint, !path.split(separator: "/").starts(with: mountPoint.split(separator: "/")) {
+    if let mountPoint, filer == nil, !path.split(separator: "/").starts(with: mountPoint.split(separator: "/")) {
       section.refuse("mountpoint", expected: above)
     }
     defaults = ClientOptions(section, defaults: ClientOptions())

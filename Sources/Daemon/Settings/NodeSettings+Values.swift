@@ -46,7 +46,13 @@ extension MetadataServerSettings {
     }
     for (index, export) in exports.enumerated() {
       let key = "exports[\(index)]"
-      values["\(key).path"] = export.path
+      values["\(key).\(export.filer == nil ? "path" : "filer")"] = export.path
+      if let filer = export.filer {
+        values["\(key).filer_version"] = filer.version?.rawValue
+        values["\(key).filer_port"] = filer.port.map(String.init)
+        values["\(key).filer_delegates"] = "\(filer.mayDelegate)"
+        values["\(key).local_locks"] = "\(filer.hasLocalLocks)"
+      }
       values["\(key).crossmnt"] = "\(export.crossesMounts)"
       values["\(key).nesting"] = export.nesting.rawValue
       values["\(key).pseudo"] = export.pseudo

@@ -84,7 +84,7 @@ public enum NodeSettings: Hashable, Sendable {
   /// The local paths of the exported directories. Empty for a peer.
   public var exportedPaths: [String] {
     switch self {
-    case .mds(let settings): settings.exports.map(\.path)
+    case .mds(let settings): settings.exports.filter { $0.filer == nil }.map(\.path)
     case .peer: []
     }
   }

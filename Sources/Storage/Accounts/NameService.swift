@@ -129,6 +129,17 @@ public final class NameService: Sendable {
     }
   }
 
+  /// Replaces the names that a filer has sent with numeric IDs. An unknown one becomes nobody, as
+  /// on a direct mount.
+  /// - Throws: NFS4ERR_DELAY while a name is being looked up.
+  package func numberOwners(in attributes: inout FileAttributes) throws(Nfsstat4) {
+    try Self.mapOwners(in: &attributes) { owner throws(Nfsstat4) in
+      guard case .name = owner.name else { return owner.name }
+      if case .id(let id)? = try owners.value(for: owner) { return .id(id) }
+      return .id(65534)
+    }
+  }
+
   private static func mapOwners(
     in attributes: inout FileAttributes, _ transform: (Owner) throws(Nfsstat4) -> OwnerName
   ) throws(Nfsstat4) {

@@ -7,8 +7,14 @@ public struct ExportDefinition: Sendable {
   /// Which callers are mapped to the anonymous user.
   public typealias Squash = ClientOptions.Squash
 
-  /// The directory's absolute path on this host.
+  /// The directory's absolute path on this host, or `HOST:/PATH` for a filer.
   public var path: String
+  /// The NFS server that has the directory; nil if it is on a file system that this host mounts.
+  public var filer: FilerAddress?
+  /// Whether locks are kept from the filer, so that they exclude only the clients of this server.
+  public var hasLocalLocks = false
+  /// Whether the filer may grant write delegations. See `FilerFacts.delegatesTimestamps`.
+  public var filerMayDelegate = true
   /// Whether the file systems that are mounted below it are exported too. If not, each appears as
   /// an empty directory.
   public var crossesMounts = true
@@ -31,6 +37,10 @@ public struct ExportDefinition: Sendable {
   /// Whether no host is trusted to state user IDs. All files are then private, and a peer gets
   /// only those that its clients have open.
   public var requiresKerberos: Bool { !clients.contains { $0.flavors.contains(.sys) } }
+  /// Whether its entries map the same user to different identities.
+  public var mapsUsersByClient: Bool {
+    zip(clients, clients.dropFirst()).contains { !$0.mapsUsers(like: $1) }
+  }
   /// Whether supplementary groups come from this host's user database instead of the request.
   public var managesGroups = false
   /// Whether reads by clients update the atime as the `relatime` mount option does.
@@ -183,7 +193,7 @@ public struct StorageError: Error, Hashable, Sendable, CustomStringConvertible {
   package enum Cause { case missingDirectory, outage, other }
 
   public let description: String
-  let cause: Cause
+  package let cause: Cause
 
   package init(_ description: String, _ cause: Cause = .other) {
     self.description = description

@@ -48,7 +48,7 @@ extension FileAttributes {
   }()
 
   /// The attributes that the file system layer provides, excluding those that the server adds.
-  package static let known = Bitmap4(attributes: [
+  package static let provided = Bitmap4(attributes: [
     FATTR4.TYPE, FATTR4.FH_EXPIRE_TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.LINK_SUPPORT,
     FATTR4.SYMLINK_SUPPORT, FATTR4.NAMED_ATTR, FATTR4.FSID, FATTR4.UNIQUE_HANDLES,
     FATTR4.RDATTR_ERROR, FATTR4.ACLSUPPORT, FATTR4.CANSETTIME, FATTR4.CASE_INSENSITIVE,

@@ -6,11 +6,13 @@ import NIOCore
 /// The decoded contents of a filehandle.
 ///
 ///     byte 0      version (2)
-///     byte 1      kind: 0 pseudo directory, 1 kernel handle, 2 indexed, 3 export root
+///     byte 1      kind: 0 pseudo directory, 1 kernel handle, 2 indexed, 3 export root,
+///                 4 a filer's handle, 5 the digest of one
 ///     4 bytes     export id (0 for the pseudo file system); peers read it: see `FileID`
 ///     4 bytes     mount id: 0, or which mount below the export
 ///     4 bytes     incarnation
-///     n bytes     kind 0: fileid; 1: handle type (4), handle; 2: inode, birth time (20); 3: none
+///     n bytes     kind 0: fileid; 1: handle type (4), handle; 2: inode, birth time (20); 3: none;
+///                 4: handle; 5: digest (16)
 ///     16 bytes    truncated HMAC-SHA256 of the above and of the export's generation
 ///
 /// A filehandle is at most 120 bytes long, stable across restarts and unique per object. It cannot
@@ -22,10 +24,16 @@ package struct Filehandle: Hashable {
     case indexed(FileIdentity)
     /// The directory that the export serves now, on whichever file system.
     case exportRoot
+    /// A filer's own handle, of at most `filerLimitBytes`.
+    case filer(NfsFh4)
+    /// The digest under which a longer one is stored.
+    case filerDigest(high: UInt64, low: UInt64)
   }
 
   /// The maximum size of an embedded kernel handle. Objects with longer ones use the index.
   package static let kernelLimitBytes = 120 - headerBytes - 4 - macBytes
+  /// The same for a filer's handle. Peers serve directories whose handles have up to 116 bytes.
+  package static let filerLimitBytes = 116 - headerBytes - macBytes
   private static let headerBytes = 14
   private static let macBytes = 16
   private static let version: UInt8 = 2
@@ -54,10 +62,14 @@ package struct Filehandle: Hashable {
       case .kernel: 1
       case .indexed: 2
       case .exportRoot: 3
+      case .filer: 4
+      case .filerDigest: 5
       }
     buffer.writeMultipleIntegers(Self.version, kind, exportID, mountID, incarnation)
     switch body {
     case .exportRoot: break
+    case .filer(let handle): buffer.writeImmutableBuffer(handle.bytes)
+    case .filerDigest(let high, let low): buffer.writeMultipleIntegers(high, low)
     case .pseudo(let fileid): buffer.writeInteger(fileid)
     case .kernel(let type, let bytes):
       buffer.writeInteger(type)
@@ -113,6 +125,10 @@ package struct Filehandle: Hashable {
           mountID: mountID, inode: inode, birthSeconds: seconds, birthNanoseconds: nanoseconds))
     case (3, 0):
       body = .exportRoot
+    case (4, 1...):
+      body = .filer(NfsFh4(ByteBuffer(bytes: buffer.readableBytesView.prefix(bodyBytes))))
+    case (5, 16):
+      body = .filerDigest(high: buffer.readInteger() ?? 0, low: buffer.readInteger() ?? 0)
     default:
       throw .NFS4ERR_BADHANDLE
     }

@@ -10,7 +10,7 @@ import Telemetry
 /// Its calls get NFS4ERR_DELAY, unless its directory is missing. Then it is hidden and its handles
 /// are stale, as with the kernel's server.
 package final class WaitingExport: Sendable {
-  static let noResponse = StorageError("its file system does not respond", .outage)
+  package static let noResponse = StorageError("its file system does not respond", .outage)
   static let notMounted = "its file system is not mounted"
 
   package let definition: ExportDefinition
@@ -25,6 +25,8 @@ package final class WaitingExport: Sendable {
   }
 
   package var isMissing: Bool { reason.withLock { $0.cause == .missingDirectory } }
+
+  package var isOutage: Bool { reason.withLock { $0.cause == .outage } }
 
   /// Whether listings show it. `ls -l` would wait for a disk that may stay unmounted for good.
   package var isListed: Bool { !isMissing && reason.withLock { $0.description != Self.notMounted } }
@@ -77,6 +79,7 @@ extension ExportDefinition {
   /// Why the file system is unavailable; nil if it is available or the path is simply wrong. It
   /// makes a call that no cache can answer, and may block indefinitely.
   fileprivate var obstacle: String? {
+    guard filer == nil else { return nil }
     do throws(Errno) {
       let top = try Linux.open(
         path: mountPoint ?? path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)

@@ -114,10 +114,10 @@ public final class PosixObject: FileObject {
     return !file.isExportRoot
   }
 
-  /// Whether the object is in an export with `serve.metadata`.
-  public var isMetadataServedByPeers: Bool {
-    guard case .file(let file) = backing else { return false }
-    return file.export.definition.servesMetadata
+  /// The current rules of its export; nil for a directory of the pseudo file system.
+  package var definition: ExportDefinition? {
+    guard case .file(let file) = backing else { return nil }
+    return file.export.definition
   }
 
   /// See `Export.cedes`.
@@ -130,30 +130,6 @@ public final class PosixObject: FileObject {
   package var isRemote: Bool {
     guard case .file(let file) = backing else { return false }
     return file.mount.remote != nil
-  }
-
-  /// See `ExportDefinition.options(at:)`.
-  public func clientOptions(at address: HostAddress) -> [ClientOptions] {
-    guard case .file(let file) = backing else { return [] }
-    return file.export.definition.options(at: address)
-  }
-
-  /// See `ExportDefinition.requiresKerberos`.
-  public var requiresKerberos: Bool {
-    guard case .file(let file) = backing else { return false }
-    return file.export.requiresKerberos
-  }
-
-  /// Whether the object is in an export with `serve.private`.
-  public var servesPrivateFiles: Bool {
-    guard case .file(let file) = backing else { return false }
-    return file.export.definition.servesPrivateFiles
-  }
-
-  /// Whether the object is in an export that the client at this address may use.
-  public func isExported(to address: HostAddress) -> Bool {
-    guard case .file(let file) = backing else { return false }
-    return file.export.isAllowed(address)
   }
 
   /// - Throws: the status that OPEN returns for an object that is not a regular file.

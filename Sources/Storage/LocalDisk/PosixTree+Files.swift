@@ -112,7 +112,7 @@ extension PosixTree: FileReading {
   }
 
   /// Starts reading a range into the page cache.
-  public func willRead(_ file: PosixFile, at offset: UInt64, byteCount: Int) {
+  func willRead(_ file: PosixFile, at offset: UInt64, byteCount: Int) {
     guard let reading = file.reading, let start = Int64(exactly: offset) else { return }
     opener.dropOutdatedPages(of: file)
     // Linux shortens a longer range to the size of the device's largest request.

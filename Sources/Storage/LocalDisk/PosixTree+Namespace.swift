@@ -63,12 +63,6 @@ extension PosixTree: NamespaceReading {
     return object
   }
 
-  /// Returns the path under which clients see an export, or nil if it does not admit the caller.
-  public func pseudoPath(ofExport id: UInt32, admitting caller: Caller) -> String? {
-    guard let export = registry.export(id: id), export.admits(caller) else { return nil }
-    return export.definition.pseudo
-  }
-
   public func exportID(of handle: NfsFh4) -> UInt32 {
     guard let id = Filehandle.exportID(claimedBy: handle), registry.export(id: id) != nil
     else {
@@ -156,7 +150,7 @@ extension PosixTree: AttributeReading {
   }
 
   public func supportedAttributes(of object: PosixObject) throws(Nfsstat4) -> Bitmap4 {
-    guard case .file(let file) = object.backing else { return FileAttributes.known }
+    guard case .file(let file) = object.backing else { return FileAttributes.provided }
     return file.mount.supportedAttributes
   }
 
@@ -188,13 +182,6 @@ extension PosixTree: AttributeReading {
 
 /// What the exports' definitions and the files' permissions allow.
 extension PosixTree {
-  public func peersAllowed(
-    for object: PosixObject
-  ) -> (@Sendable (_ address: HostAddress) -> Bool)? {
-    guard case .file(let file) = object.backing else { return nil }
-    return file.export.definition.isPeerAllowed
-  }
-
   public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
     permissions.isWorldReadable(object, change: change)
   }
@@ -219,12 +206,6 @@ extension PosixTree {
   public func clientOptions(of object: PosixObject, for caller: Caller) -> ClientOptions? {
     guard case .file(let file) = object.backing else { return nil }
     return file.rules(for: caller).definition.rule(for: caller)
-  }
-
-  /// Whether the entries of the object's export map the same user to different identities.
-  public func mapsUsersByClient(_ object: PosixObject) -> Bool {
-    guard case .file(let file) = object.backing else { return false }
-    return file.export.mapsUsersByClient
   }
 
   public func isLookingUp(_ address: HostAddress) -> Bool {

@@ -82,8 +82,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public let accounts: NameService
   /// Lists the files of an export.
   public let scanner: ExportScanner
-  /// Finds files by path, for the admin API.
-  public let paths: PathResolver
+  /// Finds files by name, for the admin API.
+  package let lookups: ServerLookups
 
   let options: Options
   package let store: any StateStore
@@ -223,7 +223,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       registry: registry, indexResolver: indexResolver)
     permissions = AccessControl(
       host: host, registry: registry, accounts: accounts, problems: problems)
-    paths = PathResolver(
+    lookups = ServerLookups(
       host: host, mountTracker: mountTracker, registry: registry, resolver: resolver)
     names = NameResolver(
       host: host, cache: cache, mountTracker: mountTracker, registry: registry, resolver: resolver,

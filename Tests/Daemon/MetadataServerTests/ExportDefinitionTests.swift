@@ -1,4 +1,6 @@
+import Backends
 import ClusterWire
+import Origin
 import Settings
 import Support
 import Testing
@@ -37,6 +39,6 @@ import Testing
     let tree = try fixture.tree([
       ExportDefinition(path: fixture.export, pseudo: "/secure"), insecure,
     ])
-    #expect(tree.secureExports == .SECURE1_SOME)
+    #expect(ExportTree(tree).secureExports == .SECURE1_SOME)
   }
 }

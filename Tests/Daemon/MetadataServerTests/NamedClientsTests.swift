@@ -1,3 +1,4 @@
+import Backends
 import Dispatch
 import Logging
 import NFSv4
@@ -218,9 +219,10 @@ import VFS
     let tree = try fixture.tree([
       export("10.0.0.1, {host: '*', sec: krb5}, {host: '*', squash: all}")
     ])
-    let file = try tree.walk("e/secret", for: root(1))
+    let rules = ServeRules(ExportTree(tree))
+    let file = try rules.tree.walk("e/secret", for: root(1))
     let trusted = [1, 2].map {
-      ServeRules(tree).peersTrusted(with: file, readBy: root($0).address)?(root(3).address)
+      rules.peersTrusted(with: file, readBy: root($0).address)?(root(3).address)
     }
     #expect(trusted == [false, true])
   }
@@ -230,10 +232,10 @@ import VFS
     let tree = try fixture.tree([
       export("{host: 10.0.0.1, squash: none}, 10.0.0.2, {host: 10.0.0.3, squash: all, anonuid: 9}")
     ])
-    let rules = ServeRules(tree)
+    let rules = ServeRules(ExportTree(tree))
     let hosts = [1, 2, 3].map { root($0).address }
     for (name, expected) in ["secret": [1, 2, 3], "public": [3, 3, 3]] {
-      let file = try tree.walk("e/" + name, for: root(1))
+      let file = try rules.tree.walk("e/" + name, for: root(1))
       let peers = hosts.map { reader in
         hosts.filter { rules.peersTrusted(with: file, readBy: reader)?($0) != false }
       }

@@ -1,3 +1,4 @@
+import Backends
 import BlockCache
 import ClusterNode
 import ClusterWire
@@ -18,7 +19,7 @@ import VFS
 
 @Suite struct BlockExportTests {
   private let fixture: TreeFixture
-  private let tree: PosixTree
+  private let tree: ExportTree
   private let export: BlockExport
   private let signer = BlockSigner(
     secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
@@ -30,7 +31,7 @@ import VFS
     var options = PosixTree.Options()
     // Set the clock far ahead, so that the file's version counts as settled.
     options.now = { (Int64.max / 4, 0) }
-    tree = try fixture.tree(nil, options)
+    tree = try ExportTree(fixture.tree(nil, options))
     export = BlockExport(
       serveRules: ServeRules(tree), signer: signer, metrics: MetricRegistry(prefix: "test"))
   }
@@ -81,7 +82,7 @@ import VFS
   func unsettled() throws {
     var options = PosixTree.Options()
     options.now = { (0, 0) }
-    let tree = try fixture.tree(nil, options)
+    let tree = try ExportTree(fixture.tree(nil, options))
     let object = try tree.lookup(Array("file".utf8), in: try tree.root(), for: rootCaller)
     let version = try tree.version(of: object)
     let export = BlockExport(

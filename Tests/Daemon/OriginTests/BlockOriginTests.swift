@@ -1,4 +1,5 @@
 import Availability
+import Backends
 import ClusterRPC
 import ClusterWire
 import Glibc
@@ -25,7 +26,7 @@ import Testing
 /// An export whose blocks are served over a socket, and a member that requests them.
 private struct ServedBlocks {
   let files: TreeFixture
-  let tree: PosixTree
+  let tree: ExportTree
   let origin: BlockOrigin
   let member: TestMember
   let port: Int
@@ -44,7 +45,7 @@ private struct ServedBlocks {
     var options = PosixTree.Options()
     // Set the clock far ahead, so that the files' versions count as settled.
     options.now = { (Int64.max / 4, 0) }
-    let tree = try files.tree([definition], options)
+    let tree = try ExportTree(files.tree([definition], options))
     let metrics = MetricRegistry(prefix: "test")
     let logger = quiet
     let threads = ExportThreads(threadCount: 1) { .zero }
@@ -52,7 +53,7 @@ private struct ServedBlocks {
     let origin = BlockOrigin(
       local: MemberID(1), locality: Locality(), policy: Policy(),
       export: BlockExport(serveRules: serveRules, signer: tree.blockSigner, metrics: metrics),
-      exports: { tree.registry.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
+      exports: { tree.disk.registry.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
       metrics: metrics, logger: logger, clock: { .zero })
     origin.access = BlockAccess(
       operations: OriginHost().operations(serveRules), serveRules: serveRules, directories: nil,

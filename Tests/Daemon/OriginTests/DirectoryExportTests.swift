@@ -1,3 +1,4 @@
+import Backends
 import BlockCache
 import ClusterNode
 import ClusterWire
@@ -27,9 +28,9 @@ import VFS
 @Suite struct DirectoryExportTests {
   private let fixture: TreeFixture
   private let host = OriginHost()
-  private let tree: PosixTree
+  private let tree: ExportTree
   private let serveRules: ServeRules
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let blocks: BlockExport
   private let directories: DirectoryExport
   private let access: BlockAccess
@@ -61,7 +62,7 @@ import VFS
     export.servesPrivateFiles = servesPrivate
     export.mayServe = { path, _ in path != "sub/key" }
     export.hasServeRules = true
-    tree = try fixture.tree([export], options)
+    tree = try ExportTree(fixture.tree([export], options))
     serveRules = ServeRules(tree)
     operations = host.operations(serveRules)
     let metrics = MetricRegistry(prefix: "test")
@@ -251,7 +252,7 @@ import VFS
     let shell = try Process.run(
       URL(filePath: "/bin/sh"), arguments: ["-c", "cd \(fixture.export)/sub; \(command)"])
     shell.waitUntilExit()
-    tree.events.permissionsChanged(of: nil)
+    tree.disk.events.permissionsChanged(of: nil)
     _ = try isLogged()
     for check in DistributionCheck.due(under: serveRules, now: .zero) {
       check.run(hasPack: directories.hasPack)
@@ -317,9 +318,9 @@ import VFS
       #expect(
         (directories.tableSizes + serveRules.tableSizes).contains(TableSize(table, 0)), "\(table)")
     }
-    guard try tree.walk("env/a").regularFile().mount.handleMount != nil else { return }
-    for _ in 0..<2 { tree.cache.evictUnused() }
-    #expect(tree.cache.objectCount == 0)
+    guard try tree.disk.walk("env/a").regularFile().mount.handleMount != nil else { return }
+    for _ in 0..<2 { tree.disk.cache.evictUnused() }
+    #expect(tree.disk.cache.objectCount == 0)
   }
 
   @Test("a lock in any export logs a change that would wait for the next check", arguments: [0, 1])
@@ -503,7 +504,7 @@ import VFS
       _ = try fetch(previous)
       try change()
       if !isNoticed {
-        _ = tree.monitor.takeExportsWithChangedMounts()
+        _ = tree.disk.monitor.takeExportsWithChangedMounts()
         host.clock.withLock { $0 += .seconds(30) }
       }
       for check in directories.dueChecks().values { check() }

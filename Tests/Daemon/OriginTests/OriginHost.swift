@@ -1,4 +1,4 @@
-import LocalDisk
+import Backends
 import NFSServer
 import NFSSessions
 import NFSState
@@ -22,7 +22,7 @@ final class OriginHost: ClusterQueries, ExportScheduler, RecoveryStore {
   func setLease(_ seconds: UInt32) {}
   func setSeenChanges(_ change: Changeid4) {}
 
-  func operations(_ serveRules: ServeRules) -> MetadataOperations<PosixTree> {
+  func operations(_ serveRules: ServeRules) -> MetadataOperations<ExportTree> {
     let now: @Sendable () -> Instant = { self.clock.withLock { $0 } }
     return MetadataOperations(
       fileSystem: serveRules.tree, servePolicy: serveRules,

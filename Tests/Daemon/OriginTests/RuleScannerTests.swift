@@ -1,3 +1,4 @@
+import Backends
 import Dispatch
 import Glibc
 import Logging
@@ -51,7 +52,7 @@ import Testing
     let tree = try fixture.tree([
       export(fixture) { path, bytes in path?.hasPrefix("private/") == false && bytes < 4096 }
     ])
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     let ids = try distribute(["free", "large", "private/below/key"], under: serveRules)
     #expect(scanner.isDue() && scanner.version == 0 && refused(ids, under: serveRules).isEmpty)
     scanner.walk(serveRules)
@@ -81,7 +82,7 @@ import Testing
     }
     definition.clients[0].access = .readWrite
     let tree = try fixture.tree([definition])
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     let ids = try distribute(["moved", "grown", "free"], under: serveRules)
     scanner.walk(serveRules)
     #expect(refused(ids, under: serveRules) == [])
@@ -111,11 +112,11 @@ import Testing
     var definition = export(fixture) { path, _ in path?.hasPrefix("pub/") == true }
     definition.clients[0].access = .readWrite
     let tree = try fixture.tree([definition])
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     func served() throws -> [String] {
       try ["one", "both", "twice", "moved", "key"].filter { name in
         guard fixture.exists("pub/" + name) else { return false }
-        return serveRules.mayBeServedByPeers(try tree.walk("pub/" + name))
+        return serveRules.mayBeServedByPeers(try serveRules.tree.walk("pub/" + name))
       }
     }
     #expect(try served() == ["one"])
@@ -147,9 +148,9 @@ import Testing
     try fixture.file("export/f")
     try fixture.shell("cd export; mkdir -p \(deep); ln f \(deep)key")
     let tree = try fixture.tree([export(fixture) { path, _ in path == "f" }])
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     scanner.walk(serveRules)
-    #expect(!serveRules.mayBeServedByPeers(try tree.walk("f")))
+    #expect(!serveRules.mayBeServedByPeers(try serveRules.tree.walk("f")))
     #expect(tree.problems.active.contains { $0.kind == "names_unchecked" })
   }
 
@@ -159,8 +160,8 @@ import Testing
     try fixture.file("export/f")
     #expect(link(fixture.path("export/f"), fixture.path("export/g")) == 0)
     let tree = try fixture.tree([export(fixture) { _, bytes in bytes < 4096 }])
-    let serveRules = ServeRules(tree)
-    #expect(serveRules.mayBeServedByPeers(try tree.walk("f")))
+    let serveRules = ServeRules(ExportTree(tree))
+    #expect(serveRules.mayBeServedByPeers(try serveRules.tree.walk("f")))
   }
 
   @Test(
@@ -172,9 +173,9 @@ import Testing
     let mounted = try #require(TestMount("tmpfs", on: fixture.path("export/m")))
     try fixture.file("export/m/key")
     let definition = export(fixture) { path, _ in path != "m/key" }
-    let files = try distribute(["m/key"], under: ServeRules(fixture.tree([definition])))
+    let files = try distribute(["m/key"], under: ServeRules(ExportTree(fixture.tree([definition]))))
     let tree = try fixture.tree([definition])
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     #expect(refused(files, under: serveRules).isEmpty)
     scanner.walk(serveRules)
     #expect(refused(files, under: serveRules) == files)

@@ -1,3 +1,4 @@
+import Backends
 import Dispatch
 import Glibc
 import NFSv4
@@ -32,10 +33,10 @@ import VFS
     let readable = ["f", "closed/open/f", "unlisted/f"]
     for name in readable { try fixture.file("export/" + name) }
     let tree = try fixture.writable()
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     #expect(try served(readable + ["own", "others"], by: serveRules) == ["f", "unlisted/f"])
     for name in ["closed", "closed/open", "unlisted"] {
-      let directory = try tree.walk(name)
+      let directory = try serveRules.tree.walk(name)
       #expect(!serveRules.isPublic(directory))
     }
     #expect(try tree.set(modeOnly(0o700), of: "") == .NFS4_OK)
@@ -57,7 +58,7 @@ import VFS
         try Linux.setExtendedAttribute(bytes("system.posix_acl_access"), of: file, to: $0, flags: 0)
       }
     }
-    #expect(try served(names, by: ServeRules(fixture.writable())) == ["granted"])
+    #expect(try served(names, by: ServeRules(ExportTree(fixture.writable()))) == ["granted"])
   }
 
   @Test("one public name is enough, even if the file was first found under a private one")
@@ -65,7 +66,7 @@ import VFS
     try fixture.directory("export/closed", mode: 0o700)
     try fixture.file("export/closed/f")
     try #require(link(fixture.path("export/closed/f"), fixture.path("export/f")) == 0)
-    #expect(try served(["closed/f", "f"], by: ServeRules(fixture.writable())) == ["f"])
+    #expect(try served(["closed/f", "f"], by: ServeRules(ExportTree(fixture.writable()))) == ["f"])
   }
 
   @Test("if all users are squashed, the anonymous user's rights decide", .needsRoot)
@@ -73,9 +74,10 @@ import VFS
     try fixture.file("export/anonymous", mode: 0o600, uid: 77)
     try fixture.file("export/root", mode: 0o600)
     #expect(
-      try served(["anonymous", "root"], by: ServeRules(fixture.writable(squash: .all))) == [
-        "anonymous"
-      ])
+      try served(["anonymous", "root"], by: ServeRules(ExportTree(fixture.writable(squash: .all))))
+        == [
+          "anonymous"
+        ])
   }
 
   private func distribute(
@@ -94,12 +96,12 @@ import VFS
     try fixture.directory("export/d")
     let names = ["kept", "touched", "deleted", "closed", "d/f"]
     for name in names { try fixture.file("export/" + name) }
-    let first = try ServeRules(fixture.writable())
+    let first = try ServeRules(ExportTree(fixture.writable()))
     let ids = try names.map { try distribute($0, first) }
     try fixture.shell(
       "echo torn >> state/distributed; cd export; touch touched; rm deleted; chmod 700 closed d")
     let tree = try fixture.writable()
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     let list = serveRules.distributed
     let position = list.position
     #expect(ids.filter { list.mayKeep($0, 1) } == ids)
@@ -113,7 +115,7 @@ import VFS
   func remote() throws {
     let names = ["used", "unused", "deleted-used", "deleted-unused"]
     for name in names { try fixture.file("export/" + name) }
-    let first = try ServeRules(fixture.writable())
+    let first = try ServeRules(ExportTree(fixture.writable()))
     let today = HostClock.day
     var entries: [Distributed] = []
     for name in names {
@@ -125,7 +127,7 @@ import VFS
     first.distributed.queue.sync {}
     try fixture.shell("rm export/deleted-*")
     let tree = try fixture.writable()
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     func kept(afterDays days: UInt32) -> [String] {
       for var check in DistributionCheck.due(under: serveRules, now: .seconds(86_400 * days)) {
         check.today = today + days
@@ -146,15 +148,15 @@ import VFS
     var late = ExportDefinition(path: fixture.path("point"), pseudo: "/late", isWritable: true)
     late.mountPoint = late.path
     let exports = [late, ExportDefinition(path: fixture.path("other"), pseudo: "/other")]
-    let first = try ServeRules(fixture.tree(exports))
+    let first = try ServeRules(ExportTree(fixture.tree(exports)))
     let handle = try first.tree.walk("late/f").handle
     let id = try distribute("late/f", first)
     // ReadWritePaths= of a systemd unit makes such a mount.
     try fixture.shell("umount --lazy point; mount --bind point point")
-    #expect(try first.tree.registry.reload(exports) == (0, 1))
+    #expect(try first.tree.reload(exports) == (0, 1))
 
     let tree = try fixture.tree(exports)
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     try tree.registry.reload(exports)
     _ = try tree.walk("other")
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("late") }
@@ -176,11 +178,11 @@ import VFS
     try fixture.file("export/f", mode: 0o600)
     var export = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none)
     export.servesPrivateFiles = true
-    let first = try ServeRules(fixture.tree([export]))
+    let first = try ServeRules(ExportTree(fixture.tree([export])))
     _ = try distribute("f", first, to: 1)
     let id = try distribute("f", first, to: 2)
     let tree = try fixture.tree([export])
-    let serveRules = ServeRules(tree)
+    let serveRules = ServeRules(ExportTree(tree))
     func keepers(at now: Instant) -> [UInt64] {
       for check in DistributionCheck.due(under: serveRules, now: now) { check.run() }
       return [1, 2, 3].filter { serveRules.distributed.mayKeep(id, MemberID($0)) }
@@ -197,9 +199,9 @@ import VFS
     arguments: ["echo corrupt >", "mkdir"])
   func unusableList(command: String) throws {
     let tree = try fixture.tree()
-    #expect(!ServeRules(tree).distributed.mayIncludePrivateFiles(of: 1))
+    #expect(!ServeRules(ExportTree(tree)).distributed.mayIncludePrivateFiles(of: 1))
     try fixture.shell("\(command) state/distributed")
-    #expect(ServeRules(tree).distributed.mayIncludePrivateFiles(of: 1))
+    #expect(ServeRules(ExportTree(tree)).distributed.mayIncludePrivateFiles(of: 1))
   }
 
   @Test("the serve rule receives the path relative to the export and the file size")
@@ -216,10 +218,10 @@ import VFS
           return path?.hasSuffix(".so") == true
         })
     ])
-    let serveRules = ServeRules(tree)
-    #expect(serveRules.mayBeServedByPeers(try tree.walk("x/d/f.so")))
-    #expect(!serveRules.mayBeServedByPeers(try tree.walk("x/secret")))
-    #expect(!serveRules.mayBeServedByPeers(try tree.walk("x/d")))
+    let serveRules = ServeRules(ExportTree(tree))
+    #expect(serveRules.mayBeServedByPeers(try serveRules.tree.walk("x/d/f.so")))
+    #expect(!serveRules.mayBeServedByPeers(try serveRules.tree.walk("x/secret")))
+    #expect(!serveRules.mayBeServedByPeers(try serveRules.tree.walk("x/d")))
     #expect(asked.withLock { $0 } == ["d/f.so 7", "secret 7"])
   }
 
@@ -233,7 +235,7 @@ import VFS
       try serveRules.recordDistributed(version, of: object)
       return version.file.high
     }
-    let first = try ServeRules(fixture.leader())
+    let first = try ServeRules(ExportTree(fixture.leader()))
     let old = try distribute("old", first)
     first.distributed.queue.sync {}
     let gate = DispatchSemaphore(value: 0)
@@ -242,7 +244,7 @@ import VFS
       if name == DistributedFiles.document { gate.wait() }
       return true
     }
-    let second = try ServeRules(fixture.leader(store: store))
+    let second = try ServeRules(ExportTree(fixture.leader(store: store)))
     let list = second.distributed
     let new = try distribute("new", second)
     let position = list.position
@@ -251,7 +253,7 @@ import VFS
     gate.signal()
     list.queue.sync {}
     #expect(list.withdrawn(since: position) == nil)
-    let next = try ServeRules(fixture.leader()).distributed
+    let next = try ServeRules(ExportTree(fixture.leader())).distributed
     next.queue.sync {}
     for loaded in [list, next] {
       let kept: [UInt64] = [old, new, 7].filter { loaded.mayKeep($0, 1) }

@@ -21,7 +21,7 @@ import Testing
     let tree = try fixture.tree(nil, mode.options)
     var status = stat()
     #expect(lstat(fixture.path("export/f"), &status) == 0)
-    let all = try tree.attributes(of: try tree.walk("f"), mask: AttributeReader.knownAttributes)
+    let all = try tree.attributes(of: try tree.walk("f"), mask: FileAttributes.provided)
     #expect(all.type == .NF4REG)
     #expect(all.size == 7)
     #expect(all.fileid == UInt64(status.st_ino))
@@ -47,8 +47,8 @@ import Testing
     let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/a")])
     for path in ["", "a"] {
       let attributes = try tree.attributes(
-        of: try tree.walk(path), mask: AttributeReader.knownAttributes)
-      #expect(AttributeReader.knownAttributes.isSubset(of: attributes.presentForTest))
+        of: try tree.walk(path), mask: FileAttributes.provided)
+      #expect(FileAttributes.provided.isSubset(of: attributes.presentForTest))
     }
   }
 

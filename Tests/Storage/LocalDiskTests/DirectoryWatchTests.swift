@@ -11,8 +11,8 @@ import Testing
     try fixture.directory("export/d")
     let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/env")])
     let watch = InodeWatch(for: .changesInDirectories) { 1 }
-    let other = try tree.paths.object(atPath: "/env/d")
-    var held = try [1, 2].map { try watch.add(tree.paths.object(atPath: "/env"), token: $0) }
+    let other = try tree.walk("/env/d")
+    var held = try [1, 2].map { try watch.add(tree.walk("/env"), token: $0) }
     #expect(throws: InodeWatch.Refusal.self) { try watch.add(other, token: 3) }
     held.removeAll()
     #expect(try watch.add(other, token: 3) != nil)
@@ -23,7 +23,7 @@ import Testing
     let fixture = try TreeFixture(on: kind)
     let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/env")])
     let watch = InodeWatch(for: .changesInDirectories)
-    let added = try #require(try watch.add(tree.paths.object(atPath: "/env"), token: 7))
+    let added = try #require(try watch.add(tree.walk("/env"), token: 7))
     try fixture.file("export/new")
     #expect(watch.takeChanged()[7]?.contains(Array("new".utf8)) == true)
     withExtendedLifetime(added) {}

@@ -410,7 +410,7 @@ private struct ModelRun {
   }
 
   private func seen(in directory: PosixObject, _ prefix: String) throws -> [String] {
-    let mask = AttributeReader.knownAttributes
+    let mask = FileAttributes.provided
     return try tree.list(directory, chunk: 7, mask: mask).flatMap { entry -> [String] in
       let path = prefix + String(decoding: entry.name, as: UTF8.self)
       let all = entry.attributes

@@ -155,15 +155,21 @@ func attributesWith(_ set: (inout FileAttributes) -> Void) -> FileAttributes {
 
 func modeOnly(_ bits: UInt32) -> FileAttributes { attributesWith { $0.mode = bits } }
 
-extension PosixTree {
-  func walk(_ path: String, for caller: Caller = rootCaller) throws(Nfsstat4) -> PosixObject {
+extension NamespaceReading {
+  func walk(_ path: String, for caller: Caller = rootCaller) throws(Nfsstat4) -> Object {
     var object = try root()
     for name in path.split(separator: "/") {
       object = try lookup(bytes(String(name)), in: object, for: caller)
     }
     return object
   }
+}
 
+extension AttributeReading {
+  func change(of object: Object) throws(Nfsstat4) -> Changeid4 { try version(of: object).change }
+}
+
+extension PosixTree {
   func status<R>(_ body: () throws(Nfsstat4) -> R) -> Nfsstat4 {
     do throws(Nfsstat4) {
       _ = try body()
@@ -279,10 +285,6 @@ extension PosixTree {
     _ attributes: FileAttributes, of path: String, for caller: Caller = rootCaller
   ) throws(Nfsstat4) -> Nfsstat4 {
     writer.setAttributes(attributes, of: try walk(path), through: nil, for: caller).status
-  }
-
-  func change(of object: PosixObject) throws(Nfsstat4) -> Changeid4 {
-    try version(of: object).change
   }
 }
 

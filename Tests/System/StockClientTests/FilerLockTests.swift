@@ -22,9 +22,11 @@ extension StockClients {
       os.rmdir('/tmp/go')
       """
 
-    /// The filer drops the state of the MDS's host, as it does after the end of its lease.
-    private static let revocation =
-      "cd /proc/fs/nfsd/clients; echo expire > $(dirname $(grep -l 'Linux NFS.* mds' */info))/ctl"
+    /// The filer drops the state of the MDS, as it does after the end of its lease.
+    private static let revocation = """
+      cd /proc/fs/nfsd/clients
+      for info in $(grep -l '^name: "p2pnfs' */info); do echo expire > $(dirname $info)/ctl; done
+      """
 
     /// Lets each node hold a range of the files during `event`, and returns what their writes give.
     /// The second node is paused until the first has had time to reclaim its locks and write.
@@ -50,7 +52,7 @@ extension StockClients {
       return outputs
     }
 
-    @Test("a loss is told to a reader, after a later restart, and to the holder of a lock file")
+    @Test("a loss is told to a reader, also after a later restart, and a lock file stays held")
     func quietHolders() async throws {
       try await Network.temporary { network in
         let shares = [true, false].map { FilerTestBed.Share(.v4, mountsPeers: $0) }
@@ -64,14 +66,14 @@ extension StockClients {
         }
         let write = "echo x | dd conv=fsync status=none >&3"
         let readers = try await hold("exec 3< read; flock -s 3", then: "dd iflag=direct <&3")
-        var writers = try await hold("exec 3<> written; flock 3", then: write)
+        let writers = try await hold("exec 3<> written; flock 3", then: write)
         try await bed.filer.guest.check(Self.revocation)
         for share in shares {
           try await bed.run(
             "for f in read written; do (flock 1; echo new) 1<> $f; done", on: bed.login, in: share)
         }
-        writers += try await hold("exec 3<> empty; flock 3", then: write)
-        let keepers = try await hold("exec 3<> kept; flock 3; " + write, then: write)
+        var keepers = try await hold("exec 3<> empty; flock 3", then: write)
+        keepers += try await hold("exec 3<> kept; flock 3; " + write, then: write)
         // Other programs bring the new version into the caches once it has settled.
         for _ in 0..<2 {
           try await Task.sleep(for: .seconds(5))
@@ -85,12 +87,12 @@ extension StockClients {
         for writer in writers { #expect(try await writer().contains("Input/output error")) }
         for keeper in keepers { #expect(try await keeper() == "") }
         let log = try String(contentsOfFile: network.directory + "/mds.log", encoding: .utf8)
-        #expect(log.contains("may have held this lock file"))
+        #expect(log.contains("filer_lock_lost"))
       }
     }
 
     @Test(
-      "a holder gets EIO if a login node has taken its lock and written, and otherwise keeps it",
+      "locks outlast a restart of the MDS, and their holders get EIO if the filer revokes them",
       arguments: Filer.Version.allCases)
     func lostLocks(version: Filer.Version) async throws {
       try await Network.temporary { network in
@@ -102,7 +104,7 @@ extension StockClients {
         let changed = shares.map { $0.path + "/changed" }
         func intrude() async throws {
           for share in shares {
-            try await bed.run("(flock 1; printf LL) 1<> changed", on: bed.login, in: share)
+            try await bed.run("(! flock -n 1 || printf LL) 1<> changed", on: bed.login, in: share)
           }
         }
         func contents() async throws -> String {
@@ -111,14 +113,11 @@ extension StockClients {
 
         for signal in [SIGTERM, SIGKILL] {
           let results = try await writes(to: unchanged + changed, bed) {
-            if signal == SIGKILL { try await Task.sleep(for: .seconds(5)) }
             try await bed.restartMDS(signal: signal, meanwhile: intrude)
           }
-          #expect(results == ["kept kept EIO EIO "], "signal \(signal)")
-          #expect(try await contents() == "2222LLLL", "signal \(signal)")
+          #expect(results == ["kept kept kept kept "], "signal \(signal)")
+          #expect(try await contents() == "22222222", "signal \(signal)")
         }
-        let log = try String(contentsOfFile: network.directory + "/mds.log", encoding: .utf8)
-        #expect(log.contains("lock_lost"))
 
         guard version == .v4 else { return }
         let results = try await writes(to: changed, bed) {
@@ -128,6 +127,15 @@ extension StockClients {
         #expect(results == ["EIO EIO "])
         #expect(try await contents() == "2222LLLL")
         #expect(try await writes(to: changed, bed) {} == ["kept kept "])
+
+        let late = try await writes(to: changed, bed) {
+          try await bed.restartMDS(signal: SIGKILL) {
+            try await bed.filer.guest.check(Self.revocation)
+            try await intrude()
+          }
+        }
+        #expect(late == ["EIO EIO "])
+        #expect(try await contents() == "2222LLLL")
       }
     }
   }

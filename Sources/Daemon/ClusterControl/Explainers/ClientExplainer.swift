@@ -1,5 +1,6 @@
 import AdminAPI
 import AdminServer
+import Backends
 import LocalDisk
 import NFSv4
 import ONCRPC
@@ -22,7 +23,7 @@ package struct ClientExplainer: Sendable {
     self.caller = caller
     self.cluster = cluster
     let names = question.path.split(separator: "/")
-    exports = cluster.service.operations.fileSystem.exports(for: caller.address)
+    exports = cluster.service.operations.fileSystem.disk.exports(for: caller.address)
       .filter { names.starts(with: $0.pseudo.split(separator: "/")) }
       .sorted { $0.pseudo < $1.pseudo }.map(\.exportID)
   }
@@ -65,7 +66,7 @@ package struct ClientExplainer: Sendable {
     }
   }
 
-  private func readableObject() throws(Nfsstat4) -> (object: PosixObject, path: String) {
+  private func readableObject() throws(Nfsstat4) -> (object: ExportedObject, path: String) {
     let tree = cluster.service.operations.fileSystem
     let found = try tree.paths.follow(question.path) { name, directory throws(Nfsstat4) in
       guard ([0] + exports).contains(directory.exportID) else { throw .NFS4ERR_XDEV }

@@ -1,7 +1,7 @@
 import AdminAPI
 import AdminServer
+import Backends
 import Kerberos
-import LocalDisk
 import Settings
 import Telemetry
 
@@ -22,7 +22,7 @@ struct KerberosExplainer {
   }
 
   /// Whether a mount without `sec=` would use Kerberos. It takes the first flavor that works.
-  func isUsed(for object: PosixObject) -> Bool {
+  func isUsed(for object: ExportedObject) -> Bool {
     let flavors = object.clientOptions(at: client.host).flatMap(\.flavors)
     guard let first = flavors.first else { return object.requiresKerberos }
     return !flavors.contains(.sys) || first != .sys && hasAuthenticated

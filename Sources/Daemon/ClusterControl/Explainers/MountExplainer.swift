@@ -1,5 +1,6 @@
 import AdminAPI
 import AdminServer
+import Backends
 import LocalDisk
 import NFSServer
 import NFSState
@@ -20,7 +21,7 @@ struct MountExplainer {
 
   /// Explains which server handles calls on a directory.
   func choice(
-    ofDirectory directory: PosixObject, at path: String, client: IPAddress, place: String
+    ofDirectory directory: ExportedObject, at path: String, client: IPAddress, place: String
   ) -> ChoiceDocument {
     var document = ChoiceDocument(
       path: path, client: "\(client)", place: place, choice: "none",
@@ -50,7 +51,7 @@ struct MountExplainer {
   ///   - directory: the object if it is a directory, or else its parent.
   ///   - refusal: why peers may not cache the object's data.
   func rights(
-    of caller: Caller, to object: PosixObject, in directory: PosixObject, client: IPAddress,
+    of caller: Caller, to object: ExportedObject, in directory: ExportedObject, client: IPAddress,
     refusal: String?
   ) -> String {
     guard object.isExported(to: client.host) else { return "may not read it: \(Self.notExported)" }
@@ -58,7 +59,7 @@ struct MountExplainer {
     let mayList = Access4([.READ, .LOOKUP])
     let isListable: Bool
     do throws(Nfsstat4) {
-      let rights = try tree.rights(to: object, in: directory, for: caller)
+      let rights = try tree.shared.rights(to: object, in: directory, for: caller)
       guard rights.isReadable else {
         let isAllowed =
           object.type == .NF4DIR
@@ -69,7 +70,7 @@ struct MountExplainer {
           + caveat(for: caller)
       }
       guard rights.access.contains(.READ) else { return "may execute it, but not read it" }
-      isListable = try tree.rights(to: directory, in: directory, for: caller).isReadable
+      isListable = try tree.shared.rights(to: directory, in: directory, for: caller).isReadable
     } catch {
       return "cannot be checked now: \(error)"
     }
@@ -94,7 +95,7 @@ struct MountExplainer {
   }
 
   /// Returns whether peers can serve a directory without the MDS, and the reason.
-  private func distribution(of directory: PosixObject) -> (isServed: Bool, reason: String) {
+  private func distribution(of directory: ExportedObject) -> (isServed: Bool, reason: String) {
     if usesKerberos { return (false, "with Kerberos, the MDS answers all lookups and listings") }
     guard directory.isMetadataServedByPeers else {
       return (false, "the MDS serves all directories of an export without 'serve.metadata'")
@@ -126,7 +127,7 @@ struct MountExplainer {
   }
 
   /// Returns a sentence that says where a new mount goes; nil unless peers serve the metadata.
-  func mount(of object: PosixObject, client: IPAddress) -> String? {
+  func mount(of object: ExportedObject, client: IPAddress) -> String? {
     guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
     if usesKerberos { return "a new mount would use Kerberos, so it is not referred to a peer" }
     guard let peer = service.operations.referrer.targets(for: object, client: client.host).last,
@@ -134,7 +135,7 @@ struct MountExplainer {
     else {
       return "a new mount stays at the MDS: " + obstacle(toReferring: client, for: object)
     }
-    let exports = service.operations.fileSystem.exports(for: client.host)
+    let exports = service.operations.fileSystem.disk.exports(for: client.host)
     if exports.contains(where: { $0.pseudo == "/" }),
       !exports.contains(where: { $0.exportID == object.exportID && $0.pseudo != "/" })
     {
@@ -144,7 +145,7 @@ struct MountExplainer {
   }
 
   /// Returns the first condition for a referral that no peer on the client's node meets.
-  private func obstacle(toReferring client: IPAddress, for object: PosixObject) -> String {
+  private func obstacle(toReferring client: IPAddress, for object: ExportedObject) -> String {
     let operations = service.operations
     let location = operations.selector.location(of: client.host, isRestricted: true)
     let local = operations.withState { Array($0.devices.servers.values) }.filter { server in
@@ -152,7 +153,7 @@ struct MountExplainer {
         || Distance(from: location.locality, to: server.locality) == .sameNode
     }
     guard !local.isEmpty else { return "no peer is registered on the client's node" }
-    let isAllowed = operations.fileSystem.peersAllowed(for: object)
+    let isAllowed = object.definition?.isPeerAllowed
     let allowed = local.filter { server in server.origin.map { isAllowed?($0) ?? true } ?? true }
     guard !allowed.isEmpty else {
       return "the export's 'serve.peers' does not include the peer on the client's node"

@@ -1,8 +1,8 @@
 import AdminAPI
 import AdminServer
+import Backends
 import ClusterWire
 import FoundationEssentials
-import LocalDisk
 import NFSv4
 import Origin
 import VFS
@@ -58,8 +58,8 @@ struct FileSelection: Sendable {
   }
 
   /// Returns the object to which an operator's path leads, and a path to it without links.
-  static func object(at path: String, in tree: PosixTree) throws(AdminRefusal)
-    -> (object: PosixObject, path: String)
+  static func object(at path: String, in tree: ExportTree) throws(AdminRefusal)
+    -> (object: ExportedObject, path: String)
   {
     guard path.hasPrefix("/") else {
       throw .invalid("path must be absolute, as clients see it (starting with /)")
@@ -77,7 +77,7 @@ struct FileSelection: Sendable {
   }
 
   /// Returns why the export's settings keep a file from peers; nil if they do not.
-  static func exclusion(of file: PosixObject, under serveRules: ServeRules) -> String? {
+  static func exclusion(of file: ExportedObject, under serveRules: ServeRules) -> String? {
     if !serveRules.isSelected(file) { return "the export's 'serve' rules exclude it" }
     guard !serveRules.mayBeServedByPeers(file) else { return nil }
     if file.requiresKerberos {
@@ -101,7 +101,7 @@ struct FileSelection: Sendable {
   }
 
   private mutating func add(
-    _ object: PosixObject, at path: String, for action: JobAction, under serveRules: ServeRules
+    _ object: ExportedObject, at path: String, for action: JobAction, under serveRules: ServeRules
   ) throws(Nfsstat4) {
     let version = try serveRules.tree.version(of: object)
     guard handles.insert(object.handle).inserted else { return }

@@ -1,6 +1,6 @@
 import AdminServer
+import Backends
 import ClusterWire
-import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4
@@ -17,13 +17,13 @@ struct Refresh {
     try? await Task.sleep(for: REVALIDATE1args.cacheTime)
     let (real, file) = try await threads.run(for: [path]) {
       () throws(AdminRefusal) -> (String, EndedFile?) in
-      let found: (object: PosixObject, path: String)
+      let found: (object: ExportedObject, path: String)
       do throws(Nfsstat4) {
         found = try operations.fileSystem.paths.follow(path)
       } catch {
         // The filer may hide the path from this server.
         let names = path.split(separator: "/")
-        let exports = operations.fileSystem.registry.exports.map(\.definition.pseudo)
+        let exports = operations.fileSystem.exports.map(\.definition.pseudo)
         guard exports.contains(where: { names.starts(with: $0.split(separator: "/")) }) else {
           throw .absent("\(path) is in none of the exports: \(exports.joined(separator: ", "))")
         }
@@ -58,11 +58,11 @@ struct Refresh {
 
   /// Gives a file a new version, and starts to end the peers' rights to the old one.
   private static func endVersion(
-    of file: PosixObject, in operations: MetadataOperations<PosixTree>
+    of file: ExportedObject, in operations: MetadataOperations<ExportTree>
   ) throws(AdminRefusal) -> EndedFile {
     let tree = operations.fileSystem
     let mask = Bitmap4(attributes: [FATTR4.CHANGE, FATTR4.FILEID])
-    guard (try? tree.silentChanges.endVersion(of: file)) == true,
+    guard (try? tree.shared.endVersion(of: file)) == true,
       let attributes = try? tree.attributes(of: file, mask: mask),
       let change = attributes.change, let fileid = attributes.fileid
     else { throw .conflict("the MDS cannot record a new version of the file; see 'p2pnfs status'") }

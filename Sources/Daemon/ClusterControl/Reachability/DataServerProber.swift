@@ -1,6 +1,6 @@
+import Backends
 import ClusterRPC
 import ClusterWire
-import LocalDisk
 import Logging
 import NFSServer
 import NFSState
@@ -53,14 +53,14 @@ package final class DataServerProber: Sendable {
   }
 
   private let state = Mutex(State())
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let security: any ConnectionSecurity
   private let loop: any EventLoop
   private let problems: ProblemTracker
   private let logger: Logger
 
   package init(
-    operations: MetadataOperations<PosixTree>, security: any ConnectionSecurity,
+    operations: MetadataOperations<ExportTree>, security: any ConnectionSecurity,
     loop: any EventLoop, problems: ProblemTracker, logger: Logger
   ) {
     self.operations = operations

@@ -1,6 +1,6 @@
 import AdminAPI
+import Backends
 import Exports
-import LocalDisk
 import NFSServer
 import NFSSessions
 import NFSState
@@ -17,16 +17,16 @@ package final class SharingMonitor: Sendable {
   /// The calls that the MDS has received only because there are peers.
   package let overheadCalls = Atomic<Int>(0)
   private let paths = TableLock(UnsharedPaths())
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let serveRules: ServeRules
 
-  package init(operations: MetadataOperations<PosixTree>, serveRules: ServeRules) {
+  package init(operations: MetadataOperations<ExportTree>, serveRules: ServeRules) {
     self.operations = operations
     self.serveRules = serveRules
   }
 
   /// Counts a COMPOUND that has ended. Call it on the thread that ran its last operation.
-  package func record(_ work: MetadataOperations<PosixTree>.Work) {
+  package func record(_ work: MetadataOperations<ExportTree>.Work) {
     if work.isCausedByPeers { overheadCalls.wrappingAdd(1, ordering: .relaxed) }
     let caller = work.run.caller
     let meter = work.run.meter
@@ -106,13 +106,13 @@ package final class SharingMonitor: Sendable {
     ]
   }
 
-  private func lacksServePrivate(_ object: PosixObject) -> Bool {
+  private func lacksServePrivate(_ object: ExportedObject) -> Bool {
     let tree = operations.fileSystem
     return !object.servesPrivateFiles && !serveRules.isPublic(object)
       && (try? tree.version(of: object))?.hasName == true
   }
 
-  private func reason(forReading file: PosixObject, by caller: Caller) -> SharingTable.Route {
+  private func reason(forReading file: ExportedObject, by caller: Caller) -> SharingTable.Route {
     let tree = operations.fileSystem
     guard serveRules.isSelected(file) else { return .notCacheable }
     if lacksServePrivate(file) { return .private }
@@ -127,17 +127,17 @@ package final class SharingMonitor: Sendable {
 
   /// Adds the growth of a peer's counters.
   func record(_ counts: [PeerReport.ExportCounts]) {
-    let known = counts.filter { operations.fileSystem.registry.export(id: $0.id) != nil }
+    let known = counts.filter { operations.fileSystem.export(id: $0.id) != nil }
     table.withLock { for export in known { $0.add(export) } }
     for export in known {
-      operations.fileSystem.registry.export(id: export.id)?.filerTraffic?
+      operations.fileSystem.export(id: export.id)?.filerTraffic?
         .recordServed(calls: export.calls, readBytes: export.readBytes)
     }
   }
 
   /// The traffic of the exports on NFS mounts.
   package var filers: [FilerDocument] {
-    let exports = operations.fileSystem.registry.exports.filter { $0.filerTraffic != nil }
+    let exports = operations.fileSystem.exports.filter { $0.filerTraffic != nil }
     return exports.compactMap { export in
       guard let traffic = export.filerTraffic, let counts = traffic.atFiler() else {
         return nil
@@ -155,7 +155,7 @@ package final class SharingMonitor: Sendable {
 
   /// See `SharingTable.summary`.
   package var summary: [(document: SharingDocument, problem: Problem?)] {
-    let all = operations.fileSystem.registry.exports
+    let all = operations.fileSystem.exports
     let exports = all.map { export in
       let definition = export.definition
       let path = export.definition.pseudo

@@ -1,4 +1,5 @@
 import AdminServer
+import Backends
 import ClusterControl
 import Etcd
 import Exports

@@ -1,3 +1,4 @@
+import Backends
 import ClusterNode
 import ClusterWire
 import Exports
@@ -35,16 +36,16 @@ package final class BlockAccess: Sendable {
     var announced = BoundedCache<MemberID, [UInt32]>(capacity: 65_536)
   }
 
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let serveRules: ServeRules
   private let directories: DirectoryExport?
   private let logger: Logger
   private let state = Mutex(State())
-  private var tree: PosixTree { operations.fileSystem }
+  private var tree: ExportTree { operations.fileSystem }
   var distributed: DistributedFiles { serveRules.distributed }
 
   package init(
-    operations: MetadataOperations<PosixTree>, serveRules: ServeRules,
+    operations: MetadataOperations<ExportTree>, serveRules: ServeRules,
     directories: DirectoryExport?, logger: Logger
   ) {
     self.operations = operations
@@ -66,7 +67,7 @@ package final class BlockAccess: Sendable {
       tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
       let holder = serveRules.holder(peer.member, at: peer.address, in: object.exportID),
       let directory = try? tree.object(arguments.directory, for: caller),
-      let rights = try? tree.rights(to: object, in: directory, for: caller)
+      let rights = try? tree.shared.rights(to: object, in: directory, for: caller)
     else { return ADMIT1res(.undecided) }
     let id = rights.class.id
     var result = ADMIT1res(.granted, permissionClass: id, access: rights.access)
@@ -166,7 +167,7 @@ package final class BlockAccess: Sendable {
   ) throws(OriginFailure) -> Audience {
     guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
     else { throw .refused }
-    let (directory, current): (PosixObject, PermissionClass?)
+    let (directory, current): (ExportedObject, PermissionClass?)
     do throws(Nfsstat4) {
       directory = try tree.object(name.directory, for: caller)
       current = try serveRules.classes(of: directory).first
@@ -214,8 +215,8 @@ package final class BlockAccess: Sendable {
   /// Returns the reply to PERMIT. May block if the arguments name a file.
   func permit(_ arguments: PERMIT1args, uploader: MemberID, at host: HostAddress) -> PERMIT1reply {
     let address = server(arguments.member)?.origin ?? arguments.address
-    guard tree.registry.exportIDs(forPeerAt: host).contains(arguments.export),
-      tree.registry.exportIDs(forPeerAt: address).contains(arguments.export)
+    guard tree.disk.registry.exportIDs(forPeerAt: host).contains(arguments.export),
+      tree.disk.registry.exportIDs(forPeerAt: address).contains(arguments.export)
     else { return PERMIT1reply(.PERMIT1_REFUSED) }
     // A peer that accepts a request may have to fetch the blocks itself.
     func permit(_ id: UInt64) -> PERMIT1res {
@@ -258,12 +259,12 @@ package final class BlockAccess: Sendable {
     _ reply: inout KEEP1res, to arguments: KEEP1args, from member: MemberID, at host: HostAddress
   ) {
     let distributed = self.distributed
-    reply.exports = tree.registry.exportIDs(keptByPeerAt: host)
+    reply.exports = tree.disk.registry.exportIDs(keptByPeerAt: host)
     reply.withdrawals = distributed.position
     let keeper = serveRules.holder(member, at: host, in: arguments.export)
     reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, keeper) }
     for id in reply.exports {
-      let definition = tree.registry.export(id: id)?.definition
+      let definition = tree.export(id: id)?.definition
       // A stopped peer can hold private files long after `serve.private` was switched off.
       // With Kerberos, the files that were public are private too.
       if definition?.servesPrivateFiles != false || definition?.requiresKerberos == true
@@ -301,7 +302,7 @@ package final class BlockAccess: Sendable {
   func auditRefusal(of file: ExchangedFile, to caller: MemberIdentity, mayBlock: Bool) {
     let id = file.version.file.export
     let path: String? = mayBlock ? tree.paths.path(of: file.objectID.handle) : nil
-    let export: String = tree.registry.export(id: id)?.definition.pseudo ?? "export \(id)"
+    let export: String = tree.export(id: id)?.definition.pseudo ?? "export \(id)"
     logger.audit(.fetchRefused, caller: caller.name, object: path ?? export)
   }
 

@@ -1,3 +1,4 @@
+import Backends
 import BlockCache
 import ClusterNode
 import ClusterWire
@@ -43,7 +44,7 @@ package final class BlockExport: Sendable {
   typealias Failure = OriginFailure
 
   package let serveRules: ServeRules
-  private let tree: PosixTree
+  private let tree: ExportTree
   private let signer: BlockSigner
   let prepared = PreparedBlocks()
   /// The value of `blocks` when it was last seen to change, and the time of that.
@@ -175,26 +176,29 @@ package final class BlockExport: Sendable {
   private func read(
     _ members: [DirectoryScanner.Member], for caller: Caller
   ) throws(Failure) -> ByteBuffer {
-    var (body, plain) = (ByteBuffer(), ByteBuffer())
+    var parts: [SharedFiles.Part] = []
+    func refuse(_ member: DirectoryScanner.Member, _ failure: Failure) -> Failure {
+      guard failure != .busy else { return failure }
+      directories?.suspect(file: member.handle)
+      return .gone
+    }
     for member in members {
       do throws(Failure) {
         let object = try find(member.handle, for: caller)
-        let file = try open(object)
         let version = try self.version(of: object, change: member.change, for: caller)
-        guard version.size == member.size, (try? tree.silentChanges.protect(file)) != nil else {
-          throw .gone
-        }
-        let whole = Sized(file: file, size: member.size, blockBytes: Int(member.size))
-        try read(0, of: whole, into: &plain)
-        try confirm(version, of: file, object)
+        guard version.size == member.size else { throw .gone }
+        parts.append((object, version, 0..<member.size))
       } catch {
-        guard error != .busy else { throw error }
-        directories?.suspect(file: member.handle)
-        throw .gone
+        throw refuse(member, error)
       }
-      body.writeImmutableBuffer(plain)
     }
-    return body
+    let (contents, failure) = tree.shared.read(parts) { ByteBufferAllocator().buffer(capacity: $0) }
+    if let failure {
+      // A local file with a writer must leave its bundle.
+      let isWritten = failure == .NFS4ERR_DELAY && !parts[contents.count].object.isRemote
+      throw refuse(members[contents.count], isWritten ? .gone : Failure(failure))
+    }
+    return contents.reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) }
   }
 
   // MARK: Files
@@ -217,29 +221,14 @@ package final class BlockExport: Sendable {
     let rest = (key.index | UInt32(batch - 1)) - key.index
     let last = key.index + min(UInt32(clamping: following), rest)
     return try prepared.block(key, through: last) { keys throws(Failure) in
-      let file = try open(object)
-      let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
-      try attempt { () throws(Nfsstat4) in try tree.silentChanges.protect(file) }
-      let ranges = keys.compactMap { sized.range(of: $0.index) }
-      if ranges.count > 1 || isRemote {
-        // Start all reads together, or each would pay the disk's latency. This also keeps the
-        // kernel from reading further ahead at a filer.
-        let start = UInt64(key.index) * UInt64(blockBytes)
-        tree.willRead(file, at: start, byteCount: ranges.reduce(0) { $0 + $1.length })
+      let parts = keys.compactMap { next -> SharedFiles.Part? in
+        let offset = UInt64(next.index) * UInt64(blockBytes)
+        guard offset < version.size else { return nil }
+        return (object, version, offset..<min(version.size, offset + UInt64(blockBytes)))
       }
-      var contents: [ByteBuffer] = []
-      for (next, range) in zip(keys, ranges) {
-        var plain = BufferPool.buffer(capacity: range.length)
-        do throws(Failure) {
-          try read(next.index, of: sized, into: &plain)
-        } catch {
-          // The failure of a later block is reported when that block is requested.
-          if contents.isEmpty { throw error }
-          break
-        }
-        contents.append(plain)
-      }
-      try confirm(version, of: file, object)
+      let (contents, failure) = tree.shared.read(parts) { BufferPool.buffer(capacity: $0) }
+      // The failure of a later block is reported when that block is requested.
+      if let failure, contents.isEmpty { throw Failure(failure) }
       return try compressAndSign(
         contents, from: key, of: [handle],
         storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
@@ -250,18 +239,18 @@ package final class BlockExport: Sendable {
     try Result(catching: body).mapError { Failure($0) }.get()
   }
 
-  private func find(_ handle: NfsFh4, for caller: Caller) throws(Failure) -> PosixObject {
+  private func find(_ handle: NfsFh4, for caller: Caller) throws(Failure) -> ExportedObject {
     let object = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
     guard object.type == .NF4REG else { throw .refused }
     return object
   }
 
-  private func open(_ object: PosixObject) throws(Failure) -> PosixFile {
+  private func open(_ object: ExportedObject) throws(Failure) -> ExportedFile {
     try attempt { () throws(Nfsstat4) in try tree.openUnchecked(object) }
   }
 
   /// Returns a file's version if the peer may cache it and its change attribute equals `change`.
-  private func version(of object: PosixObject, change: Changeid4, for caller: Caller)
+  private func version(of object: ExportedObject, change: Changeid4, for caller: Caller)
     throws(Failure) -> ContentVersion
   {
     let version = try attempt { () throws(Nfsstat4) in try tree.version(of: object) }
@@ -271,32 +260,6 @@ package final class BlockExport: Sendable {
     }
     guard version.change == change, version.isSettled else { throw .gone }
     return version
-  }
-
-  /// Checks that a file has not changed while it was read.
-  private func confirm(_ version: ContentVersion, of file: PosixFile, _ object: PosixObject)
-    throws(Failure)
-  {
-    try attempt { () throws(Nfsstat4) in
-      // A READ's own attributes would not do: a filer may send pages after it has taken them.
-      try tree.revalidate(object, maxAge: .zero)
-      guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
-    }
-    // A filer's file counts as being written while a client relies on a lock that it has lost.
-    if tree.revalidateTime(of: object) != nil, tree.isBeingWritten(file) { throw .gone }
-  }
-
-  /// An open file with its size and block size.
-  private struct Sized {
-    var file: PosixFile
-    var size: UInt64
-    var blockBytes: Int
-
-    /// Returns the byte range of a block; nil beyond the end of the file.
-    func range(of index: UInt32) -> (offset: UInt64, length: Int)? {
-      let offset = UInt64(index) * UInt64(blockBytes)
-      return offset < size ? (offset, Int(min(UInt64(blockBytes), size - offset))) : nil
-    }
   }
 
   /// Compresses consecutive blocks and attaches one manifest to all of them.
@@ -322,42 +285,12 @@ package final class BlockExport: Sendable {
     if storesManifest, manifests?.insert(manifest, of: first.version) == false {
       mismatches.add(1)
       for file in files {
-        _ = try? tree.silentChanges.endVersion(of: tree.objectUnchecked(file))
+        _ = try? tree.shared.endVersion(of: tree.objectUnchecked(file))
         directories?.suspect(file: file)
       }
       throw .gone
     }
     return all.map { $0.block.attaching(manifest) }
-  }
-
-  /// Reads a block into `plain`, replacing its contents.
-  private func read(_ index: UInt32, of file: Sized, into plain: inout ByteBuffer) throws(Failure) {
-    guard let (offset, length) = file.range(of: index) else { throw .refused }
-    try read(length, at: offset, of: file, into: &plain)
-  }
-
-  private func read(
-    _ length: Int, at offset: UInt64, of file: Sized, into plain: inout ByteBuffer
-  ) throws(Failure) {
-    plain.clear(minimumCapacity: length)
-    var failure: Nfsstat4?
-    plain.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { destination in
-      var filled = 0
-      do throws(Nfsstat4) {
-        while filled < length {
-          let rest = UnsafeMutableRawBufferPointer(rebasing: destination[filled..<length])
-          let read = try tree.read(file.file, at: offset + UInt64(filled), into: rest)
-          guard read > 0 else { break }
-          filled += read
-        }
-      } catch {
-        failure = error
-      }
-      return filled
-    }
-    if let failure { throw Failure(failure) }
-    // A short read means that the file is being modified.
-    guard plain.readableBytes == length else { throw .gone }
   }
 }
 

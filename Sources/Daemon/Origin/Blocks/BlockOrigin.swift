@@ -1,8 +1,8 @@
 import Availability
+import Backends
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import LocalDisk
 import Logging
 import NFSServer
 import NFSState

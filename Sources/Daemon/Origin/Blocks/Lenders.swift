@@ -1,4 +1,4 @@
-import LocalDisk
+import Backends
 import Support
 
 /// Remembers which peer last fetched each digest, so that the next one can borrow the data from it.

@@ -1,3 +1,4 @@
+import Backends
 import ClusterNode
 import ClusterWire
 import Coherence
@@ -131,7 +132,7 @@ package final class DirectoryExport: Sendable {
     }
   }
 
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let serveRules: ServeRules
   private let problems: ProblemTracker
   private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
@@ -149,7 +150,7 @@ package final class DirectoryExport: Sendable {
   ///   - directoryLimit: the maximum number of distributed objects.
   ///   - schedule: runs work on a thread of an export, and tells it whether it may use that export.
   package init(
-    operations: MetadataOperations<PosixTree>, serveRules: ServeRules, metrics: MetricRegistry,
+    operations: MetadataOperations<ExportTree>, serveRules: ServeRules, metrics: MetricRegistry,
     problems: ProblemTracker, directoryLimit: Int = 262_144, contentLimitBytes: Int = 64 << 20,
     watchLimit: @escaping @Sendable () -> Int = { InodeWatch.share },
     schedule: @escaping @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
@@ -463,7 +464,7 @@ package final class DirectoryExport: Sendable {
     return (scanned, FramedObject.framing(body))
   }
 
-  private func startWatching(_ directory: PosixObject, _ key: UInt64) -> InodeWatch.Watch? {
+  private func startWatching(_ directory: ExportedObject, _ key: UInt64) -> InodeWatch.Watch? {
     do throws(InodeWatch.Refusal) {
       return try watch.add(directory, token: key)
     } catch {
@@ -700,7 +701,7 @@ package final class DirectoryExport: Sendable {
   /// Returns whether a filer has delegated a file to a writer while peers may have its contents.
   /// The writers of other files keep their delegations.
   private func recallDelegations(in known: Distribution) -> Bool {
-    FilerDelegations.recall(in: known.name.directory, of: operations.fileSystem) {
+    FilerDelegations.recall(in: known.name.directory, of: operations.fileSystem.disk) {
       let distributed = serveRules.distributed
       let packs = zip(known.packIDs, known.snapshot.packs).filter { distributed.entry($0.0) != nil }
       let packed = Set(packs.flatMap { $0.1.members ?? [] }.map(\.handle))
@@ -794,7 +795,7 @@ package final class DirectoryExport: Sendable {
 
   /// Returns the directories that may list a mount point that has appeared or disappeared.
   private func takeRemounted() -> [UInt64] {
-    let exports = operations.fileSystem.monitor.takeExportsWithChangedMounts()
+    let exports = operations.fileSystem.disk.monitor.takeExportsWithChangedMounts()
     guard !exports.isEmpty else { return [] }
     let (all, building) = table.withLock { ($0.distributed.map(\.value), Array($0.builds.keys)) }
     return building

@@ -1,3 +1,4 @@
+import Backends
 import ClusterWire
 import Coherence
 import Crypto
@@ -130,14 +131,14 @@ package struct DirectoryScanner {
   /// and makes peers fetch fewer objects.
   private static let incompleteLifetime = Duration.seconds(60)
 
-  private let operations: MetadataOperations<PosixTree>
+  private let operations: MetadataOperations<ExportTree>
   private let serveRules: ServeRules
-  private var inspector: PosixInspector
+  private var inspector: DirectoryInspector
   /// Starts to watch a directory for changes; nil if the result will not be distributed.
-  private let watch: ((PosixObject) -> InodeWatch.Watch?)?
+  private let watch: ((ExportedObject) -> InodeWatch.Watch?)?
   /// The number of entries of a large directory that have been listed for its index.
   private(set) var indexedCount = 0
-  private var tree: PosixTree { operations.fileSystem }
+  private var tree: ExportTree { operations.fileSystem }
   private var revalidateTime: Duration? { tree.revalidateTime(of: inspector.directory) }
 
   /// The directory's path as clients see it, if it is remote.
@@ -146,17 +147,17 @@ package struct DirectoryScanner {
   }
 
   package init(
-    _ directory: NfsFh4, operations: MetadataOperations<PosixTree>, serveRules: ServeRules,
-    watch: ((PosixObject) -> InodeWatch.Watch?)? = nil
+    _ directory: NfsFh4, operations: MetadataOperations<ExportTree>, serveRules: ServeRules,
+    watch: ((ExportedObject) -> InodeWatch.Watch?)? = nil
   ) throws(Failure) {
     let tree = operations.fileSystem
     inspector = try Self.attempt { () throws(Nfsstat4) in
-      try PosixInspector(tree.objectUnchecked(directory), in: tree)
+      try DirectoryInspector(tree.objectUnchecked(directory), in: tree)
     }
     self.operations = operations
     self.watch = watch
     self.serveRules = serveRules
-    guard !tree.containsExports(inspector.directory) else { throw .unsuitable }
+    guard !tree.shared.containsExports(inspector.directory) else { throw .unsuitable }
   }
 
   private static func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value
@@ -320,7 +321,7 @@ package struct DirectoryScanner {
   }
 
   /// Whether the export's `serve` rules let peers cache the data of an entry.
-  private func isCacheable(_ object: PosixObject, _ details: EntryDetails) -> Bool {
+  private func isCacheable(_ object: ExportedObject, _ details: EntryDetails) -> Bool {
     (inspector.classes[details.classIndex].value.isPublic || object.servesPrivateFiles)
       && serveRules.isSelected(object)
   }
@@ -384,7 +385,7 @@ package struct DirectoryScanner {
       let object = try inspector.object(named: name.bytes)
       if object.type == .NF4DIR { added = watch?(object) }
       let seen = try inspector.observe(object)
-      return (object, seen, try tree.attributes(of: object, mask: DirectoryObject.entryAttributes))
+      return (object, seen, try inspector.attributes(of: object, mask: DirectoryObject.entryAttributes))
     }
     var result = Described(
       entry: DirectoryObject.Entry(
@@ -545,7 +546,7 @@ package struct DirectoryScanner {
     }
   }
 
-  /// See `PosixInspector.advanceChange`.
+  /// See `DirectoryInspector.advanceChange`.
   func advanceChange() { inspector.advanceChange() }
 
   /// Returns the position of a file in a snapshot, if it is listed in its current version.

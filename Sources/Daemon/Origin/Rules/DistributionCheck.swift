@@ -1,3 +1,4 @@
+import Backends
 import Linux
 import NFSv4
 import NIOCore
@@ -52,48 +53,33 @@ public struct DistributionCheck: Sendable {
   private func currentSource(
     of entry: Distributed, isSuspect: Bool, _ hasPack: (NfsFh4, [UInt8]) -> Bool
   ) throws(Nfsstat4) -> Distributed.Source? {
-    let tree = rules.tree
-    let export = try tree.registry.servedExport(id: self.export)
+    let shared = rules.tree.shared
+    let definition = try shared.definition(ofExport: export)
     let isPrivate = entry.privateChange != nil
-    if isPrivate, !export.definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
+    if isPrivate, !definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
     // The export accepted AUTH_SYS when this entry was made.
-    if export.requiresKerberos, !isPrivate || entry.permissionClass != nil { throw .NFS4ERR_ACCESS }
+    if definition.requiresKerberos, !isPrivate || entry.permissionClass != nil { throw .NFS4ERR_ACCESS }
     guard var source = entry.source else { return nil }
     if let day = source.checkedDay {
       guard today.distance(to: day).magnitude < Self.retentionDays else { throw .NFS4ERR_STALE }
       guard isSuspect else { return source }
       source.checkedDay = today
     }
-    if export.hasNestedExport(at: source.path),
-      (try? tree.objectUnchecked(NfsFh4(ByteBuffer(bytes: source.handle))))?.belongsToNestedExport
-        == true
-    {
-      throw .NFS4ERR_ACCESS
-    }
-    let visibility = tree.visibility
-    // Try the path first, because resolving a handle displaces a cached object and pins its mount.
-    if entry.pack.isEmpty, let named = try visibility.open(source.path, in: export),
-      case let status = try tree.host.status(of: named), status.ino == source.inode,
-      status.changed == source.changed
-    {
-      if !isPrivate {
-        if try visibility.isPublic(named, status, at: source.path, in: export) { return source }
-      } else if entry.permissionClass == nil {
-        return source
-      } else if try visibility.guards(above: source.path, in: export)?.reduce(0, ^) == source.guards
-      {
-        return source
-      }
-    }
     let handle = NfsFh4(ByteBuffer(bytes: source.handle))
-    // A file system that is not mounted now may return with all its files.
-    guard let decoded = try? tree.registry.decode(handle),
-      (try? tree.mountTracker.mount(id: decoded.mountID, export)) != nil
-    else { return source }
+    if shared.isCeded(handle, at: source.path, inExport: export) { throw .NFS4ERR_ACCESS }
+    // Try the path first, because resolving a handle displaces a cached object and pins its mount.
+    if entry.pack.isEmpty,
+      let (isPublic, guards) = try shared.inspect(
+        source.path, inExport: export, inode: source.inode, changed: source.changed)
+    {
+      let hasSameGuards = entry.permissionClass == nil || guards?.reduce(0, ^) == source.guards
+      if isPrivate ? hasSameGuards : isPublic { return source }
+    }
+    guard shared.isMounted(handle, inExport: export) else { return source }
     guard entry.pack.isEmpty else {
       guard hasPack(handle, entry.pack) else { throw .NFS4ERR_STALE }
       return source
     }
-    return try rules.source(tree.objectUnchecked(handle), for: entry)
+    return try rules.source(rules.tree.objectUnchecked(handle), for: entry)
   }
 }

@@ -1,4 +1,4 @@
-import LocalDisk
+import Backends
 import NFSv4
 import Support
 import XDR

@@ -1,3 +1,4 @@
+import Backends
 import LocalDisk
 import Logging
 import Support
@@ -84,12 +85,12 @@ package final class RuleScanner: Sendable {
   /// - Returns: false if the rules changed during the walk.
   private func walkOnce(_ serveRules: ServeRules) -> Bool {
     let names = serveRules.excludedNames.withLock { $0 }
-    let exports = serveRules.tree.registry.exportsWithRules
-    let problems = serveRules.tree.problems
+    let exports = serveRules.tree.exports.filter(\.definition.hasServeRules)
+    let problems = serveRules.tree.disk.problems
     var files: [UInt64] = []
     var complete: Set<UInt32> = []
     for export in exports {
-      let isComplete = serveRules.tree.scanner.forEachExcludedFile(of: export) {
+      let isComplete = serveRules.tree.shared.forEachExcludedFile(inExport: export.id) {
         if files.count < Self.limit { files.append($0.high) }
       }
       if isComplete {

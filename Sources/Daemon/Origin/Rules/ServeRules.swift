@@ -1,3 +1,4 @@
+import Backends
 import Exports
 import Linux
 import LocalDisk
@@ -20,8 +21,7 @@ public enum Audience: Hashable, Sendable {
 
 /// Applies the exports' `serve` rules, which decide the files that peers may cache.
 public final class ServeRules: Sendable {
-  package let tree: PosixTree
-  private let host: HostFiles
+  package let tree: ExportTree
   /// The files that a rule excludes under at least one of their names.
   public let excludedNames = Mutex(ExcludedNames())
   /// The number of directory renames in exports with `serve` rules. A rename may exclude the
@@ -29,47 +29,44 @@ public final class ServeRules: Sendable {
   public let movedDirectories = Atomic<Int>(0)
   /// The files whose blocks peers may hold.
   public let distributed: DistributedFiles
-  private let visibility: Visibility
 
   /// Loads the list of distributed files, and becomes the tree's observer.
-  package init(_ tree: PosixTree) {
+  package init(_ tree: ExportTree) {
     self.tree = tree
-    host = tree.host
-    visibility = tree.visibility
-    distributed = DistributedFiles(store: tree.store, problems: tree.problems)
-    tree.events.observer = self
+    distributed = DistributedFiles(store: tree.disk.store, problems: tree.disk.problems)
+    tree.disk.events.observer = self
   }
 
   package var tableSizes: [TableSize] {
     excludedNames.withLock { $0.tableSizes } + distributed.tableSizes
   }
 
-  public func mayBeServedByPeers(_ object: PosixObject) -> Bool {
-    if object.isRemote, let inode = object.fileKey?.inode { distributed.recordUse(inodes: [inode]) }
+  public func mayBeServedByPeers(_ object: ExportedObject) -> Bool {
+    if object.isRemote, let inode = object.inode { distributed.recordUse(inodes: [inode]) }
     return isSelected(object) && (object.servesPrivateFiles || isPublic(object))
   }
 
   /// Whether every user of the export may read a file or list a directory, taking ACLs and the
   /// directories above it into account. False if that cannot be established.
-  public func isPublic(_ object: PosixObject) -> Bool { (try? publicPath(of: object)) != nil }
+  public func isPublic(_ object: ExportedObject) -> Bool { (try? publicPath(of: object)) != nil }
 
   /// Returns a path below the export by which every user can read an object; nil if it is private.
   /// - Throws: I/O errors.
-  public func publicPath(of object: PosixObject) throws(Nfsstat4) -> [UInt8]? {
-    try visibility.publicPath(of: object) { recordedPath(of: object) }
+  public func publicPath(of object: ExportedObject) throws(Nfsstat4) -> [UInt8]? {
+    try tree.shared.publicPath(of: object) { recordedPath(of: object) }
   }
 
   /// Returns an object's permission classes, one for each of its known paths.
   /// - Throws: I/O errors, and NFS4ERR_STALE if it was deleted.
-  public func classes(of object: PosixObject) throws(Nfsstat4) -> [PermissionClass] {
+  public func classes(of object: ExportedObject) throws(Nfsstat4) -> [PermissionClass] {
     try names(of: object).map(\.permissionClass)
   }
 
-  private func names(of object: PosixObject) throws(Nfsstat4) -> [ClassifiedPath] {
-    try visibility.names(of: object) { recordedPath(of: object) }
+  private func names(of object: ExportedObject) throws(Nfsstat4) -> [ClassifiedPath] {
+    try tree.shared.names(of: object) { recordedPath(of: object) }
   }
 
-  private func recordedPath(of object: PosixObject) -> [UInt8]? {
+  private func recordedPath(of object: ExportedObject) -> [UInt8]? {
     distributed.entry(FileID(hashing: object.handle.bytes).high)?.source?.path
   }
 
@@ -80,7 +77,7 @@ public final class ServeRules: Sendable {
   /// - Throws: NFS4ERR_STALE if the object was deleted, NFS4ERR_ACCESS if the audience may not
   ///   have it.
   public func recordDistributed(
-    _ version: FileVersion, of object: PosixObject, to audience: Audience = .everyone,
+    _ version: FileVersion, of object: ExportedObject, to audience: Audience = .everyone,
     pack: [UInt8] = []
   ) throws(Nfsstat4) {
     var record = Distributed(id: version.file.high, export: version.file.export, pack: pack)
@@ -92,22 +89,21 @@ public final class ServeRules: Sendable {
   }
 
   /// Returns the current state of a record's source.
-  func source(_ object: PosixObject, for record: Distributed) throws(Nfsstat4) -> Distributed.Source
+  func source(_ object: ExportedObject, for record: Distributed) throws(Nfsstat4) -> Distributed.Source
   {
-    guard case .file(let file) = object.backing else { throw .NFS4ERR_ACCESS }
-    let status = try host.status(of: file.descriptor)
-    guard status.nlink > 0 else { throw .NFS4ERR_STALE }
+    let status = try tree.shared.status(of: object)
+    guard status.linkCount > 0 else { throw .NFS4ERR_STALE }
     var source = Distributed.Source(
-      handle: Array(object.handle.bytes.readableBytesView), path: [], inode: status.ino,
+      handle: Array(object.handle.bytes.readableBytesView), path: [], inode: status.inode,
       changed: status.changed)
     if object.isRemote {
       source.checkedDay = HostClock.day
-      source.path = file.export.relativePath(of: file.descriptor, host.procFD) ?? []
+      source.path = tree.relativePath(of: object) ?? []
     }
     guard record.pack.isEmpty else { return source }
     if let id = record.permissionClass {
       guard let name = try names(of: object).first(where: { $0.permissionClass.id == id }),
-        let guards = try visibility.guards(above: name.path, in: file.export)
+        let guards = try tree.shared.guards(above: name.path, of: object)
       else { throw .NFS4ERR_ACCESS }
       source.path = name.path
       source.guards = guards.reduce(0, ^)
@@ -115,38 +111,37 @@ public final class ServeRules: Sendable {
     }
     let path = try publicPath(of: object)
     guard record.privateChange != nil || path != nil else { throw .NFS4ERR_ACCESS }
-    source.path = path ?? file.export.relativePath(of: file.descriptor, host.procFD) ?? []
+    source.path = path ?? tree.relativePath(of: object) ?? []
     return source
   }
 
   /// Whether `include`, `exclude` and `max_size` let peers serve a file.
-  public func isSelected(_ object: PosixObject) -> Bool {
-    guard object.type == .NF4REG, case .file(let file) = object.backing,
+  public func isSelected(_ object: ExportedObject) -> Bool {
+    guard object.type == .NF4REG, let definition = object.definition,
       !object.belongsToNestedExport
     else { return false }
-    let definition = file.export.definition
     guard definition.hasServeRules else { return true }
-    guard let status = try? host.status(of: file.descriptor) else { return false }
-    let name = file.export.relativePath(of: file.descriptor, host.procFD)
+    guard let status = try? tree.shared.status(of: object) else { return false }
+    let name = tree.relativePath(of: object)
     // A file that was removed while open has no valid path to check.
-    if status.nlink == 0 || name.map(RemovedFiles.keeps) == true { return false }
+    if status.linkCount == 0 || name == nil && tree.shared.isRemoved(object) { return false }
     let path = name.flatMap { $0.isEmpty ? nil : String(decoding: $0, as: UTF8.self) }
     guard definition.mayServe(path, status.size) else {
       recordForbidden(object)
       return false
     }
     // Other names matter only if there are several and the rules depend on the path.
-    return status.nlink < 2 || definition.mayServe(nil, status.size) || isAllowedByAllNames(object)
+    return status.linkCount < 2 || definition.mayServe(nil, status.size) || isAllowedByAllNames(object)
   }
 
   /// Whether peers may serve a file that has several names.
-  private func isAllowedByAllNames(_ object: PosixObject) -> Bool {
+  private func isAllowedByAllNames(_ object: ExportedObject) -> Bool {
     let file = FileID(hashing: object.handle.bytes)
     return excludedNames.withLock { $0.allow(file) }
   }
 
   /// Records that the rules exclude a file that was checked for peers.
-  private func recordForbidden(_ object: PosixObject) {
+  private func recordForbidden(_ object: ExportedObject) {
     let file = FileID(hashing: object.handle.bytes)
     excludedNames.withLock { $0.insert(file) }
   }
@@ -179,19 +174,19 @@ extension ServeRules: TreeObserver {
   }
 
   /// If the file has outgrown the size limit for peers, the check records it as excluded.
-  package func written(_ object: any FileObject) { _ = (object as? PosixObject).map(isSelected) }
+  package func written(_ object: any FileObject) { _ = ExportedObject(object).map(isSelected) }
 }
 
 extension ServeRules: ServePolicy {
-  public func isServedPrivately(_ object: PosixObject) -> Bool {
+  public func isServedPrivately(_ object: ExportedObject) -> Bool {
     object.servesPrivateFiles && !isPublic(object)
   }
 
   /// A peer must not receive what only the users of a more trusted entry can read.
-  public func peersTrusted(with object: PosixObject, readBy client: HostAddress)
+  public func peersTrusted(with object: ExportedObject, readBy client: HostAddress)
     -> ((HostAddress) -> Bool)?
   {
-    guard tree.mapsUsersByClient(object), isServedPrivately(object) else { return nil }
+    guard object.definition?.mapsUsersByClient == true, isServedPrivately(object) else { return nil }
     let reader = object.clientOptions(at: client)
     return { address in
       let peer = object.clientOptions(at: address)
@@ -205,7 +200,7 @@ extension ServeRules: ServePolicy {
   }
 
   public func holder(_ member: MemberID, at host: HostAddress, in export: UInt32) -> MemberID? {
-    let all = tree.registry.export(id: export)?.definition.options(at: host) ?? []
+    let all = tree.export(id: export)?.definition.options(at: host) ?? []
     guard let entry = all.first(where: { $0.flavors.contains(.sys) }) ?? all.first else {
       return nil
     }
@@ -215,7 +210,7 @@ extension ServeRules: ServePolicy {
     return MemberID(xxh3Hash64(users, seed: member.rawValue))
   }
 
-  public func peersAllowed(for object: PosixObject) -> (@Sendable (HostAddress) -> Bool)? {
-    tree.peersAllowed(for: object)
+  public func peersAllowed(for object: ExportedObject) -> (@Sendable (HostAddress) -> Bool)? {
+    object.definition?.isPeerAllowed
   }
 }

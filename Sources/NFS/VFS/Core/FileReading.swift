@@ -61,10 +61,6 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
     _ file: OpenFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int?
 
-  /// Hints that this range is about to be read in pieces, so that the kernel can read all of it
-  /// ahead. Does not wait for the data.
-  func willRead(_ file: OpenFile, at offset: UInt64, byteCount: Int)
-
   /// SEEK (RFC 7862 §15.11). Returns the first byte of data or of a hole at or after `offset`. The
   /// end of the file counts as a hole. `isEnd` is true there and when no more data follows.
   /// - Throws: NFS4ERR_NXIO at or beyond the end.
@@ -97,8 +93,6 @@ extension FileReading {
   public func readCached(
     _ file: OpenFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? { nil }
-
-  public func willRead(_ file: OpenFile, at offset: UInt64, byteCount: Int) {}
 
   public func needsAccessTimeUpdate(_ file: OpenFile) throws(Nfsstat4) -> Bool { false }
 

@@ -60,6 +60,7 @@ final class NFSv4Contents: FilerExtensions {
     _ kind: NFSv4Job.Kind, on file: NfsFh4, through open: (any FilerOpen)?, for access: FileAccess,
     as user: User, _ build: (Stateid4) -> NFSv4Job
   ) throws(Nfsstat4) -> NFSv4Reply {
+    let open = open is AnonymousOpen ? nil : open
     if open == nil {
       let reply = session.call(kind) { _ in build(.anonymous) }
       guard Self.needsOpen(reply) else { return reply }
@@ -186,8 +187,8 @@ final class NFSv4Contents: FilerExtensions {
   func write(
     _ data: ByteBuffer, at offset: UInt64, stability: StableHow4, through open: any FilerOpen
   ) throws(Nfsstat4) -> (count: Int, committed: StableHow4, attributes: FileAttributes?) {
-    let state = try Self.state(of: open)
-    let session = state.table.session
+    let state = open is AnonymousOpen ? nil : try Self.state(of: open)
+    let session = state?.table.session ?? session
     let total = data.readableBytes
     guard UInt64(total) <= .max - offset else { throw .NFS4ERR_FBIG }
     let size = Self.transferBytes(maxwrite, session.view.limits.maxrequestsize)
@@ -204,7 +205,7 @@ final class NFSv4Contents: FilerExtensions {
         let piece = pieces[index]
         let slice = data.getSlice(at: data.readerIndex + piece.lowerBound, length: piece.count)
         let arguments = WRITE4args(
-          stateid: try state.stateid(in: view), offset: offset + UInt64(piece.lowerBound),
+          stateid: try state?.stateid(in: view) ?? .anonymous, offset: offset + UInt64(piece.lowerBound),
           stable: stability, data: slice ?? ByteBuffer())
         return NFSv4Job(
           [.put(open.file), .init(WRITE.self, arguments)], then: isLast ? [.attributes] : [],
@@ -233,7 +234,7 @@ final class NFSv4Contents: FilerExtensions {
       pending = unfinished + pending
       if failure == nil, replies.contains(where: \.rejectsStateid) {
         repairCount += 1
-        do { try state.repair() } catch { failure = error }
+        do { try state?.repair() } catch { failure = error }
         if repairCount > 4 { failure = session.invalid("WRITE rejects a confirmed stateid") }
       }
       guard let failure, let written = pending.first?.lowerBound else { continue }
@@ -246,7 +247,8 @@ final class NFSv4Contents: FilerExtensions {
   func commit(through open: any FilerOpen) throws(Nfsstat4) {
     let job = NFSv4Job(
       [.put(open.file), .init(COMMIT.self, .init(offset: 0, count: 0))], as: open.user)
-    let reply = try Self.state(of: open).table.session.call(.state) { _ in job }
+    let session = open is AnonymousOpen ? session : try Self.state(of: open).table.session
+    let reply = session.call(.state) { _ in job }
     note(try reply.result(COMMIT.self, at: 1).writeverf)
   }
 

@@ -14,14 +14,11 @@ import VFS
 public final class Export: Sendable {
   final class Rules: Sendable {
     let definition: ExportDefinition
-    let mapsUsersByClient: Bool
     /// The exports of directories within this one, innermost first, with their relative paths.
     let nested: [(path: [ArraySlice<UInt8>], rules: Rules)]
 
     init(_ definition: ExportDefinition, among others: [ExportDefinition] = []) {
       self.definition = definition
-      let clients = definition.clients
-      mapsUsersByClient = zip(clients, clients.dropFirst()).contains { !$0.mapsUsers(like: $1) }
       nested = others.compactMap { other in definition.path(to: other).map { ($0, Rules(other)) } }
         .sorted { $0.path.count > $1.path.count }
     }
@@ -159,8 +156,6 @@ public final class Export: Sendable {
   package var requiresKerberos: Bool { rules.withLock { $0 }.definition.requiresKerberos }
 
   var updatesAccessTimes: Bool { rules.withLock { $0 }.definition.updatesAccessTimes }
-
-  var mapsUsersByClient: Bool { rules.withLock { $0 }.mapsUsersByClient }
 
   /// The identity under which a caller's requests are carried out.
   /// - Throws: NFS4ERR_ACCESS if it has no entry, and the errors of `NameService.user`.

@@ -67,14 +67,9 @@ public final class ExportRegistry: Sendable {
   /// The exports that have not started, or whose file systems did not respond to the last check.
   public var unavailable: [ExportDefinition] {
     let table = table
-    return zip(table.definitions, table.entries).filter { $1.export?.isResponsive != true }.map(\.0)
+    return zip(table.definitions, table.entries)
+      .filter { !$1.isForeign && $1.export?.isResponsive != true }.map(\.0)
   }
-
-  /// The exports whose `serve` rules can exclude files.
-  public var exportsWithRules: [Export] { table.exports.filter(\.definition.hasServeRules) }
-
-  /// The IDs of the exports whose file systems did not respond to the last check.
-  public var unresponsiveIDs: Set<UInt32> { Set(exports.filter { !$0.isResponsive }.map(\.id)) }
 
   /// The export with this ID, if it is in service.
   public func export(id: UInt32) -> Export? { table.export(id: id) }
@@ -167,7 +162,8 @@ public final class ExportRegistry: Sendable {
   /// Whether the peer's entry allows all that the client's does, also in the nested exports.
   func keepsRights(of client: HostAddress, through peer: HostAddress, in id: UInt32) -> Bool {
     let table = table
-    return table.export(id: id).flatMap(table.node(of:))?.exports.allSatisfy {
+    guard table.entry(id: id)?.waiting == nil else { return false }
+    return table.node(id: id)?.exports.allSatisfy {
       $0.rule(at: client, through: peer, .sys) == $0.rule(at: client, through: nil, .sys)
     } == true
   }
@@ -183,7 +179,8 @@ public final class ExportRegistry: Sendable {
       }
       return node.exports.allSatisfy { $0.admits(caller) || !$0.admits(caller.withAnyFlavor) }
     }
-    guard !object.isBelowExportRoot, object.exportID != 0, let node = self.node(of: object),
+    guard !object.isBelowExportRoot, let node = self.node(of: object),
+      object.exportID != 0 || node.entry?.isForeign == true,
       let definition = node.definition, isReferred(node),
       let above = self.node(of: directory), !above.directory.isDirect,
       // A client that has stayed here for an enclosing export may have come through "/.direct".

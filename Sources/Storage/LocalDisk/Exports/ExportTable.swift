@@ -9,9 +9,12 @@ final class ExportTable: Sendable {
   enum Entry: Sendable {
     case served(Export)
     case waiting(WaitingExport)
+    /// Another back end serves it, so its directory in the pseudo file system is a mount point.
+    case foreign
 
     var export: Export? { if case .served(let export) = self { export } else { nil } }
     var waiting: WaitingExport? { if case .waiting(let export) = self { export } else { nil } }
+    var isForeign: Bool { if case .foreign = self { true } else { false } }
     var isMissing: Bool { waiting?.isMissing == true }
     var isListed: Bool { waiting?.isListed != false }
 
@@ -73,7 +76,7 @@ final class ExportTable: Sendable {
           "pseudo paths \(definitions[other.export].pseudo) and \(definition.pseudo): their "
             + "export IDs collide; choose another path for one of them")
       }
-      entries.append(make(definition))
+      entries.append(definition.filer == nil ? make(definition) : .foreign)
     }
     pseudo.setChanges(listing: zip(definitions, entries).map { $1.isListed ? $0.pseudo : "" })
     if let previous { pseudo.succeed(previous.table.pseudo, at: previous.now) }
@@ -105,6 +108,8 @@ final class ExportTable: Sendable {
   func export(id: UInt32) -> Export? { entry(id: id)?.export }
 
   func definition(id: UInt32) -> ExportDefinition? { byID[id].map { definitions[$0.export] } }
+
+  func node(id: UInt32) -> PseudoNode? { byID[id].map { PseudoNode(table: self, index: $0.node) } }
 
   var root: PseudoNode { PseudoNode(table: self, index: 0) }
 

@@ -6,7 +6,7 @@ import NIOCore
 import Support
 import VFS
 
-/// Reads a directory in order to describe it to peers. May block.
+/// Reads a mounted directory in order to describe it to peers. See `DirectoryInspector`.
 ///
 /// An empty name stands for the directory itself.
 package struct PosixInspector {
@@ -35,12 +35,6 @@ package struct PosixInspector {
     self.tree = tree
     self.file = file
   }
-
-  /// Whether clients may write to the directory's export.
-  package var isWritable: Bool { file.export.isWritable }
-
-  /// Whether the directory's export has `atime: relatime`.
-  package var updatesAccessTimes: Bool { file.export.updatesAccessTimes }
 
   /// The file ID of the directory.
   package var fileid: UInt64 { file.mount.fileid(status) }
@@ -125,7 +119,7 @@ package struct PosixInspector {
 
   /// Gives the directory a new change attribute, so that clients look its names up again.
   package func advanceChange() {
-    if isWritable {
+    if file.export.isWritable {
       _ = try? tree.changes.changing(file.descriptor, file.mount) {}
     } else {
       file.mount.generation.directories?.update { $0.end(inode: status.ino, ctime: status.change) }

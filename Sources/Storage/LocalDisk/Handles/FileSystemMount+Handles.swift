@@ -55,7 +55,7 @@ extension FileSystemMount {
   /// - Parameter status: needed only where the type has stable birth times.
   func incarnation(of body: Filehandle.Body, _ status: FileStatus?) -> UInt32 {
     switch body {
-    case .pseudo, .exportRoot: return 0
+    case .pseudo, .filer, .filerDigest, .exportRoot: return 0
     case .indexed(let identity):
       if identity.birthNanoseconds != 0, !traits.isImage { return 0 }
     case .kernel(_, let bytes):

@@ -79,7 +79,7 @@ final class ObjectResolver: Sendable {
     case .exportRoot:
       descriptor = export.root
       mount = export.rootMount
-    case .pseudo:
+    case .pseudo, .filer, .filerDigest:
       throw .NFS4ERR_BADHANDLE
     }
     let status =
@@ -195,7 +195,7 @@ final class ObjectResolver: Sendable {
     switch node.entry {
     case .served(let export): return try rootObject(of: export)
     case .waiting(let export) where !export.isMissing: throw .NFS4ERR_DELAY
-    case .waiting, nil: return pseudoObject(node)
+    case .waiting, .foreign, nil: return pseudoObject(node)
     }
   }
 

@@ -30,6 +30,8 @@ struct ExportPortability: Sendable {
     guard store.isShared else { return [:] }
     var inherited: [UInt32: UInt64] = [:]
     for export in definitions where published.isEmpty || published[export.pseudo] != nil {
+      // All servers of a cluster reach a filer alike.
+      guard export.filer == nil else { continue }
       let served = published[export.pseudo]
       let root: Descriptor
       do throws(Errno) {

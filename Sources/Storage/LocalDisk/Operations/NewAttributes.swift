@@ -113,7 +113,7 @@ struct NewAttributes {
 
 extension FileSystemMount {
   var supportedAttributes: Bitmap4 {
-    var all = FileAttributes.known.union(FileAttributes.settable)
+    var all = FileAttributes.provided.union(FileAttributes.settable)
     if !hasACLs { all = Bitmap4(all.word0 & ~(1 << FATTR4.ACL), all.word1, all.word2) }
     if cloneBlockBytes != nil { all.insert(bit: FATTR4.CLONE_BLKSIZE) }
     return all

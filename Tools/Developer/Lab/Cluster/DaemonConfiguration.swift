@@ -119,6 +119,7 @@ public struct Export: Sendable {
   /// Which users are mapped to the anonymous user.
   public enum Squash: String, Sendable { case none, root, all }
 
+  /// A directory, or `HOST:/PATH` for a filer.
   public var path: String
   public var pseudo: String
   public var isWritable: Bool
@@ -152,7 +153,7 @@ public struct Export: Sendable {
       // Flags at their default are left out, so that older builds accept the file.
       let flag = { (value: Bool, standard: Bool) -> Bool? in value == standard ? nil : value }
       let values: Values = [
-        "path": path, "pseudo": pseudo, "access": isWritable ? "rw" : "ro", "clients": clients,
+        path.hasPrefix("/") ? "path" : "filer": path, "pseudo": pseudo, "access": isWritable ? "rw" : "ro", "clients": clients,
         "squash": squash.rawValue, "secure": flag(isSecure, true), "sec": flavors.unlessEmpty,
         "serve.metadata": flag(servesMetadata, false), "serve.private": flag(servesPrivate, false),
       ]

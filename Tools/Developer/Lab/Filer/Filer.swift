@@ -43,7 +43,7 @@ public struct Filer: Sendable {
 
   /// Starts the daemons that NFSv3 needs on both sides, unless they run. It hides the host's
   /// nfs.conf, with which the server would ignore the groups that clients send.
-  private static let startLockDaemons = """
+  static let startLockDaemons = """
     set -e
     if [ ! -d /run/rpcbind ]; then
       busybox mount -t tmpfs none /var/lib/nfs

@@ -13,7 +13,7 @@ import Synchronization
 /// The peers run on the host, and everything else in guests. The MDS has its configuration, state
 /// and log (`mds.log`) in the network's directory. Closing the network stops everything.
 public final class FilerTestBed: Sendable {
-  /// A directory of the filer, which the MDS mounts and exports writable, with `serve.private`.
+  /// A directory of the filer, which the MDS exports writable, with `serve.private`.
   public struct Share: Sendable, CustomStringConvertible {
     public let version: Filer.Version
     /// Whether clients mount their peers. Otherwise they read through layouts.
@@ -38,7 +38,7 @@ public final class FilerTestBed: Sendable {
         + (revalidateSeconds.map { "-\($0)" } ?? "") + (isCoarse ? "-coarse" : "")
     }
 
-    /// The mount point on the MDS's host, the login node and the clients.
+    /// The mount point on the login node and the clients.
     public var path: String { "/mnt/\(self)" }
     /// The directory on the filer, relative to /mnt.
     public var source: String { "\(disk)/\(self)" }
@@ -86,10 +86,12 @@ public final class FilerTestBed: Sendable {
     cluster.mds.configuration.listen = address + ":2049"
     cluster.mds.configuration.gossip.listen = address + ":7946"
     cluster.mds.configuration.admin.tokenFile = cluster.tokenFile
-    cluster.mds.configuration.exports = shares.map { share in
+    cluster.mds.configuration.exports = shares.map { [server = self.filer.guest.address] share in
       var export = Export(
-        path: share.path, pseudo: "/\(share)", isWritable: true, servesMetadata: share.mountsPeers,
-        overrides: share.revalidateSeconds.map { ["revalidate_seconds: \($0)"] } ?? [])
+        path: "\(server):\(share.version == .v3 ? "/mnt" : "")/\(share.source)", pseudo: "/\(share)",
+        isWritable: true, servesMetadata: share.mountsPeers,
+        overrides: ["filer_version: '\(share.version.rawValue)'", "filer_delegates: \(delegates)"]
+          + (share.revalidateSeconds.map { ["revalidate_seconds: \($0)"] } ?? []))
       export.servesPrivate = true
       return export
     }
@@ -148,15 +150,7 @@ public final class FilerTestBed: Sendable {
   }
 
   private func startMDS() async throws {
-    let setting = "/sys/module/nfsv4/parameters/directory_delegations"
-    try await mds.check("[ ! -e \(setting) ] || echo N > \(setting)")
-    let release = try await mds.check("uname -r").split(separator: ".").compactMap { Int($0) }
-    let listing = release.lexicographicallyPrecedes([6, 15]) ? "" : ",rdirplus=force"
-    for share in shares {
-      try await filer.mount(
-        share.source, on: mds, at: share.path, version: share.version,
-        options: "hard,actimeo=1,nodev" + listing)
-    }
+    try await mds.check(Filer.startLockDaemons)
     try await startDaemon()
   }
 

@@ -1,60 +1,56 @@
-import Linux
+import Exports
+import Filer
+import LocalDisk
 import NFSv4
 
 /// Resolves client-visible paths for admin requests, using the server's own permissions.
 public struct PathResolver: Sendable {
-  let host: HostFiles
-  let mountTracker: MountTracker
-  let registry: ExportRegistry
-  let resolver: ObjectResolver
+  let tree: ExportTree
+
+  /// Returns the path of a filehandle; nil if the file was removed or its path is not known.
+  public func path(of handle: NfsFh4) -> String? {
+    (try? tree.objectUnchecked(handle)).flatMap(path(of:))
+  }
+
+  /// Returns the path of an object, as for its filehandle. Never blocks.
+  public func path(of object: ExportedObject) -> String? {
+    guard let pseudo = object.definition?.pseudo, let below = tree.relativePath(of: object) else {
+      return nil
+    }
+    return (pseudo == "/" ? "" : pseudo) + "/" + String(decoding: below, as: UTF8.self)
+  }
 
   /// Returns the object at an absolute path, without following symbolic links.
   /// - Throws: the errors of LOOKUP.
-  public func object(atPath path: String) throws(Nfsstat4) -> PosixObject {
-    var object = try resolver.root()
+  public func object(atPath path: String) throws(Nfsstat4) -> ExportedObject {
+    var object = try tree.root()
     for name in path.utf8.split(separator: UInt8(ascii: "/")) {
       object = try child(Array(name), of: object)
     }
     return object
   }
 
-  /// Returns the path of a filehandle; nil if the file was removed or the kernel does not know its
-  /// path.
-  public func path(of handle: NfsFh4) -> String? {
-    (try? object(handle)).flatMap(path(of:))
-  }
-
-  /// Returns the path of an object, as for its filehandle. Never blocks.
-  public func path(of object: PosixObject) -> String? {
-    guard case .file(let file) = object.backing, let node = registry.table.node(of: file.export),
-      let below = file.export.relativePath(of: file.descriptor, host.procFD),
-      !RemovedFiles.keeps(below)
-    else { return nil }
-    let top = node.directory.path == "/" ? "" : node.directory.path
-    return top + "/" + String(decoding: below, as: UTF8.self)
-  }
-
   /// Returns the object to which an absolute path leads, and a path to it without symbolic links.
   ///
   /// A link must stay within its export. An absolute one is followed if it starts with the export's
-  /// path on this machine, as it does where clients mount the export at the same path.
+  /// path on its server, as it does where clients mount the export at the same path.
   /// - Parameter lookup: finds a name in a directory with other permissions than the server's.
   /// - Throws: the errors of LOOKUP; NFS4ERR_XDEV if a link leaves its export, and NFS4ERR_SYMLINK
   ///   after 40 links, as in Linux.
   public func follow(
-    _ path: String, lookup: (([UInt8], PosixObject) throws(Nfsstat4) -> PosixObject)? = nil
-  ) throws(Nfsstat4) -> (object: PosixObject, path: String) {
+    _ path: String, lookup: (([UInt8], ExportedObject) throws(Nfsstat4) -> ExportedObject)? = nil
+  ) throws(Nfsstat4) -> (object: ExportedObject, path: String) {
     func names(_ path: [UInt8]) -> [[UInt8]] {
       path.split(separator: UInt8(ascii: "/")).map(Array.init).filter { $0 != [UInt8(ascii: ".")] }
     }
-    var trail: [(name: [UInt8], object: PosixObject)] = [([], try resolver.root())]
+    var trail: [(name: [UInt8], object: ExportedObject)] = [([], try tree.root())]
     var rest = names(Array(path.utf8))[...]
     var linkCount = 0
-    var export = Export?.none
+    var export = ExportDefinition?.none
     while let name = rest.popFirst() {
       guard name != Array("..".utf8) else {
         if linkCount > 0,
-          trail.count - 1 == names(Array((export?.definition.pseudo ?? "").utf8)).count
+          trail.count - 1 == names(Array((export?.pseudo ?? "").utf8)).count
         {
           throw .NFS4ERR_XDEV
         }
@@ -62,19 +58,19 @@ public struct PathResolver: Sendable {
         continue
       }
       let next = try (lookup ?? child)(name, trail[trail.count - 1].object)
-      guard next.type == .NF4LNK, case .file(let file) = next.backing else {
+      guard next.type == .NF4LNK, let definition = next.definition else {
         trail.append((name, next))
         continue
       }
       linkCount = linkCount + 1
-      export = file.export
+      export = definition
       guard linkCount <= 40 else { throw .NFS4ERR_SYMLINK }
-      guard let text = try? Linux.linkText(of: file.descriptor) else { throw .NFS4ERR_IO }
+      let text = try text(of: next)
       var target = names(text)
       if text.first == UInt8(ascii: "/") {
-        let top = names(Array(file.export.definition.path.utf8))
+        let top = names(Array((definition.filer?.path ?? definition.path).utf8))
         guard target.starts(with: top) else { throw .NFS4ERR_XDEV }
-        target = names(Array(file.export.definition.pseudo.utf8)) + target.dropFirst(top.count)
+        target = names(Array(definition.pseudo.utf8)) + target.dropFirst(top.count)
         trail.removeLast(trail.count - 1)
       }
       rest = (target + rest)[...]
@@ -93,9 +89,9 @@ public struct PathResolver: Sendable {
   ///     could not be followed or listed. It returns false to stop.
   /// - Returns: false if `body` did.
   public func walk(
-    _ object: PosixObject, path: String, within: [String]? = nil, depth: Int = 0,
+    _ object: ExportedObject, path: String, within: [String]? = nil, depth: Int = 0,
     seen: inout Set<NfsFh4>,
-    _ body: (Result<PosixObject, Nfsstat4>, String) -> Bool
+    _ body: (Result<ExportedObject, Nfsstat4>, String) -> Bool
   ) -> Bool {
     guard
       within?.contains(where: { $0 == "/" || (path + "/").utf8.starts(with: ($0 + "/").utf8) })
@@ -128,49 +124,27 @@ public struct PathResolver: Sendable {
     return true
   }
 
-  private func object(_ handle: NfsFh4) throws(Nfsstat4) -> PosixObject {
-    let filehandle = try registry.decode(handle)
-    let export = try registry.servedExport(id: filehandle.exportID)
-    return try resolver.resolve(filehandle, handle, export)
-  }
-
-  private func child(
-    _ name: [UInt8], of directory: PosixObject
-  ) throws(Nfsstat4) -> PosixObject {
+  private func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4) -> ExportedObject {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
-    try NFS4.checkName(name)
-    if let node = registry.node(of: directory)?.child(name),
-      registry.covers(node, in: directory, for: nil)
-    {
-      return try resolver.objectAt(node)
+    return switch directory.kind {
+    case .disk(let directory): try tree.entering(tree.disk.lookups.child(name, of: directory), for: nil)
+    case .filer(let directory): ExportedObject(try directory.export.names.find(name, in: directory))
     }
-    guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
-    let descriptor = try host.open(name, file, as: nil)
-    let status = try host.status(of: descriptor)
-    if let empty = resolver.placeholder(for: name, status, in: file) { return empty }
-    let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
-    return try resolver.object(
-      descriptor, status, file.export, mount,
-      seenAs: PathIndex.Location(parent: file.identity, name: name))
   }
 
-  private func childNames(of directory: PosixObject) throws(Nfsstat4) -> [[UInt8]] {
-    var found: Set<[UInt8]> = []
-    if let node = registry.node(of: directory) {
-      found.formUnion(node.children.map(\.directory.name))
-    }
-    if case .file(let file) = directory.backing {
-      do throws(Errno) {
-        try host.asReader(of: file.descriptor) { () throws(Errno) in
-          try Linux.scan(file.descriptor, descriptors: host.procFD) { record in
-            if !record.isHidden { found.insert(record.nameBytes) }
-            return true
-          }
-        }
-      } catch {
-        throw Nfsstat4(error)
+  private func childNames(of directory: ExportedObject) throws(Nfsstat4) -> [[UInt8]] {
+    let names =
+      switch directory.kind {
+      case .disk(let directory): try tree.disk.lookups.childNames(of: directory)
+      case .filer(let directory): try directory.export.names.names(in: directory)
       }
+    return names.sorted { $0.lexicographicallyPrecedes($1) }
+  }
+
+  private func text(of link: ExportedObject) throws(Nfsstat4) -> [UInt8] {
+    switch link.kind {
+    case .disk(let link): try tree.disk.lookups.text(of: link)
+    case .filer(let link): try link.export.names.readLink(link)
     }
-    return found.sorted { $0.lexicographicallyPrecedes($1) }
   }
 }

@@ -1,0 +1,192 @@
+import Exports
+import Filer
+import LocalDisk
+import NFSv4
+import NIOCore
+import Support
+import VFS
+
+/// What the MDS needs in order to give files to peers, and to take them away again.
+///
+/// An object is *public* if every user of its export may read it and search all directories from
+/// the export's root to one of its names. A directory that not every user may search *guards* the
+/// objects below it. All methods may block, unless they say otherwise.
+package struct SharedFiles: Sendable {
+  /// A range of one version of a file.
+  package typealias Part = (object: ExportedObject, version: ContentVersion, range: Range<UInt64>)
+
+  let tree: ExportTree
+  private var disk: PosixTree { tree.disk }
+
+  // MARK: Who may read
+
+  /// - Throws: NFS4ERR_ACCESS for a directory of the pseudo file system, or an I/O error.
+  package func status(of object: ExportedObject) throws(Nfsstat4) -> ObjectStatus {
+    switch object.kind {
+    case .disk(let object): try disk.status(of: object)
+    case .filer(let object): try object.export.attributes.status(of: object)
+    }
+  }
+
+  /// Whether a file has only a hidden name that `status` counts as a link. Never blocks.
+  package func isRemoved(_ object: ExportedObject) -> Bool { object.disk.map(disk.isRemoved) ?? false }
+
+  /// Returns a path below the export by which every user can read an object; nil if none is known.
+  /// - Parameter hint: returns a path that the object had earlier.
+  /// - Throws: I/O errors.
+  package func publicPath(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]? {
+    guard let local = object.disk else {
+      return try names(of: object, hint: hint).first(where: \.permissionClass.isPublic)?.path
+    }
+    return try disk.visibility.publicPath(of: local, hint: hint)
+  }
+
+  /// Returns the known paths of an object. A file with hard links can have a class for each.
+  /// - Throws: I/O errors, and NFS4ERR_STALE if it was deleted.
+  package func names(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [ClassifiedPath] {
+    switch object.kind {
+    case .disk(let object): try disk.visibility.names(of: object, hint: hint)
+    case .filer(let object): try object.export.visibility.names(of: object, hint: hint())
+    }
+  }
+
+  /// Returns the distinct digests of the guards of an object's path, sorted; nil if they cannot be
+  /// read.
+  /// - Throws: I/O errors.
+  package func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]? {
+    switch object.kind {
+    case .disk(let object): try disk.guards(above: path, of: object)
+    case .filer(let object): try object.export.visibility.guards(above: path)
+    }
+  }
+
+  /// Returns a caller's ACCESS bits for an object, with its permission class.
+  /// - Parameter directory: the one that lists the object, or the object itself if it is one.
+  /// - Returns: also whether the caller may read the object and search all directories above it.
+  /// - Throws: the errors of ACCESS; NFS4ERR_DELAY if the permissions have changed meanwhile.
+  package func rights(to object: ExportedObject, in directory: ExportedObject, for caller: Caller)
+    throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool)
+  {
+    switch (object.kind, directory.kind) {
+    case (.disk(let object), .disk(let directory)): try disk.rights(to: object, in: directory, for: caller)
+    case (.filer(let object), .filer(let directory)):
+      try object.export.visibility.rights(to: object, in: directory, for: caller)
+    default: throw .NFS4ERR_ACCESS
+    }
+  }
+
+  /// Whether nested exports lie in a directory or include it, so that it depends on the caller.
+  package func containsExports(_ directory: ExportedObject) -> Bool {
+    directory.disk.map(disk.containsExports) ?? false
+  }
+
+  // MARK: Checks of distributed files
+
+  /// Returns an export's rules.
+  /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if it is unknown or missing.
+  package func definition(ofExport id: UInt32) throws(Nfsstat4) -> ExportDefinition {
+    if let export = try tree.filers.export(id: id) { return export.definition }
+    return try disk.registry.servedExport(id: id).definition
+  }
+
+  /// Whether a nested export now decides on an object that had a path.
+  package func isCeded(_ handle: NfsFh4, at path: [UInt8], inExport id: UInt32) -> Bool {
+    disk.registry.export(id: id)?.hasNestedExport(at: path) == true
+      && (try? disk.objectUnchecked(handle))?.belongsToNestedExport == true
+  }
+
+  /// Returns who may read the object at a path, if that is cheaper than resolving its handle and
+  /// the object is still the one with this `ObjectStatus.inode` and `changed`.
+  /// - Throws: I/O errors.
+  package func inspect(_ path: [UInt8], inExport id: UInt32, inode: UInt64, changed: Int64)
+    throws(Nfsstat4) -> (isPublic: Bool, guards: [UInt64]?)?
+  {
+    guard let export = disk.registry.export(id: id) else { return nil }
+    return try disk.inspect(path, in: export, inode: inode, changed: changed)
+  }
+
+  /// Whether the file system of a filehandle is available. If not, it may return with its files.
+  package func isMounted(_ handle: NfsFh4, inExport id: UInt32) -> Bool {
+    disk.registry.export(id: id).map { disk.isMounted(handle, in: $0) } ?? true
+  }
+
+  /// Calls `body` for every regular file in an export, under each name that the rules exclude.
+  /// - Returns: false if it had to skip something that cannot be read, which may hold such a name.
+  package func forEachExcludedFile(inExport id: UInt32, _ body: (FileID) -> Void) -> Bool {
+    if let export = disk.registry.export(id: id) {
+      return disk.scanner.forEachExcludedFile(of: export, body)
+    }
+    guard let export = try? tree.filers.export(id: id) else { return false }
+    return export.names.forEachExcludedFile { body(FileID(hashing: $0.bytes)) }
+  }
+
+  // MARK: Contents
+
+  /// Reads parts of files in one export, and then confirms that they still have their versions. Any
+  /// later change of their contents gives them new ones.
+  /// - Parameters:
+  ///   - parts: the ranges of one file must follow each other.
+  ///   - buffer: returns an empty buffer with at least a capacity.
+  /// - Returns: the bytes of each part up to the first that fails. NFS4ERR_STALE means that the
+  ///   file has changed, NFS4ERR_DELAY that it has a writer, and NFS4ERR_ACCESS that it cannot be
+  ///   shared.
+  package func read(_ parts: [Part], buffer: (Int) -> ByteBuffer) -> (contents: [ByteBuffer], failure: Nfsstat4?) {
+    var contents: [ByteBuffer] = []
+    do throws(Nfsstat4) {
+      let remote = parts.compactMap { part -> (FilerObject, Changeid4, Range<UInt64>)? in
+        if case .filer(let object) = part.object.kind { (object, part.version.change, part.range) } else { nil }
+      }
+      for result in remote.first?.0.export.contents.read(remote) ?? [] { contents.append(try result.get()) }
+      while contents.count < parts.count, case let next = parts[contents.count], let object = next.object.disk {
+        let ranges = parts[contents.count...].prefix { $0.object.disk === object }.map(\.range)
+        contents += try disk.read(ranges, of: object, version: next.version, buffer: buffer)
+      }
+    } catch {
+      return (contents, error)
+    }
+    return (contents, nil)
+  }
+
+  /// Returns the error that `read` is expected to report, without any side effect.
+  package func obstacle(toReading object: ExportedObject) -> Nfsstat4? {
+    guard !object.isRemote, let file = try? object.disk.map(disk.openUnchecked) else { return nil }
+    return disk.silentChanges.obstacle(toProtecting: file)
+  }
+
+  /// Gives a regular file a new change attribute, because its contents may have changed.
+  /// - Returns: whether that is stored. If not, it is reported and tried again.
+  /// - Throws: I/O errors.
+  @discardableResult
+  package func endVersion(of object: ExportedObject) throws(Nfsstat4) -> Bool {
+    switch object.kind {
+    case .disk(let object): try disk.silentChanges.endVersion(of: object)
+    case .filer(let object): try object.export.attributes.endVersion(of: object)
+    }
+  }
+}
+
+extension ExportTree {
+  package var shared: SharedFiles { SharedFiles(tree: self) }
+
+  /// Returns an object's path below its export; nil if it is not known. Never blocks.
+  package func relativePath(of object: ExportedObject) -> [UInt8]? {
+    switch object.kind {
+    case .disk(let object): disk.lookups.relativePath(of: object)
+    case .filer(let object): object.export.visibility.lastPath(of: object)
+    }
+  }
+}
+
+extension InodeWatch {
+  /// Watches a directory; returns nil if its file system reports no changes.
+  /// - Throws: why there is no watch.
+  package func add(_ directory: ExportedObject, token: UInt64) throws(Refusal) -> Watch? {
+    guard let directory = directory.disk else { return nil }
+    return try add(directory, token: token)
+  }
+}
+
+extension LocalLockWaiters {
+  /// Whether a process on this host waits for a lock on a file.
+  package func wait(for file: ExportedFile) -> Bool { file.disk.map(wait) ?? false }
+}

@@ -1,0 +1,278 @@
+import Accounts
+import Crypto
+import Dispatch
+import Exports
+import Linux
+import NFSv4
+import NIOCore
+import ONCRPC
+import Support
+import Synchronization
+import Telemetry
+import VFS
+
+/// An exported directory of a filer, with its connection and its caches. Its rules may change while
+/// it is being served.
+///
+/// Each call carries the caller's credential after squashing, and the filer decides.
+package final class FilerExport: Sendable {
+  package let id: UInt32
+  package let traffic: FilerTraffic
+  let address: FilerAddress
+  let client: any FilerClient
+  let hmac: HMAC<SHA256>
+  let objects: ObjectTable
+  let entries = EntryCache()
+  let verdicts = Verdicts()
+  let readers: KnownReaders
+  let versions: Versions
+  let hiddenFiles: HiddenFiles
+  private let context: FilerContext
+  private let counters: FilerCounters
+  private let rules: Mutex<ExportDefinition>
+  private let rootFSID: Fsid4
+  /// It is kept, so that an outage does not block clients that list the exports.
+  private let rootObject = Mutex<FilerObject?>(nil)
+  /// The limits of the filer's file systems, by their fsids.
+  private let fileSystems = Mutex(BoundedCache<Fsid4, FileAttributes>(capacity: 1024))
+  private let isWithdrawnFlag = Atomic(false)
+  private let mayReclaim = Atomic(true)
+  private let isSweepQueued = Atomic(false)
+  private let queue = DispatchQueue(label: "p2pnfs.FilerExport")
+
+  package var definition: ExportDefinition { rules.withLock { $0 } }
+  package var isWithdrawn: Bool { isWithdrawnFlag.load(ordering: .acquiring) }
+  /// Whether the filer has answered its last calls in time.
+  package var isResponsive: Bool { !counters.isStalled.load(ordering: .relaxed) }
+
+  package var names: FilerNames { FilerNames(export: self) }
+  package var mutator: FilerMutator { FilerMutator(export: self) }
+  package var attributes: FilerAttributes { FilerAttributes(export: self) }
+  package var contents: FilerContents { FilerContents(export: self) }
+  package var locker: FilerLocker { FilerLocker(export: self) }
+  package var visibility: FilerVisibility { FilerVisibility(export: self) }
+
+  var inodes: InodeTable { context.inodes }
+  var accounts: NameService { context.accounts }
+  var problems: ProblemTracker { context.problems }
+  var observer: (any TreeObserver)? { context.observer() }
+
+  /// Connects to the filer.
+  /// - Throws: why it cannot be served, with the remedy.
+  init(_ definition: ExportDefinition, at address: FilerAddress, in context: FilerContext)
+    throws(StorageError)
+  {
+    let suffix = String(definition.exportID, radix: 16)
+    let (store, problems) = (context.store, context.problems)
+    let options = FilerOptions(
+      address: address, clientName: "p2pnfs \(context.serverName) \(suffix)", store: store,
+      documentSuffix: suffix, group: context.group, problems: problems)
+    let rule = definition.clients.first ?? ClientOptions()
+    let anonymous = AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID)
+    let client = try context.connect(options)
+    var watcher: (any FilerClient)?
+    do throws(StorageError) {
+      let (root, limits) = try Self.describeRoot(of: client, as: anonymous)
+      if definition.filerMayDelegate { watcher = try context.delegatingClient(beside: client, options) }
+      // The host's name and address may change, and the handles then remain.
+      let directory = Array(client.facts.root.bytes.readableBytesView) + address.path.utf8
+      objects = ObjectTable(
+        exportID: definition.exportID, key: context.key,
+        generation: UInt32(truncatingIfNeeded: stableHash(directory + "\(root.fileid)".utf8)),
+        longHandles: try LongHandles(store: store, document: "filer-handles-\(suffix)", problems: problems))
+      versions = try Versions(
+        delegations: watcher.map(ReadDelegations.init), store: store,
+        document: "filer-versions-\(suffix)", problems: problems)
+      hiddenFiles = try HiddenFiles(store: store, document: "filer-hidden-\(suffix)", problems: problems)
+      rootFSID = root.fsid
+      fileSystems.withLock { $0[root.fsid] = limits }
+    } catch {
+      client.shutDown(keepsLocks: true)
+      watcher?.shutDown(keepsLocks: true)
+      throw error
+    }
+    id = definition.exportID
+    rules = Mutex(definition)
+    hmac = HMAC(key: context.key)
+    readers = KnownReaders(anonymous: anonymous)
+    counters = options.counters
+    traffic = FilerTraffic(source: "\(address)") { [counters] in
+      FilerTraffic.Counts(
+        requests: counters.requests.load(ordering: .relaxed),
+        readBytes: counters.readBytes.load(ordering: .relaxed),
+        writtenBytes: counters.writtenBytes.load(ordering: .relaxed))
+    }
+    self.address = address
+    self.client = client
+    self.context = context
+    let root = try? root()
+    rootObject.withLock { $0 = root }
+  }
+
+  private static func describeRoot(of client: any FilerClient, as user: AuthsysParms)
+    throws(StorageError) -> (FilerStatus, limits: FileAttributes)
+  {
+    do throws(Nfsstat4) {
+      let root = client.facts.root
+      guard let status = FilerStatus(try client.attributes(of: [root], as: user)[0].get()),
+        status.type == .NF4DIR
+      else { throw .NFS4ERR_NOTDIR }
+      return (status, (try? client.fileSystem(of: root, as: user)) ?? FileAttributes())
+    } catch {
+      throw StorageError(
+        "the filer does not show the directory (\(error)); check its path and its export there",
+        error == .NFS4ERR_DELAY ? .outage : .other)
+    }
+  }
+
+  // MARK: Objects
+
+  /// - Throws: NFS4ERR_STALE if the directory no longer exists, or an I/O error.
+  package func root() throws(Nfsstat4) -> FilerObject {
+    if let known = rootObject.withLock({ $0 }) { return known }
+    return try objects.object(remote: client.facts.root, in: self)
+  }
+
+  /// - Throws: the errors of `NamespaceReading.objectUnchecked`.
+  package func object(_ handle: NfsFh4) throws(Nfsstat4) -> FilerObject {
+    try objects.object(handle, in: self)
+  }
+
+  /// Returns the fsid that clients see for one of the filer's file systems.
+  func fsid(_ remote: Fsid4) -> Fsid4 {
+    let minor = remote == rootFSID ? 0 : max(1, stableHash("\(remote.major) \(remote.minor)"))
+    return Fsid4(major: UInt64(id) << 32, minor: minor)
+  }
+
+  /// Returns the attributes of an object's file system.
+  /// - Parameter isCurrent: whether the free space is needed, which is never cached.
+  func fileSystem(of object: FilerObject, isCurrent: Bool) throws(Nfsstat4) -> FileAttributes {
+    let fsid = object.inode.key.fsid
+    if !isCurrent, let known = fileSystems.withLock({ $0.use(fsid) }) { return known }
+    let found = try readers.attempt(on: object) { user throws(Nfsstat4) in
+      try client.fileSystem(of: object.remote, as: user)
+    }
+    fileSystems.withLock { $0[fsid] = found }
+    return found
+  }
+
+  func ignoresCase(in directory: FilerObject) -> Bool {
+    fileSystems.withLock { $0[directory.inode.key.fsid] }.map { $0.caseInsensitive == true } ?? true
+  }
+
+  /// Reports that the filer refers to another server, and returns the client's error.
+  func refuseReferral(in directory: FilerObject) -> Nfsstat4 {
+    let path = String(decoding: visibility.lastPath(of: directory) ?? [], as: UTF8.self)
+    problems.report(Problem(.filerReferral, subject: definition.pseudo, detail: "in /\(path)"))
+    return .NFS4ERR_ACCESS
+  }
+
+  // MARK: Callers
+
+  /// - Throws: NFS4ERR_STALE if the export was withdrawn, and the errors of `Admission.check`.
+  package func admit(_ caller: Caller) throws(Nfsstat4) {
+    guard !isWithdrawn else { throw .NFS4ERR_STALE }
+    try Admission(problems: problems).check(caller, by: definition)
+  }
+
+  package func isWritable(for caller: Caller) -> Bool {
+    definition.rule(for: caller)?.access == .readWrite
+  }
+
+  /// Returns the credential with which a caller's requests go to the filer.
+  func user(_ caller: Caller) throws(Nfsstat4) -> AuthsysParms {
+    try admit(caller)
+    let definition = definition
+    guard let rule = definition.rule(for: caller) else { throw .NFS4ERR_ACCESS }
+    Admission(problems: problems).reportLimit(of: caller, in: definition)
+    let principal =
+      rule.squash == .all
+      ? .none : try accounts.user(caller, managesGroups: definition.managesGroups)
+    let user = CallerIdentity(principal, rule)
+    // AUTH_SYS has room for 16 groups. A direct mount sends the lowest.
+    let groups = user.groups.sorted().prefix(AuthsysParms.gidsLimit)
+    return AuthsysParms(uid: user.uid, gid: user.gid, gids: Array(groups))
+  }
+
+  /// The same for a change.
+  /// - Throws: also NFS4ERR_ROFS.
+  func writer(_ caller: Caller) throws(Nfsstat4) -> AuthsysParms {
+    let user = try user(caller)
+    guard isWritable(for: caller) else { throw .NFS4ERR_ROFS }
+    return user
+  }
+
+  // MARK: Maintenance
+
+  /// Applies new rules, and ends all that the filer has decided under the old ones.
+  func adopt(_ definition: ExportDefinition) {
+    rules.withLock { $0 = definition }
+    verdicts.removeAll()
+  }
+
+  /// Makes the export's objects stale, and stops it.
+  func withdraw(keepsLocks: Bool) {
+    isWithdrawnFlag.store(true, ordering: .releasing)
+    stop(keepsLocks: keepsLocks)
+  }
+
+  /// Ends all calls with NFS4ERR_DELAY.
+  /// - Parameter keepsLocks: whether the next run of the MDS may resume the locks.
+  func stop(keepsLocks: Bool) {
+    client.shutDown(keepsLocks: keepsLocks)
+    if let watcher = versions.delegations?.client, watcher !== client {
+      watcher.shutDown(keepsLocks: false)
+    }
+    queue.sync { hiddenFiles.save() }
+    withExtendedLifetime(rootObject.withLock { $0.take() }) {}
+    entries.removeAll()
+    objects.removeAll()
+  }
+
+  /// A file may have outgrown what `serve` allows. It is checked in the background, because the
+  /// caller may hold locks.
+  func recordWritten(_ object: FilerObject) {
+    if definition.hasServeRules { queue.async { self.observer?.written(object) } }
+  }
+
+  /// Releases what only the previous run needed. Call it when the grace period has ended.
+  func endGrace() {
+    guard mayReclaim.exchange(false, ordering: .acquiringAndReleasing) else { return }
+    queue.async { self.client.releaseInheritedLocks() }
+  }
+
+  /// Starts the work that needs the filer, unless it is queued already.
+  func sweepSoon() {
+    guard !isSweepQueued.exchange(true, ordering: .acquiringAndReleasing) else { return }
+    queue.async { [self] in
+      isSweepQueued.store(false, ordering: .releasing)
+      guard !isWithdrawn else { return }
+      hiddenFiles.sweep(in: self, mayReclaim: mayReclaim.load(ordering: .acquiring))
+      hiddenFiles.save()
+    }
+  }
+
+  /// Releases what is unused. Call it about once a second. Never blocks.
+  func expire(now: Instant) {
+    entries.expire(now: now)
+    verdicts.expire(now: now)
+    readers.expire(now: now)
+    versions.expire(now: now)
+    sweepSoon()
+  }
+
+  var tableSizes: [TableSize] {
+    versions.tableSizes + [
+      TableSize("filer_objects", objects.count), TableSize("filer_names", entries.count),
+      TableSize("filer_long_handles", objects.longHandleCount),
+      TableSize("filer_verdicts", verdicts.count), TableSize("known_readers", readers.count),
+      TableSize("filer_hidden_files", hiddenFiles.count),
+    ]
+  }
+}
+
+extension Problem.Kind {
+  static let filerReferral = Problem.Kind(
+    "filer_referral", summary: "a filer refers to another server, which the MDS does not follow",
+    remedy: "add an export with that server as its 'filer', or set 'filer_version: 3'")
+}

@@ -1,0 +1,241 @@
+import Accounts
+import Crypto
+import Dispatch
+import Exports
+import NFSv4
+import NIOCore
+import NIOPosix
+import Support
+import Synchronization
+import Telemetry
+
+/// What the exports of all filers share.
+struct FilerContext: Sendable {
+  /// The secret from which filehandles and permission classes are derived.
+  let key: SymmetricKey
+  let store: any StateStore
+  let accounts: NameService
+  let problems: ProblemTracker
+  let observer: @Sendable () -> (any TreeObserver)?
+  let inodes = InodeTable()
+  var group: any EventLoopGroup { MultiThreadedEventLoopGroup.singleton }
+
+  /// Names the MDS to filers. It is the same for all servers of a failover cluster.
+  var serverName: String {
+    let derived = HKDF<SHA256>.deriveKey(
+      inputKeyMaterial: key, info: Array("p2pnfs client name, 1".utf8), outputByteCount: 8)
+    return String(derived.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) }, radix: 16)
+  }
+
+  /// Connects with the configured version of NFS, or else with the newest that works.
+  func connect(_ options: FilerOptions) throws(StorageError) -> any FilerClient {
+    guard options.address.version != .v3 else { return try NFSv3Client(options) }
+    do throws(StorageError) {
+      return try NFSv4Client(options)
+    } catch let first {
+      // The versions have different handles, so an outage must not choose among them.
+      guard options.address.version == nil, first.cause != .outage else { throw first }
+      do throws(StorageError) {
+        return try NFSv3Client(options)
+      } catch {
+        throw StorageError("with NFSv4, \(first); with NFSv3, \(error)", first.cause)
+      }
+    }
+  }
+
+  /// Returns a client that can take read delegations, if the filer delegates timestamps. Only
+  /// NFSv4.2 reveals that, whichever version the export uses.
+  func delegatingClient(beside client: any FilerClient, _ options: FilerOptions)
+    throws(StorageError) -> (any FilerClient)?
+  {
+    guard client.facts.version != .v42 else { return client.facts.delegatesTimestamps ? client : nil }
+    var options = options
+    options.address = FilerAddress(host: options.address.host, path: "/", version: .v42)
+    options.clientName += " delegations"
+    options.store = nil
+    guard let other = try? NFSv4Client(options) else { return nil }
+    if other.facts.delegatesTimestamps { return other }
+    other.shutDown(keepsLocks: false)
+    return nil
+  }
+}
+
+/// The exports of filers that are configured, whether or not they could be started.
+package final class FilerExports: Sendable {
+  private enum Entry: Sendable {
+    case served(FilerExport)
+    case waiting(WaitingExport)
+  }
+
+  /// The pause between attempts to start an export that a filer has refused.
+  private static let retryInterval = Duration.seconds(5)
+
+  private let context: FilerContext
+  private let entries = Mutex<[UInt32: Entry]>([:])
+  /// The `dataLossCount` of the withdrawn exports, so that the sum never repeats a value.
+  private let earlierLosses = Atomic<UInt32>(0)
+  private let nextAttempt = Mutex(Instant.zero)
+
+  /// - Parameter observer: returns the receiver of changes that affect who may read a file.
+  package init(
+    key: SymmetricKey, store: any StateStore, accounts: NameService, problems: ProblemTracker,
+    observer: @escaping @Sendable () -> (any TreeObserver)?
+  ) {
+    context = FilerContext(
+      key: key, store: store, accounts: accounts, problems: problems, observer: observer)
+  }
+
+  /// The exports in service.
+  package var served: [FilerExport] {
+    entries.withLock { $0.values.compactMap { if case .served(let one) = $0 { one } else { nil } } }
+  }
+
+  /// The exports that have not started.
+  package var waiting: [WaitingExport] {
+    entries.withLock { $0.values.compactMap { if case .waiting(let one) = $0 { one } else { nil } } }
+  }
+
+  /// Returns the export with an ID; nil if it is not of a filer. Never blocks.
+  /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if the filer lacks its directory.
+  package func export(id: UInt32) throws(Nfsstat4) -> FilerExport? {
+    switch entries.withLock({ $0[id] }) {
+    case nil: return nil
+    case .served(let export): return export
+    case .waiting(let export): throw export.isMissing ? .NFS4ERR_STALE : .NFS4ERR_DELAY
+    }
+  }
+
+  /// Switches to the exports of filers among new definitions. One of the same directory keeps its
+  /// connection and its caches. It waits for up to three seconds for new ones to start.
+  /// - Returns: the numbers of exports added and removed.
+  package func reload(_ definitions: [ExportDefinition]) -> (added: Int, withdrawn: Int) {
+    let previous = served
+    let problems = context.problems
+    var next: [UInt32: Entry] = [:]
+    for definition in definitions where definition.filer != nil {
+      if let same = previous.first(where: { $0.serves(definition) }) {
+        same.adopt(definition)
+        next[definition.exportID] = .served(same)
+      } else {
+        next[definition.exportID] = .waiting(
+          WaitingExport(definition, reason: WaitingExport.noResponse))
+      }
+    }
+    for former in waiting {
+      problems.resolve(.exportWaiting, subject: former.definition.pseudo)
+      problems.resolve(.exportUnavailable, subject: former.definition.pseudo)
+    }
+    let withdrawn = previous.filter { export in !definitions.contains(where: export.serves) }
+    entries.withLock { [next] entries in
+      entries = next
+      for export in withdrawn {
+        earlierLosses.wrappingAdd(export.client.dataLossCount &+ 1, ordering: .relaxed)
+      }
+    }
+    for export in withdrawn { export.withdraw(keepsLocks: false) }
+    let new = waiting
+    let attempts = DispatchGroup()
+    for export in new {
+      attempts.enter()
+      start(export, among: definitions) { _ in attempts.leave() }
+    }
+    _ = attempts.wait(timeout: .now() + .seconds(3))
+    return (new.count, withdrawn.count)
+  }
+
+  /// Reports the exports that cannot be served yet, and tries to start them in the background. Call
+  /// it about once a second.
+  /// - Parameter onStart: called when one has started, on a thread that may block.
+  package func startWaiting(among definitions: [ExportDefinition], onStart: @escaping @Sendable () -> Void) {
+    let now = MonotonicClock.now()
+    let isDue = nextAttempt.withLock { next in
+      guard now >= next else { return false }
+      next = now + Self.retryInterval
+      return true
+    }
+    for export in waiting {
+      context.problems.report(export.problem, for: Problem.recurrence)
+      guard isDue || export.isOutage else { continue }
+      start(export, among: definitions) { if $0 { onStart() } }
+    }
+  }
+
+  private func start(
+    _ waiting: WaitingExport, among definitions: [ExportDefinition],
+    then done: @escaping @Sendable (_ isStarted: Bool) -> Void
+  ) {
+    let definition = waiting.definition
+    waiting.attempt { [self] () throws(StorageError) in
+      var isStarted = false
+      defer { done(isStarted) }
+      let prefix = definition.pseudo == "/" ? "/" : definition.pseudo + "/"
+      if let inner = definitions.first(where: { $0.pseudo != definition.pseudo && $0.pseudo.hasPrefix(prefix) }) {
+        throw StorageError(
+          "the export \(inner.pseudo) lies within this export of a filer; change either 'pseudo'")
+      }
+      guard let address = definition.filer else { return }
+      let export = try FilerExport(definition, at: address, in: context)
+      isStarted = entries.withLock { entries in
+        guard case .waiting(let current) = entries[export.id], current === waiting else { return false }
+        entries[export.id] = .served(export)
+        return true
+      }
+      guard isStarted else { return export.withdraw(keepsLocks: true) }
+      context.problems.resolve(.exportWaiting, subject: definition.pseudo)
+      context.problems.resolve(.exportUnavailable, subject: definition.pseudo)
+      let facts = export.client.facts
+      context.problems.logger.notice(
+        "connected to a filer",
+        metadata: [
+          "filer": "\(address)", "version": "\(facts.version.rawValue)", "acls": "\(facts.hasACLs)",
+          "locks": "\(facts.hasLocks)",
+        ])
+    }
+  }
+
+  /// See `FileWriting.dataLossCount`.
+  package var dataLossCount: UInt32 {
+    entries.withLock { entries in
+      entries.values.reduce(earlierLosses.load(ordering: .relaxed)) { sum, entry in
+        guard case .served(let export) = entry else { return sum }
+        return sum &+ export.client.dataLossCount
+      }
+    }
+  }
+
+  /// Releases what is unused. Call it about once a second. Never blocks.
+  /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run.
+  package func expire(mayReclaim: Bool) {
+    for export in served {
+      if !mayReclaim { export.endGrace() }
+      export.expire(now: MonotonicClock.now())
+    }
+  }
+
+  /// Ends all calls, and leaves the locks at the filers for the next run.
+  package func stop() {
+    let all = served
+    entries.withLock { entries in
+      entries = entries.mapValues { entry in
+        guard case .served(let export) = entry else { return entry }
+        earlierLosses.wrappingAdd(export.client.dataLossCount &+ 1, ordering: .relaxed)
+        return .waiting(WaitingExport(export.definition, reason: WaitingExport.noResponse))
+      }
+    }
+    for export in all { export.stop(keepsLocks: true) }
+  }
+
+  package var tableSizes: [TableSize] {
+    served.flatMap(\.tableSizes) + [TableSize("filer_inodes", context.inodes.count)]
+  }
+}
+
+extension FilerExport {
+  /// Whether a definition can be served with this export's connection.
+  package func serves(_ other: ExportDefinition) -> Bool {
+    let own = definition
+    return other.exportID == id && other.filer == address
+      && other.filerMayDelegate == own.filerMayDelegate && other.hasLocalLocks == own.hasLocalLocks
+      && other.crossesMounts == own.crossesMounts
+  }
+}

@@ -1,0 +1,301 @@
+import Exports
+import NFSv4
+import NIOCore
+import ONCRPC
+import Support
+import Synchronization
+import Telemetry
+import VFS
+
+/// Opens, reads and writes a filer's files. See `FileReading` and `FileWriting`.
+///
+/// The MDS caches no contents. Writes and commits pass through, so their stability is the filer's.
+package struct FilerContents {
+  let export: FilerExport
+
+  // MARK: Opening
+
+  /// - Throws: the errors of `FileReading.open`.
+  package func open(
+    _ object: FilerObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
+  ) throws(Nfsstat4) -> FilerFile {
+    // A new open must see what other machines have written before it.
+    let since = ownerOverride ? FilerObject.recently : MonotonicClock.now()
+    return try open(object, access.subtracting(.later), ownerOverride, caller, since: since)
+  }
+
+  /// Looks up a file and opens it for reading. The LOOKUP brings its current attributes.
+  /// - Throws: the errors of LOOKUP and of `FileReading.open`.
+  package func openToRead(_ name: [UInt8], in directory: FilerObject, for caller: Caller)
+    throws(Nfsstat4) -> FilerFile
+  {
+    let since = MonotonicClock.now()
+    let object = try export.names.lookup(name, in: directory, as: export.user(caller), since: nil)
+    return try open(object, .read, false, caller, since: since)
+  }
+
+  private func open(
+    _ object: FilerObject, _ access: FileAccess, _ ownerOverride: Bool, _ caller: Caller,
+    since: Instant
+  ) throws(Nfsstat4) -> FilerFile {
+    try object.requireRegular()
+    let isWriting = access.contains(.write)
+    let user = try isWriting ? export.writer(caller) : export.user(caller)
+    var open: (any FilerOpen)?
+    if isWriting {
+      export.versions.delegations?.release(object.lastSeen.status)
+      do throws(Nfsstat4) {
+        open = try export.client.open(object.remote, access: access, as: user)
+      } catch {
+        guard ownerOverride, error == .NFS4ERR_ACCESS else { throw error }
+        open = AnonymousOpen(object.remote, access: access, user: user)
+      }
+    }
+    if try !isGranted(access, to: user, object, since: since) {
+      guard ownerOverride, try export.attributes.isOwner(user, of: object) else {
+        throw .NFS4ERR_ACCESS
+      }
+    }
+    if open == nil { open = try keeper(of: object, as: user) }
+    return FilerFile(object, access: access, user: user, open: open)
+  }
+
+  /// Returns an open for reading that all readers of a file share.
+  private func keeper(of object: FilerObject, as user: AuthsysParms) throws(Nfsstat4) -> (any FilerOpen)? {
+    if let known = object.state.withLock({ $0.keeper }) { return known }
+    do throws(Nfsstat4) {
+      let open = try export.client.open(object.remote, access: .read, as: user)
+      object.state.withLock { $0.keeper = open }
+      return open
+    } catch {
+      // An owner may read what it cannot open, and a filer may limit the number of opens.
+      guard error == .NFS4ERR_STALE || error == .NFS4ERR_SHARE_DENIED || error == .NFS4ERR_DELAY else { return nil }
+      throw error
+    }
+  }
+
+  private func isGranted(
+    _ access: FileAccess, to user: AuthsysParms, _ object: FilerObject, since: Instant
+  ) throws(Nfsstat4) -> Bool {
+    let rights = try export.verdicts.rights(of: user, to: object, since: since)
+    // The right to execute does not cover an open for writing, which could truncate the file.
+    guard access.contains(.write) else { return !rights.isDisjoint(with: [.READ, .EXECUTE]) }
+    return !rights.isDisjoint(with: [.MODIFY, .EXTEND])
+      && (rights.contains(.READ) || !access.contains(.read))
+  }
+
+  /// - Throws: the errors of `FileReading.openUnchecked`.
+  package func openUnchecked(_ object: FilerObject) throws(Nfsstat4) -> FilerFile {
+    try object.requireRegular()
+    return FilerFile(object, access: .read, user: nil)
+  }
+
+  package func keepAlive(_ object: FilerObject) -> FilerFile {
+    FilerFile(object, access: [], user: nil)
+  }
+
+  /// - Throws: the errors of `FileWriting.upgrade`.
+  package func upgrade(_ file: FilerFile, adding access: FileAccess, for caller: Caller)
+    throws(Nfsstat4) -> FilerFile
+  {
+    let added = try open(file.object, access: access, ownerOverride: false, for: caller)
+    let writer = added.access.contains(.write) || !file.access.contains(.write) ? added : file
+    return FilerFile(
+      file.object, access: file.access.union(added.access), user: writer.user,
+      open: writer.open)
+  }
+
+  /// - Throws: the errors of `FileReading.mayUse`.
+  package func mayUse(_ file: FilerFile, _ access: FileAccess, for caller: Caller) throws(Nfsstat4)
+    -> Bool
+  {
+    let user: AuthsysParms
+    do throws(Nfsstat4) {
+      user = try export.user(caller)
+    } catch {
+      // An outage of the name service must not fail a principal's cached writes.
+      throw error == .NFS4ERR_ACCESS && caller.usesKerberos ? .NFS4ERR_DELAY : error
+    }
+    if let opener = file.user {
+      guard opener.uid == user.uid, opener.gid == user.gid else { return false }
+      // The I/O has the user's own credential, so the filer decides.
+      if opener == user { return true }
+    }
+    if try export.attributes.isOwner(user, of: file.object) { return true }
+    return try isGranted(access, to: user, file.object, since: FilerObject.recently)
+  }
+
+  // MARK: Reading
+
+  /// - Throws: NFS4ERR_OPENMODE for a file that is open for writing only, or an I/O error.
+  package func read(_ file: FilerFile, at offset: UInt64, count: Int) throws(Nfsstat4) -> ByteBuffer
+  {
+    guard file.access.contains(.read) else { throw .NFS4ERR_OPENMODE }
+    guard file.holder?.isLost != true else { throw .NFS4ERR_IO }
+    guard offset <= Int64.max, count > 0 else { return ByteBuffer() }
+    let object = file.object
+    func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
+      let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
+      try protect(object, as: user)
+      let ticket = Ticket()
+      let range = FilerRange(file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
+      let data = try export.client.read([range], as: user)[0].get()
+      if let found = data.attributes { try object.absorb(found, ticket) }
+      return data.bytes
+    }
+    if let user = file.user { return try read(as: user) }
+    return try export.readers.attempt(on: object, read)
+  }
+
+  /// Reads ranges of files for peers, all together, and then confirms their versions.
+  /// - Returns: for each file its bytes, or NFS4ERR_STALE if it no longer has that version.
+  package func read(_ parts: [(object: FilerObject, change: Changeid4, range: Range<UInt64>)])
+    -> [Result<ByteBuffer, Nfsstat4>]
+  {
+    guard let first = parts.first?.object, export.versions.save() else {
+      return parts.map { _ in .failure(.NFS4ERR_ACCESS) }
+    }
+    let user = export.readers.likeliest(for: first)
+    let failures = parts.map { part in
+      Result { () throws(Nfsstat4) in
+        try export.readers.attempt(on: part.object) { user throws(Nfsstat4) in
+          try protect(part.object, as: user)
+        }
+      }
+    }
+    let ranges = parts.map {
+      FilerRange(file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
+    }
+    var results = export.client.read(ranges, as: user).map { $0.map(\.bytes) }
+    for (index, part) in parts.enumerated() {
+      guard case .failure(.NFS4ERR_ACCESS) = results[index] else { continue }
+      results[index] = Result { () throws(Nfsstat4) in
+        try read(openUnchecked(part.object), at: part.range.lowerBound, count: part.range.count)
+      }
+    }
+    // The attributes of a READ would not do: Linux takes them before it copies the file's pages.
+    let since = MonotonicClock.now()
+    FilerObject.refresh(parts.map(\.object), since: since)
+    return parts.indices.map { index in
+      Result { () throws(Nfsstat4) in
+        let (object, change, range) = parts[index]
+        try failures[index].get()
+        let bytes = try results[index].get()
+        let seen = try object.snapshot(since: since)
+        guard bytes.readableBytes == range.count, seen.isSettled, object.change(seen) == change,
+          !export.locker.hasLostLocks(on: object)
+        else { throw .NFS4ERR_STALE }
+        return bytes
+      }
+    }
+  }
+
+  /// Ensures that any later change of a file gives it another version.
+  private func protect(_ object: FilerObject, as user: AuthsysParms) throws(Nfsstat4) {
+    guard let delegations = export.versions.delegations, case let seen = object.lastSeen,
+      seen.isSettled
+    else { return }
+    let lifetime = max(FilerObject.cacheTime, export.definition.revalidateTime)
+    guard try !delegations.protect(object, seen.status, as: user, lifetime: lifetime) else { return }
+    export.problems.report(
+      Problem(.filerFilesRehashed, subject: export.definition.pseudo), for: .seconds(60))
+  }
+
+  /// - Throws: the errors of `FileReading.seek`.
+  package func seek(_ file: FilerFile, from offset: UInt64, to what: DataContent4) throws(Nfsstat4)
+    -> (isEnd: Bool, offset: UInt64)
+  {
+    let size = try file.object.snapshot().status.size
+    guard offset < size else { throw .NFS4ERR_NXIO }
+    do throws(Nfsstat4) {
+      let user = file.user ?? export.readers.likeliest(for: file.object)
+      return try extensions().seek(in: file.object.remote, from: offset, to: what, as: user)
+    } catch {
+      switch error {
+      case .NFS4ERR_NXIO: return (true, size)
+      // Everything counts as data if the filer has no holes or does not reveal them.
+      case .NFS4ERR_NOTSUPP, .NFS4ERR_ACCESS, .NFS4ERR_INVAL:
+        return what == .NFS4_CONTENT_HOLE ? (true, size) : (false, offset)
+      default: throw error
+      }
+    }
+  }
+
+  // MARK: Writing
+
+  /// - Throws: the errors of `FileWriting.write`.
+  package func write(_ file: FilerFile, at offset: UInt64, _ data: ByteBuffer, stability: StableHow4)
+    throws(Nfsstat4) -> (count: Int, committed: StableHow4)
+  {
+    let open = try file.writing()
+    guard offset <= Int64.max - Int64(data.readableBytes) else { throw .NFS4ERR_FBIG }
+    return try file.object.changing(modifies: true) { () throws(Nfsstat4) in
+      let done = try export.client.write(data, at: offset, stability: stability, through: open)
+      if done.committed == .UNSTABLE4 { file.hasUnstableData.store(true, ordering: .releasing) }
+      return ((done.count, done.committed), done.attributes)
+    }
+  }
+
+  /// - Throws: the error with which data was lost.
+  package func commit(_ file: FilerFile) throws(Nfsstat4) {
+    file.hasUnstableData.store(false, ordering: .releasing)
+    if let open = try? file.writing() { return try export.client.commit(through: open) }
+    try export.readers.attempt(on: file.object) { reader throws(Nfsstat4) in
+      let open = AnonymousOpen(file.object.remote, access: .write, user: file.user ?? reader)
+      try export.client.commit(through: open)
+    }
+  }
+
+  /// - Throws: the errors of `SpaceManagement`.
+  package func changeSpace(of file: FilerFile, at offset: UInt64, count: UInt64, allocates: Bool)
+    throws(Nfsstat4)
+  {
+    let (open, extensions) = (try file.writing(), try extensions())
+    try file.object.changing(modifies: !allocates) { () throws(Nfsstat4) in
+      if allocates {
+        try extensions.allocate(at: offset, count: count, through: open)
+      } else {
+        try extensions.deallocate(at: offset, count: count, through: open)
+      }
+      return ((), nil)
+    }
+  }
+
+  /// Copies through the MDS, which saves the client both transfers.
+  /// - Throws: the errors of `ServerSideCopy.copy`.
+  package func copy(
+    from source: FilerFile, at sourceOffset: UInt64, to target: FilerFile, at targetOffset: UInt64,
+    count: UInt64
+  ) throws(Nfsstat4) -> UInt64 {
+    let distance = max(sourceOffset, targetOffset) - min(sourceOffset, targetOffset)
+    guard source.object.inode !== target.object.inode || distance >= count else {
+      throw .NFS4ERR_INVAL
+    }
+    let data = try source.export.contents.read(source, at: sourceOffset, count: Int(min(count, 4 << 20)))
+    guard data.readableBytes > 0 else { return 0 }
+    return UInt64(try write(target, at: targetOffset, data, stability: .UNSTABLE4).count)
+  }
+
+  /// - Throws: the errors of `ServerSideCopy.clone`.
+  package func clone(
+    from source: FilerFile, at sourceOffset: UInt64, to target: FilerFile, at targetOffset: UInt64,
+    count: UInt64
+  ) throws(Nfsstat4) {
+    let (writing, extensions) = (try target.writing(), try extensions())
+    guard source.object.export === export else { throw .NFS4ERR_XDEV }
+    guard source.access.contains(.read) else { throw .NFS4ERR_OPENMODE }
+    let reading = try export.client.open(
+      source.object.remote, access: .read, as: source.user ?? writing.user)
+    try target.object.changing(modifies: true) { () throws(Nfsstat4) in
+      try extensions.clone(
+        from: reading, at: sourceOffset, to: writing, at: targetOffset, count: count)
+      return ((), nil)
+    }
+  }
+
+  /// - Throws: NFS4ERR_NOTSUPP unless the filer speaks NFSv4.2.
+  func extensions() throws(Nfsstat4) -> any FilerExtensions {
+    guard let extensions = export.client.extensions else { throw .NFS4ERR_NOTSUPP }
+    return extensions
+  }
+}

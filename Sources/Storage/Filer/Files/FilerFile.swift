@@ -1,0 +1,74 @@
+import NFSv4
+import ONCRPC
+import Support
+import Synchronization
+import VFS
+
+/// An open regular file of a filer. While it exists, a removal through the MDS keeps the file.
+package final class FilerFile: Sendable {
+  package let object: FilerObject
+  let access: FileAccess
+  /// The user who has opened it; nil for the MDS itself.
+  let user: AuthsysParms?
+  /// The open at the filer, which keeps the file if another machine removes it. A reader may share
+  /// that of another user.
+  let open: (any FilerOpen)?
+  let hasUnstableData = Atomic(false)
+  /// Set if its I/O must fail once these locks are lost.
+  let holder: FilerLockHolder?
+
+  init(
+    _ object: FilerObject, access: FileAccess, user: AuthsysParms?, open: (any FilerOpen)? = nil,
+    holder: FilerLockHolder? = nil
+  ) {
+    self.object = object
+    self.access = access
+    self.user = user
+    self.open = open
+    self.holder = holder
+    object.state.withLock { $0.openCount += 1 }
+  }
+
+  deinit {
+    let isLast = object.state.withLock { state in
+      state.openCount -= 1
+      return state.openCount == 0
+    }
+    if isLast, object.export.hiddenFiles.contains(object) { object.export.sweepSoon() }
+    if access.contains(.write), holder == nil { object.export.recordWritten(object) }
+  }
+
+  package var export: FilerExport { object.export }
+
+  /// See `FileWriting.isUncommitted`.
+  package var isUncommitted: Bool { hasUnstableData.load(ordering: .acquiring) }
+
+  /// Whether its last name was removed through the MDS. Never blocks.
+  package var isRemoved: Bool { object.export.hiddenFiles.contains(object) }
+
+  /// Returns the open through which it is written.
+  /// - Throws: NFS4ERR_OPENMODE if it is not open for writing; NFS4ERR_IO if its locks are lost.
+  func writing() throws(Nfsstat4) -> any FilerOpen {
+    guard access.contains(.write), let open else { throw .NFS4ERR_OPENMODE }
+    guard holder?.isLost != true else { throw .NFS4ERR_IO }
+    return open
+  }
+}
+
+/// Stands for an open where the filer needs none, or refuses one that the client already has.
+/// NFSv4 then uses the anonymous stateid.
+final class AnonymousOpen: FilerOpen {
+  let file: NfsFh4
+  let access: FileAccess
+  let user: AuthsysParms
+
+  init(_ file: NfsFh4, access: FileAccess, user: AuthsysParms) {
+    self.file = file
+    self.access = access
+    self.user = user
+  }
+}
+
+extension FilerObject {
+  var isOpen: Bool { state.withLock { $0.openCount > 0 } }
+}

@@ -1,0 +1,148 @@
+import Exports
+import NFSv4
+import Support
+import Synchronization
+import Telemetry
+import VFS
+
+/// Takes byte-range locks at a filer, so that they also exclude its other clients. See
+/// `ByteRangeLocking`.
+package struct FilerLocker {
+  let export: FilerExport
+
+  package var separatesOwners: Bool { !export.definition.hasLocalLocks }
+
+  /// - Throws: NFS4ERR_LOCK_NOTSUPP if the filer offers no locks, which is reported; I/O errors.
+  package func makeLockHolder(on file: FilerFile, owner: UInt64) throws(Nfsstat4)
+    -> any RangeLockHolder
+  {
+    guard separatesOwners else { return LocalLockHolder() }
+    try requireLocks()
+    let object = file.object
+    let isWriting = file.access.contains(.write)
+    // A holder that replaces a read-only one needs locks of its own until that one is released.
+    let id = owner << 1 | (isWriting ? 1 : 0)
+    if let known = object.state.withLock({ $0.holders[id] })?.value, !known.isLost { return known }
+    let user = file.user ?? export.readers.likeliest(for: object)
+    var open = file.open.flatMap { $0.user == user && !($0 is AnonymousOpen) ? $0 : nil }
+    // The owner may take a shared lock later, through another of its opens.
+    if open?.access.contains(.read) != true {
+      do throws(Nfsstat4) {
+        open = try export.client.open(object.remote, access: file.access.union(.read), as: user)
+      } catch {
+        guard open != nil else { throw error }
+      }
+    }
+    guard let open else { throw .NFS4ERR_ACCESS }
+    let holder = FilerLockHolder(try export.client.locks(of: id, through: open), on: object, id: id)
+    object.state.withLock { $0.holders[id] = Weak(holder) }
+    return holder
+  }
+
+  private func requireLocks() throws(Nfsstat4) {
+    guard let obstacle = export.client.facts.obstacleToLocks else { return }
+    export.problems.report(
+      Problem(.filerLocksRefused, subject: export.definition.pseudo, detail: obstacle))
+    throw .NFS4ERR_LOCK_NOTSUPP
+  }
+
+  /// - Throws: the errors of `ByteRangeLocking.conflict`.
+  package func conflict(with range: LockRange, isExclusive: Bool, on file: FilerFile)
+    throws(Nfsstat4) -> RangeConflict?
+  {
+    guard separatesOwners else { return nil }
+    try requireLocks()
+    return try export.client.conflict(
+      with: range, isExclusive: isExclusive, on: file.object.remote,
+      as: file.user ?? export.readers.likeliest(for: file.object))
+  }
+
+  /// The filer's other clients do not wait for the MDS's grace period, so a lock has survived only
+  /// if the filer has kept it.
+  package func confirmReclaim(on file: FilerFile, isLocked: Bool) -> Bool {
+    guard separatesOwners else { return isLocked }
+    let holder = file.object.state.withLock { $0.lastHolder }.value
+    if isLocked, holder?.locks.isInherited == true { return true }
+    let subject = "\(export.definition.pseudo), inode \(file.object.fileid)"
+    let detail = "the filer has not kept it during the restart of the MDS"
+    export.problems.report(Problem(.filerLockLost, subject: subject, detail: detail))
+    // An empty file guards others, so its holder does no I/O that a refusal would fail. Granting
+    // the lock at least keeps the next client out while that holder continues.
+    guard isLocked, let holder, (try? file.object.snapshot().status.size) == 0 else { return false }
+    holder.hasLapsed.store(true, ordering: .releasing)
+    return true
+  }
+
+  package func lockedFile(of holder: any RangeLockHolder, for file: FilerFile) -> FilerFile? {
+    guard let holder = holder as? FilerLockHolder else { return file }
+    guard !holder.isLost else { return nil }
+    // A process can use the opens of several users, and the filer must see the right one.
+    guard holder.locks.access.isSuperset(of: file.access), holder.locks.user == file.user else {
+      return file
+    }
+    return FilerFile(
+      file.object, access: file.access, user: file.user, open: holder.locks, holder: holder)
+  }
+
+  /// Whether a client relies on a lock that it has lost. Peers check no locks, so they must not
+  /// serve the file then.
+  package func hasLostLocks(on object: FilerObject) -> Bool {
+    object.state.withLock { $0.holders }.values.contains { $0.value?.isLost == true }
+  }
+}
+
+/// One owner's locks on a file of a filer.
+final class FilerLockHolder: RangeLockHolder {
+  let locks: any FilerLocks
+  /// Set if others may have held the locks during a restart of the MDS.
+  let hasLapsed = Atomic(false)
+  private let object: FilerObject
+  private let id: UInt64
+
+  init(_ locks: any FilerLocks, on object: FilerObject, id: UInt64) {
+    self.locks = locks
+    self.object = object
+    self.id = id
+  }
+
+  deinit {
+    let successor = object.state.withLock { state in
+      let successor = state.holders[id]?.value
+      if successor == nil { state.holders[id] = nil }
+      return successor
+    }
+    withExtendedLifetime(successor) {}
+  }
+
+  var isLost: Bool { hasLapsed.load(ordering: .acquiring) || locks.isLost }
+
+  func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    guard locks.access.contains(isExclusive ? .write : .read) else { throw .NFS4ERR_OPENMODE }
+    if let conflict = try locks.lock(range, isExclusive: isExclusive) { return conflict }
+    object.state.withLock { $0.lastHolder = Weak(self) }
+    // The holder must see what the previous one has written.
+    object.inode.invalidate()
+    return nil
+  }
+
+  func conflict(with range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    try locks.conflict(with: range, isExclusive: isExclusive)
+  }
+
+  func unlock(_ range: LockRange) throws(Nfsstat4) { try locks.unlock(range) }
+}
+
+/// Grants every lock. The MDS itself resolves the conflicts among its clients.
+private final class LocalLockHolder: RangeLockHolder {
+  func lock(_ range: LockRange, isExclusive: Bool) -> RangeConflict? { nil }
+
+  func conflict(with range: LockRange, isExclusive: Bool) -> RangeConflict? { nil }
+
+  func unlock(_ range: LockRange) {}
+}
+
+extension Problem.Kind {
+  static let filerLocksRefused = Problem.Kind(
+    "filer_locks_refused", summary: "clients cannot lock files, because the MDS cannot at the filer",
+    remedy: "follow the detail, or set 'local_locks: true' if only this MDS's clients lock there")
+}

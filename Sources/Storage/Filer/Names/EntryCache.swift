@@ -1,0 +1,135 @@
+import NFSv4
+import Support
+import Synchronization
+
+/// The names in directories, each for one `FilerObject.Snapshot.epoch` of its directory.
+final class EntryCache: Sendable {
+  /// An entry of a listing.
+  struct Entry: Sendable {
+    var name: [UInt8]
+    /// The filer's own.
+    var cookie: UInt64
+    /// Nil if the filer has withheld the attributes.
+    var object: FilerObject?
+    var fileid: UInt64?
+    var refusal: Nfsstat4?
+  }
+
+  /// One reply to READDIR.
+  struct Page: Sendable {
+    var start: UInt64
+    var entries: [Entry]
+    var verifier: UInt64
+    var isEnd: Bool
+    var sentAt: Instant
+    /// The directory's `Snapshot.transient`, which every change of its entries ends.
+    var state: Changeid4
+  }
+
+  private struct Names: Sendable {
+    var epoch: UInt64
+    /// The filer's handles; nil for a name that does not exist.
+    var handles: [[UInt8]: NfsFh4?] = [:]
+    /// Whether no other name exists, because the MDS has created the directory.
+    var isComplete = false
+  }
+
+  private struct State: Sendable {
+    /// Both are keyed by the filer's handle of the directory.
+    var directories = BoundedCache<NfsFh4, Names>(capacity: 65_536)
+    var pages = BoundedCache<NfsFh4, [Page]>(capacity: 256)
+    var nameCount = 0
+  }
+
+  /// Each name takes about 200 bytes, and a miss costs a LOOKUP.
+  private static let nameLimit = 262_144
+  /// The number of pages that are kept of one directory. They cover the largest that peers serve.
+  private static let pageLimit = 32
+
+  private let state = Mutex(State())
+
+  var count: Int { state.withLock { $0.nameCount } }
+
+  /// Returns the filer's handle of an entry, `.some(nil)` if there is none, or nil if it is unknown.
+  func handle(of name: [UInt8], in directory: FilerObject, epoch: UInt64) -> NfsFh4?? {
+    state.withLock { state in
+      guard let names = state.directories.use(directory.remote), names.epoch == epoch else {
+        return nil
+      }
+      // Filers keep their snapshots under names such as ".snapshot" and "~snapshot".
+      let mayBeHidden = name.first == UInt8(ascii: ".") || name.first == UInt8(ascii: "~")
+      return names.handles[name] ?? (names.isComplete && !mayBeHidden ? .some(nil) : nil)
+    }
+  }
+
+  /// Returns the object that last had a name, whether or not it still does.
+  func lastFound(_ name: [UInt8], in directory: FilerObject) -> FilerObject? {
+    let handle = state.withLock { $0.directories[directory.remote]?.handles[name] ?? nil }
+    return handle.flatMap { directory.export.objects.cached(remote: $0) }
+  }
+
+  /// Records what a reply says about names.
+  /// - Parameter ticket: nothing is recorded if the MDS has changed the directory since.
+  func record(
+    _ entries: [(name: [UInt8], handle: NfsFh4?)], in directory: FilerObject, epoch: UInt64,
+    ticket: Ticket?, isComplete: Bool = false
+  ) {
+    state.withLock { state in
+      if let ticket, !directory.inode.state.withLock({ $0.includesOwnChanges(ticket) }) { return }
+      guard state.directories[directory.remote]?.epoch ?? 0 <= epoch else { return }
+      var names = state.directories.removeValue(forKey: directory.remote) ?? Names(epoch: epoch)
+      state.nameCount -= names.handles.count
+      if names.epoch != epoch || names.handles.count > Self.nameLimit / 2 {
+        names = Names(epoch: epoch)
+      }
+      for (name, handle) in entries { names.handles[name] = .some(handle) }
+      names.isComplete = names.isComplete || isComplete
+      state.nameCount += names.handles.count
+      state.nameCount -=
+        state.directories.insert(names, forKey: directory.remote)?.value.handles.count ?? 0
+      while state.nameCount > Self.nameLimit, let oldest = state.directories.removeOldest() {
+        state.nameCount -= oldest.value.handles.count
+      }
+    }
+  }
+
+  /// Forgets the names of a directory.
+  func forget(_ directory: FilerObject) {
+    state.withLock {
+      $0.nameCount -= $0.directories.removeValue(forKey: directory.remote)?.handles.count ?? 0
+    }
+  }
+
+  /// Returns the newest page that continues after a cookie, or that ends with it.
+  func page(of directory: FilerObject, at cookie: UInt64) -> (next: Page?, verifier: UInt64) {
+    var verifier: UInt64?
+    for var page in (state.withLock { $0.pages.use(directory.remote) } ?? []).reversed() {
+      if page.start == cookie { return (page, cookie == 0 ? 0 : page.verifier) }
+      guard let index = page.entries.firstIndex(where: { $0.cookie == cookie }) else { continue }
+      page.entries.removeFirst(index + 1)
+      if page.isEnd || !page.entries.isEmpty { return (page, page.verifier) }
+      verifier = verifier ?? page.verifier
+    }
+    return (nil, verifier ?? 0)
+  }
+
+  func record(_ page: Page, of directory: FilerObject) {
+    // The release of an object takes locks, so it must happen outside this one.
+    let dropped = state.withLock { state in
+      let known = state.pages[directory.remote] ?? []
+      let kept = known.filter { $0.start != page.start }.suffix(Self.pageLimit - 1)
+      return (known, state.pages.insert(kept + [page], forKey: directory.remote))
+    }
+    withExtendedLifetime(dropped) {}
+  }
+
+  func expire(now: Instant) {
+    let dropped = state.withLock { state in
+      defer { state.pages.expire(now: now) }
+      return state.pages.map(\.value)
+    }
+    withExtendedLifetime(dropped) {}
+  }
+
+  func removeAll() { withExtendedLifetime(state.withLock { exchange(&$0, with: State()) }) {} }
+}

@@ -1,0 +1,251 @@
+import Exports
+import Linux
+import NFSv4
+import Support
+import Synchronization
+import VFS
+
+/// A file, directory or other object of a filer, with what the MDS has last seen of it.
+///
+/// Every cached answer about an object, such as its ACL, a user's rights or a directory's names,
+/// belongs to one `Snapshot.epoch`, and ends with it.
+package final class FilerObject: FileObject {
+  /// The attributes at one moment.
+  struct Snapshot: Sendable {
+    var status: FilerStatus
+    var ticket: Ticket
+    /// Whether every later change will alter the attributes.
+    var isSettled = false
+    /// The change attribute until then. No earlier state has had it.
+    var transient = Versions.transient()
+    /// Changes with the object, except for the MDS's own atomic changes of a directory's entries.
+    var epoch = Ticket.next()
+  }
+
+  /// A name of the object.
+  struct Location: Hashable, Sendable {
+    /// The filer's handle. A reference could form a cycle after renames at the filer.
+    var directory: NfsFh4
+    var name: [UInt8]
+  }
+
+  struct State: Sendable {
+    var snapshot: Snapshot
+    /// The ACL is nil if the filer does not show it.
+    var acl: (value: [Nfsace4]?, epoch: UInt64)?
+    var linkText: [UInt8]?
+    /// The name under which it was last found, and for a file with hard links the one before.
+    var locations: [Location] = []
+    /// The number of `FilerFile`s.
+    var openCount = 0
+    /// The open that its readers share.
+    weak var keeper: (any FilerOpen)?
+    /// The holders of its locks, by owner, and the one that has locked last.
+    var holders: [UInt64: Weak<FilerLockHolder>] = [:]
+    var lastHolder = Weak<FilerLockHolder>(nil)
+  }
+
+  /// The greatest age of cached attributes that the MDS acts on.
+  static let cacheTime = Duration.seconds(1)
+  /// The time of the oldest attributes that the MDS acts on now.
+  static var recently: Instant { MonotonicClock.now() - cacheTime }
+
+  package let handle: NfsFh4
+  package let type: NfsFtype4
+  package let export: FilerExport
+  /// The filer's own handle.
+  let remote: NfsFh4
+  let inode: FilerInode
+  let state: Mutex<State>
+
+  package var exportID: UInt32 { export.id }
+  package var fileid: UInt64 { inode.key.fileid }
+  package var isExportRoot: Bool { remote == export.client.facts.root }
+
+  /// The filehandles of the same file under other names or in other exports.
+  package var otherHandles: [NfsFh4] {
+    inode.objects.filter { $0.handle != handle && !$0.export.isWithdrawn }.map(\.handle)
+  }
+
+  /// The object has no current attributes until `absorb` is called.
+  init(_ remote: NfsFh4, handle: NfsFh4, _ status: FilerStatus, in export: FilerExport) {
+    self.remote = remote
+    self.handle = handle
+    self.export = export
+    type = status.type
+    inode = export.inodes.inode(
+      FilerInode.Key(host: export.address.host, fsid: status.fsid, fileid: status.fileid))
+    let never = Ticket(sentAt: .seconds(Int32.min), serial: 0)
+    state = Mutex(State(snapshot: Snapshot(status: status, ticket: never)))
+    let others = inode.objects
+    inode.state.withLock { $0.objects = $0.objects.filter { $0.value != nil } + [Weak(self)] }
+    withExtendedLifetime(others) {}
+  }
+
+  deinit { export.objects.forget(handle) }
+
+  /// The last attributes, however old.
+  var lastSeen: Snapshot { state.withLock { $0.snapshot } }
+
+  /// Returns the cached attributes if they are no older than `since` or the MDS's last change.
+  func cached(since: Instant) -> Snapshot? {
+    let known = lastSeen
+    let isCurrent = inode.state.withLock { $0.includesOwnChanges(known.ticket) }
+    return isCurrent && known.ticket.sentAt >= since ? known : nil
+  }
+
+  /// Returns attributes that are no older than `since`, from the filer if necessary.
+  /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
+  func snapshot(since: Instant = recently) throws(Nfsstat4) -> Snapshot {
+    if let known = cached(since: since) { return known }
+    return try export.readers.attempt(on: self) { user throws(Nfsstat4) in
+      let ticket = Ticket()
+      return try absorb(export.client.attributes(of: [remote], as: user)[0].get(), ticket)
+    }
+  }
+
+  /// Renews the attributes of several objects of one export together. Failures show at their use.
+  static func refresh(_ objects: [FilerObject], since: Instant) {
+    var seen = Set<NfsFh4>()
+    let outdated = objects.filter { $0.cached(since: since) == nil && seen.insert($0.remote).inserted }
+    guard outdated.count > 1 else { return }
+    let export = outdated[0].export
+    let ticket = Ticket()
+    let results = export.client.attributes(
+      of: outdated.map(\.remote), as: export.readers.likeliest(for: outdated[0]))
+    for case (let object, .success(let found)) in zip(outdated, results) {
+      _ = try? object.absorb(found, ticket)
+    }
+  }
+
+  /// Records the attributes in a reply, and returns the snapshot to answer the current call with.
+  /// - Parameter keepsEpoch: whether only the MDS has changed the directory since `lastSeen`.
+  /// - Throws: NFS4ERR_STALE if the filer has given the handle to another object.
+  @discardableResult
+  func absorb(_ found: FileAttributes, _ ticket: Ticket, keepsEpoch: Bool = false)
+    throws(Nfsstat4) -> Snapshot
+  {
+    guard let status = FilerStatus(found), status.type == type, status.fileid == fileid else {
+      export.objects.evict(self)
+      throw .NFS4ERR_STALE
+    }
+    var next = Snapshot(status: status, ticket: ticket)
+    let (includesOwnChanges, modifiedSerial) = inode.state.withLock {
+      ($0.includesOwnChanges(ticket), $0.modifiedSerial)
+    }
+    guard includesOwnChanges else { return next }
+    let hasAged = export.versions.isSettled(status, sentAt: ticket.sentAt)
+    let fingerprint = status.fingerprint
+    var isUnaltered = false
+    state.withLock { state in
+      let previous = state.snapshot
+      let isEqual = previous.status.fingerprint == fingerprint
+      let isModified = modifiedSerial > previous.ticket.serial
+      // The replies have overtaken each other, and either may be the newer one.
+      if previous.ticket.serial > ticket.serial {
+        if isEqual { next = previous }
+        return
+      }
+      isUnaltered = isEqual && isModified
+      if isUnaltered { export.versions.end(status) }
+      next.isSettled = hasAged || isEqual && previous.isSettled
+      // Until it has settled, a file can change unnoticed. So can a directory, but a direct mount
+      // trusts its attributes too, and the epoch still ends when it settles.
+      let isTrusted = previous.isSettled || !next.isSettled && type == .NF4DIR && !status.isCoarse
+      if isEqual && !isModified && isTrusted {
+        next.transient = previous.transient
+        next.epoch = previous.epoch
+      } else if keepsEpoch, !status.isCoarse {
+        next.epoch = previous.epoch
+      }
+      state.snapshot = next
+      if let acl = found.acl { state.acl = (acl, next.epoch) }
+    }
+    if isUnaltered { export.versions.save() }
+    return next
+  }
+
+  /// The change attribute that clients and peers see.
+  func change(_ snapshot: Snapshot) -> Changeid4 {
+    snapshot.isSettled ? export.versions.change(of: snapshot.status) : snapshot.transient
+  }
+
+  /// Returns the ACL that belongs to a snapshot, or a newer one; nil if the filer does not show it.
+  /// - Throws: I/O errors.
+  func acl(_ snapshot: Snapshot) throws(Nfsstat4) -> [Nfsace4]? {
+    if let known = cachedACL(snapshot) { return known }
+    do throws(Nfsstat4) {
+      return try export.readers.attempt(on: self) { user throws(Nfsstat4) in
+        let ticket = Ticket()
+        let found = try export.client.acls(of: [remote], as: user)[0].get()
+        guard found.acl != nil else { throw .NFS4ERR_ACCESS }
+        try absorb(found, ticket)
+        return found.acl
+      }
+    } catch {
+      guard error == .NFS4ERR_ACCESS || error == .NFS4ERR_PERM else { throw error }
+      state.withLock { if $0.snapshot.epoch == snapshot.epoch { $0.acl = (nil, snapshot.epoch) } }
+      return nil
+    }
+  }
+
+  /// Like `acl`, but returns nil instead of asking the filer.
+  func cachedACL(_ snapshot: Snapshot) -> [Nfsace4]?? {
+    guard type != .NF4LNK else { return [] }
+    guard export.client.facts.hasACLs else { return .some(nil) }
+    return state.withLock { $0.acl }.flatMap { $0.epoch == snapshot.epoch ? .some($0.value) : nil }
+  }
+
+  /// Fetches the ACLs that are not cached of several objects of one export together.
+  static func fetchACLs(of objects: [FilerObject]) {
+    let missing = objects.filter { $0.cachedACL($0.lastSeen) == nil }
+    guard missing.count > 1 else { return }
+    let export = missing[0].export
+    let ticket = Ticket()
+    let results = export.client.acls(
+      of: missing.map(\.remote), as: export.readers.likeliest(for: missing[0]))
+    for case (let object, .success(let found)) in zip(missing, results) {
+      _ = try? object.absorb(found, ticket)
+    }
+  }
+
+  /// Records a name under which the object was just found.
+  func record(_ location: Location) {
+    state.withLock { state in
+      let hasOthers = type != .NF4DIR && state.snapshot.status.linkCount > 1
+      let others = state.locations.filter { $0 != location }.prefix(hasOthers ? 1 : 0)
+      state.locations = [location] + others
+    }
+  }
+
+  /// Runs a change of the object at the filer. No later call sees its earlier state.
+  /// - Parameters:
+  ///   - modifies: whether its success changes the contents.
+  ///   - body: returns also the new attributes, if they came with the reply.
+  func changing<Value>(
+    modifies: Bool, _ body: () throws(Nfsstat4) -> (Value, FileAttributes?)
+  ) throws(Nfsstat4) -> Value {
+    if type == .NF4REG { export.versions.delegations?.release(lastSeen.status) }
+    let begun = inode.beginChange()
+    let result = Result(catching: body)
+    let ticket = inode.endChange(begun, isModified: modifies && (try? result.get()) != nil)
+    let (value, found) = try result.get()
+    if let ticket, let found { _ = try? absorb(found, ticket) }
+    return value
+  }
+
+  /// - Throws: the status that OPEN returns for an object that is not a regular file.
+  func requireRegular() throws(Nfsstat4) {
+    switch type {
+    case .NF4REG: return
+    case .NF4DIR: throw .NFS4ERR_ISDIR
+    case .NF4LNK: throw .NFS4ERR_SYMLINK
+    default: throw .NFS4ERR_WRONG_TYPE
+    }
+  }
+
+  /// - Throws: the status that LOOKUP returns for an object that is not a directory.
+  func requireDirectory() throws(Nfsstat4) {
+    guard type == .NF4DIR else { throw type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR }
+  }
+}
