@@ -63,7 +63,8 @@ let package = Package(
     .library("Sources/Storage/Accounts", ["Kerberos", "Linux", "VFS", .deque, .nioPosix]),
     .library("Sources/Storage/Exports", ["Linux", "VFS", .crypto]),
     .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", "NFSClient", .grdb]),
-    .library("Sources/Storage/Filer", ["Accounts", "Exports", "NFSClient"]),
+    .library("Sources/Storage/FilerClients", ["Accounts", "Exports", "NFSClient"]),
+    .library("Sources/Storage/Filer", ["FilerClients"]),
     .library("Sources/Storage/Backends", ["Filer", "LocalDisk"]),
 
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
@@ -172,7 +173,7 @@ let package = Package(
     .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
     .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
     .tests("Tests/Storage/ExportsTests", ["Exports"]),
-    .tests("Tests/Storage/FilerTests", ["Filer", "TestSupport"]),
+    .tests("Tests/Storage/FilerClientsTests", ["FilerClients", "TestSupport"]),
     .tests("Tests/Storage/LinuxTests", ["Linux"]),
     .tests("Tests/Storage/LocalDiskTests", ["LocalDisk", "TestTree"]),
     .tests("Tests/Cluster/AvailabilityTests", ["Availability"]),

@@ -84,7 +84,8 @@ final class MetadataService: RPCService, ServerParts {
       serveRules: serveRules, signer: tree.blockSigner, manifests: manifests, metrics: metrics)
     origin = BlockOrigin(
       local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
-      exports: { tree.disk.registry.exportIDs(forPeerAt: $0) }, secureExports: { tree.secureExports },
+      exports: { tree.disk.registry.exportIDs(forPeerAt: $0) },
+      secureExports: { tree.secureExports },
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
     let peers = PeerDirectory(

@@ -28,7 +28,8 @@ package final class Revalidator: Sendable {
   private let running = Mutex<[Kind: Set<UInt32>]>([:])
 
   package init(
-    operations: MetadataOperations<ExportTree>, serveRules: ServeRules, directories: DirectoryExport,
+    operations: MetadataOperations<ExportTree>, serveRules: ServeRules,
+    directories: DirectoryExport,
     threads: ExportThreads
   ) {
     self.operations = operations

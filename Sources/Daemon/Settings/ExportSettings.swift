@@ -50,11 +50,12 @@ public struct ExportSettings: Hashable, Sendable {
   /// Whether the export has no valid entry in the file any more. Its clients then wait.
   public var isSuspended = false
 
-  static let keys = [
-    "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
-    "manage_gids", "atime", "xprtsec", "sec", "async", "revalidate_seconds", "serve",
-    "crossmnt", "nesting", "filer",
-  ] + FilerSettings.keys
+  static let keys =
+    [
+      "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
+      "manage_gids", "atime", "xprtsec", "sec", "async", "revalidate_seconds", "serve",
+      "crossmnt", "nesting", "filer",
+    ] + FilerSettings.keys
 
   /// Whether at least one entry may write.
   public var hasWriters: Bool { clients.contains { $0.options.access == .readWrite } }
@@ -84,7 +85,9 @@ public struct ExportSettings: Hashable, Sendable {
     nesting = section.optional("nesting", .word()) ?? .exclusive
     let above = "the export's path or a directory above it"
     mountPoint = section.optional("mountpoint", .absolutePath(above))
-    if let mountPoint, filer == nil, !path.split(separator: "/").starts(with: mountPoint.split(separator: "/")) {
+    if let mountPoint, filer == nil,
+      !path.split(separator: "/").starts(with: mountPoint.split(separator: "/"))
+    {
       section.refuse("mountpoint", expected: above)
     }
     defaults = ClientOptions(section, defaults: ClientOptions())

@@ -29,36 +29,48 @@ extension ChangeRouter: FileWriting {
     }
   }
 
-  func upgrade(_ file: OpenFile, adding access: FileAccess, for caller: Caller) throws(Nfsstat4) -> OpenFile {
+  func upgrade(_ file: OpenFile, adding access: FileAccess, for caller: Caller) throws(Nfsstat4)
+    -> OpenFile
+  {
     switch file.kind {
     case .disk(let file): OpenFile(try disk.writing.upgrade(file, adding: access, for: caller))
-    case .filer(let file): OpenFile(try file.export.contents.upgrade(file, adding: access, for: caller))
+    case .filer(let file):
+      OpenFile(try file.export.contents.upgrade(file, adding: access, for: caller))
     }
   }
 
-  func canWriteLater(_ object: Object) -> Bool { object.disk.map(disk.writing.canWriteLater) ?? true }
+  func canWriteLater(_ object: Object) -> Bool {
+    object.disk.map(disk.writing.canWriteLater) ?? true
+  }
 
   func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile {
     guard let local = file.disk else { return file }
     return OpenFile(try disk.writing.prepareWriting(local))
   }
 
-  func setAttributes(_ attributes: FileAttributes, of object: Object, through file: OpenFile?, for caller: Caller)
+  func setAttributes(
+    _ attributes: FileAttributes, of object: Object, through file: OpenFile?, for caller: Caller
+  )
     -> SetAttributesResult
   {
     switch object.kind {
-    case .disk(let object): disk.writing.setAttributes(attributes, of: object, through: file?.disk, for: caller)
-    case .filer(let object): object.export.attributes.set(attributes, of: object, through: file?.filer, for: caller)
+    case .disk(let object):
+      disk.writing.setAttributes(attributes, of: object, through: file?.disk, for: caller)
+    case .filer(let object):
+      object.export.attributes.set(attributes, of: object, through: file?.filer, for: caller)
     }
   }
 
-  func write(_ file: OpenFile, at offset: UInt64, _ data: UnsafeRawBufferPointer, stability: StableHow4)
+  func write(
+    _ file: OpenFile, at offset: UInt64, _ data: UnsafeRawBufferPointer, stability: StableHow4
+  )
     throws(Nfsstat4) -> (count: Int, committed: StableHow4)
   {
     switch file.kind {
     case .disk(let file): try disk.writing.write(file, at: offset, data, stability: stability)
     case .filer(let file):
-      try file.export.contents.write(file, at: offset, ByteBuffer(bytes: data), stability: stability)
+      try file.export.contents.write(
+        file, at: offset, ByteBuffer(bytes: data), stability: stability)
     }
   }
 
@@ -90,38 +102,50 @@ extension ChangeRouter: SpaceManagement, ServerSideCopy {
   func allocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     switch file.kind {
     case .disk(let file): try disk.space.allocate(file, at: offset, count: count)
-    case .filer(let file): try file.export.contents.changeSpace(of: file, at: offset, count: count, allocates: true)
+    case .filer(let file):
+      try file.export.contents.changeSpace(of: file, at: offset, count: count, allocates: true)
     }
   }
 
   func deallocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     switch file.kind {
     case .disk(let file): try disk.space.deallocate(file, at: offset, count: count)
-    case .filer(let file): try file.export.contents.changeSpace(of: file, at: offset, count: count, allocates: false)
+    case .filer(let file):
+      try file.export.contents.changeSpace(of: file, at: offset, count: count, allocates: false)
     }
   }
 
-  func copy(from source: OpenFile, at sourceOffset: UInt64, to target: OpenFile, at targetOffset: UInt64, count: UInt64)
+  func copy(
+    from source: OpenFile, at sourceOffset: UInt64, to target: OpenFile, at targetOffset: UInt64,
+    count: UInt64
+  )
     throws(Nfsstat4) -> UInt64
   {
     switch (source.kind, target.kind) {
     case (.disk(let source), .disk(let target)):
-      try disk.copying.copy(from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
+      try disk.copying.copy(
+        from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
     case (.filer(let source), .filer(let target)):
-      try target.export.contents.copy(from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
+      try target.export.contents.copy(
+        from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
     // Linux then copies the data itself.
     default: throw .NFS4ERR_NOTSUPP
     }
   }
 
-  func clone(from source: OpenFile, at sourceOffset: UInt64, to target: OpenFile, at targetOffset: UInt64, count: UInt64)
+  func clone(
+    from source: OpenFile, at sourceOffset: UInt64, to target: OpenFile, at targetOffset: UInt64,
+    count: UInt64
+  )
     throws(Nfsstat4)
   {
     switch (source.kind, target.kind) {
     case (.disk(let source), .disk(let target)):
-      try disk.copying.clone(from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
+      try disk.copying.clone(
+        from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
     case (.filer(let source), .filer(let target)):
-      try target.export.contents.clone(from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
+      try target.export.contents.clone(
+        from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
     default: throw .NFS4ERR_XDEV
     }
   }
@@ -136,38 +160,54 @@ extension ChangeRouter: NamespaceMutation {
   ) throws(Nfsstat4) -> Created {
     switch directory.kind {
     case .disk(let directory):
-      try disk.namespace.create(name, in: directory, mode, attributes: attributes, access: access, for: caller).exported
+      try disk.namespace.create(
+        name, in: directory, mode, attributes: attributes, access: access, for: caller
+      ).exported
     case .filer(let directory):
-      try directory.export.mutator.create(name, in: directory, mode, attributes: attributes, access: access, for: caller).exported
+      try directory.export.mutator.create(
+        name, in: directory, mode, attributes: attributes, access: access, for: caller
+      ).exported
     }
   }
 
   func makeNode(
-    _ type: Createtype4, named name: [UInt8], in directory: Object, attributes: FileAttributes, for caller: Caller
+    _ type: Createtype4, named name: [UInt8], in directory: Object, attributes: FileAttributes,
+    for caller: Caller
   ) throws(Nfsstat4) -> Created {
     switch directory.kind {
     case .disk(let directory):
-      try disk.namespace.makeNode(type, named: name, in: directory, attributes: attributes, for: caller).exported
+      try disk.namespace.makeNode(
+        type, named: name, in: directory, attributes: attributes, for: caller
+      ).exported
     case .filer(let directory):
-      try directory.export.mutator.makeNode(type, named: name, in: directory, attributes: attributes, for: caller).exported
+      try directory.export.mutator.makeNode(
+        type, named: name, in: directory, attributes: attributes, for: caller
+      ).exported
     }
   }
 
-  func link(_ object: Object, as name: [UInt8], in directory: Object, for caller: Caller) throws(Nfsstat4) -> ChangeInfo4 {
+  func link(_ object: Object, as name: [UInt8], in directory: Object, for caller: Caller)
+    throws(Nfsstat4) -> ChangeInfo4
+  {
     switch (object.kind, directory.kind) {
-    case (.disk(let object), .disk(let directory)): try disk.namespace.link(object, as: name, in: directory, for: caller)
+    case (.disk(let object), .disk(let directory)):
+      try disk.namespace.link(object, as: name, in: directory, for: caller)
     case (.filer(let object), .filer(let directory)):
       try directory.export.mutator.link(object, as: name, in: directory, for: caller)
     default: throw .NFS4ERR_XDEV
     }
   }
 
-  func remove(_ name: [UInt8], in directory: Object, expecting expected: ExpectedEntry, for caller: Caller)
+  func remove(
+    _ name: [UInt8], in directory: Object, expecting expected: ExpectedEntry, for caller: Caller
+  )
     throws(Nfsstat4) -> ChangeInfo4
   {
     switch directory.kind {
-    case .disk(let directory): try disk.namespace.remove(name, in: directory, expecting: expected, for: caller)
-    case .filer(let directory): try directory.export.mutator.remove(name, in: directory, expecting: expected, for: caller)
+    case .disk(let directory):
+      try disk.namespace.remove(name, in: directory, expecting: expected, for: caller)
+    case .filer(let directory):
+      try directory.export.mutator.remove(name, in: directory, expecting: expected, for: caller)
     }
   }
 
@@ -177,19 +217,24 @@ extension ChangeRouter: NamespaceMutation {
   ) throws(Nfsstat4) -> RenameResult {
     switch (directory.kind, newDirectory.kind) {
     case (.disk(let from), .disk(let to)):
-      try disk.namespace.rename(name, in: from, to: newName, in: to, expecting: source, replacing: target, for: caller)
+      try disk.namespace.rename(
+        name, in: from, to: newName, in: to, expecting: source, replacing: target, for: caller)
     case (.filer(let from), .filer(let to)):
-      try from.export.mutator.rename(name, in: from, to: newName, in: to, expecting: source, replacing: target, for: caller)
+      try from.export.mutator.rename(
+        name, in: from, to: newName, in: to, expecting: source, replacing: target, for: caller)
     default: throw .NFS4ERR_XDEV
     }
   }
 }
 
 extension ChangeRouter: ExtendedAttributeWriting {
-  func extendedAttribute(_ name: [UInt8], of object: Object, for caller: Caller) throws(Nfsstat4) -> [UInt8] {
+  func extendedAttribute(_ name: [UInt8], of object: Object, for caller: Caller) throws(Nfsstat4)
+    -> [UInt8]
+  {
     switch object.kind {
     case .disk(let object): try disk.xattrs.extendedAttribute(name, of: object, for: caller)
-    case .filer(let object): try object.export.attributes.extendedAttribute(name, of: object, for: caller)
+    case .filer(let object):
+      try object.export.attributes.extendedAttribute(name, of: object, for: caller)
     }
   }
 
@@ -197,25 +242,34 @@ extension ChangeRouter: ExtendedAttributeWriting {
     of object: Object, after cookie: UInt64, for caller: Caller, _ body: ([UInt8], UInt64) -> Bool
   ) throws(Nfsstat4) -> Bool {
     switch object.kind {
-    case .disk(let object): try disk.xattrs.listExtendedAttributes(of: object, after: cookie, for: caller, body)
-    case .filer(let object): try object.export.attributes.listExtendedAttributes(of: object, after: cookie, for: caller, body)
+    case .disk(let object):
+      try disk.xattrs.listExtendedAttributes(of: object, after: cookie, for: caller, body)
+    case .filer(let object):
+      try object.export.attributes.listExtendedAttributes(
+        of: object, after: cookie, for: caller, body)
     }
   }
 
   func setExtendedAttribute(
-    _ name: [UInt8], to value: UnsafeRawBufferPointer, _ option: SetxattrOption4, of object: Object, for caller: Caller
+    _ name: [UInt8], to value: UnsafeRawBufferPointer, _ option: SetxattrOption4, of object: Object,
+    for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
     switch object.kind {
-    case .disk(let object): try disk.xattrs.setExtendedAttribute(name, to: value, option, of: object, for: caller)
+    case .disk(let object):
+      try disk.xattrs.setExtendedAttribute(name, to: value, option, of: object, for: caller)
     case .filer(let object):
-      try object.export.attributes.setExtendedAttribute(name, to: (Array(value), option), of: object, for: caller)
+      try object.export.attributes.setExtendedAttribute(
+        name, to: (Array(value), option), of: object, for: caller)
     }
   }
 
-  func removeExtendedAttribute(_ name: [UInt8], of object: Object, for caller: Caller) throws(Nfsstat4) -> ChangeInfo4 {
+  func removeExtendedAttribute(_ name: [UInt8], of object: Object, for caller: Caller)
+    throws(Nfsstat4) -> ChangeInfo4
+  {
     switch object.kind {
     case .disk(let object): try disk.xattrs.removeExtendedAttribute(name, of: object, for: caller)
-    case .filer(let object): try object.export.attributes.setExtendedAttribute(name, to: nil, of: object, for: caller)
+    case .filer(let object):
+      try object.export.attributes.setExtendedAttribute(name, to: nil, of: object, for: caller)
     }
   }
 }
@@ -228,10 +282,13 @@ extension ChangeRouter: ByteRangeLocking {
     }
   }
 
-  func conflict(with range: LockRange, isExclusive: Bool, on file: OpenFile) throws(Nfsstat4) -> RangeConflict? {
+  func conflict(with range: LockRange, isExclusive: Bool, on file: OpenFile) throws(Nfsstat4)
+    -> RangeConflict?
+  {
     switch file.kind {
     case .disk(let file): try disk.locking.conflict(with: range, isExclusive: isExclusive, on: file)
-    case .filer(let file): try file.export.locker.conflict(with: range, isExclusive: isExclusive, on: file)
+    case .filer(let file):
+      try file.export.locker.conflict(with: range, isExclusive: isExclusive, on: file)
     }
   }
 

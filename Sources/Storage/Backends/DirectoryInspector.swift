@@ -104,8 +104,11 @@ package struct DirectoryInspector {
 
   /// Returns the attributes of such an object, which are no older than its last observation.
   /// - Throws: I/O errors.
-  package func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
-    guard case .filer(let inspector) = kind, case .filer(let entry) = object.kind, !entry.isExportRoot
+  package func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    guard case .filer(let inspector) = kind, case .filer(let entry) = object.kind,
+      !entry.isExportRoot
     else { return try tree.attributes(of: object, mask: mask) }
     return try inspector.attributes(of: entry, mask: mask)
   }

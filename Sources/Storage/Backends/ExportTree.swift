@@ -67,7 +67,8 @@ public final class ExportTree: VirtualFileSystem, Sendable {
         filerTraffic: export.filerTraffic)
     }
     return (try? filers.export(id: id)).map {
-      Served(id: id, definition: $0.definition, isResponsive: $0.isResponsive, filerTraffic: $0.traffic)
+      Served(
+        id: id, definition: $0.definition, isResponsive: $0.isResponsive, filerTraffic: $0.traffic)
     }
   }
 
@@ -173,7 +174,8 @@ extension ExportTree: NamespaceReading {
     return ExportedObject(try export.object(handle))
   }
 
-  public func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> ExportedObject? {
+  public func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> ExportedObject?
+  {
     try disk.cachedObject(handle, for: caller).map { ExportedObject($0) }
   }
 
@@ -186,7 +188,8 @@ extension ExportTree: NamespaceReading {
     throws(Nfsstat4) -> ExportedObject
   {
     switch directory.kind {
-    case .disk(let directory): try entering(disk.lookup(name, in: directory, for: caller), for: caller)
+    case .disk(let directory):
+      try entering(disk.lookup(name, in: directory, for: caller), for: caller)
     case .filer(let directory):
       ExportedObject(try directory.export.names.lookup(name, in: directory, for: caller))
     }
@@ -199,7 +202,9 @@ extension ExportTree: NamespaceReading {
     return try disk.cachedLookup(name, in: directory, for: caller).map { ExportedObject($0) }
   }
 
-  public func parent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4) -> ExportedObject {
+  public func parent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
+    -> ExportedObject
+  {
     switch directory.kind {
     case .disk(let directory): ExportedObject(try disk.parent(of: directory, for: caller))
     case .filer(let root) where root.isExportRoot:
@@ -251,7 +256,9 @@ extension ExportTree: NamespaceReading {
     }
   }
 
-  public func listingVersion(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4) -> Int64? {
+  public func listingVersion(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
+    -> Int64?
+  {
     guard let directory = directory.disk else { return nil }
     return try disk.listingVersion(of: directory, for: caller)
   }
@@ -260,7 +267,9 @@ extension ExportTree: NamespaceReading {
 }
 
 extension ExportTree: AttributeReading {
-  public func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
+  public func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
     try attributes(of: object, mask: mask, since: nil)
   }
 
@@ -280,7 +289,9 @@ extension ExportTree: AttributeReading {
     }
   }
 
-  public func attributesAfterWrite(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
+  public func attributesAfterWrite(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
     guard let local = object.disk else { return try attributes(of: object, mask: mask) }
     return try disk.attributesAfterWrite(of: local, mask: mask)
   }
@@ -303,14 +314,19 @@ extension ExportTree: AttributeReading {
     try disk.nameOwners(in: &attributes)
   }
 
-  public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) throws(Nfsstat4) {
+  public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller)
+    throws(Nfsstat4)
+  {
     try disk.resolveOwners(in: &attributes, for: caller)
   }
 
-  public func access(to object: ExportedObject, wanted: UInt32, for caller: Caller) throws(Nfsstat4) -> UInt32 {
+  public func access(to object: ExportedObject, wanted: UInt32, for caller: Caller) throws(Nfsstat4)
+    -> UInt32
+  {
     switch object.kind {
     case .disk(let object): try disk.access(to: object, wanted: wanted, for: caller)
-    case .filer(let object): try object.export.attributes.rights(to: object, for: caller).rawValue & wanted
+    case .filer(let object):
+      try object.export.attributes.rights(to: object, for: caller).rawValue & wanted
     }
   }
 
@@ -323,14 +339,18 @@ extension ExportTree: AttributeReading {
 }
 
 extension ExportTree: FileReading {
-  public func open(_ object: ExportedObject, access: FileAccess, ownerOverride: Bool, for caller: Caller)
+  public func open(
+    _ object: ExportedObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
+  )
     throws(Nfsstat4) -> ExportedFile
   {
     switch object.kind {
     case .disk(let object):
       ExportedFile(try disk.open(object, access: access, ownerOverride: ownerOverride, for: caller))
     case .filer(let object):
-      ExportedFile(try object.export.contents.open(object, access: access, ownerOverride: ownerOverride, for: caller))
+      ExportedFile(
+        try object.export.contents.open(
+          object, access: access, ownerOverride: ownerOverride, for: caller))
     }
   }
 
@@ -341,11 +361,14 @@ extension ExportTree: FileReading {
     }
   }
 
-  public func mayUse(_ file: ExportedFile, of object: ExportedObject, _ access: FileAccess, for caller: Caller)
+  public func mayUse(
+    _ file: ExportedFile, of object: ExportedObject, _ access: FileAccess, for caller: Caller
+  )
     throws(Nfsstat4) -> Bool
   {
     switch (file.kind, object.kind) {
-    case (.disk(let file), .disk(let object)): try disk.mayUse(file, of: object, access, for: caller)
+    case (.disk(let file), .disk(let object)):
+      try disk.mayUse(file, of: object, access, for: caller)
     case (.filer(let file), .filer): try file.export.contents.mayUse(file, access, for: caller)
     default: false
     }
@@ -383,7 +406,9 @@ extension ExportTree: FileReading {
     }
   }
 
-  public func read(_ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer)
+  public func read(
+    _ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
+  )
     throws(Nfsstat4) -> Int
   {
     switch file.kind {
@@ -396,14 +421,17 @@ extension ExportTree: FileReading {
     }
   }
 
-  public func readCached(_ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer)
+  public func readCached(
+    _ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
+  )
     throws(Nfsstat4) -> Int?
   {
     guard let file = file.disk else { return nil }
     return try disk.readCached(file, at: offset, into: buffer)
   }
 
-  public func seek(_ file: ExportedFile, from offset: UInt64, to what: DataContent4) throws(Nfsstat4)
+  public func seek(_ file: ExportedFile, from offset: UInt64, to what: DataContent4)
+    throws(Nfsstat4)
     -> (isEnd: Bool, offset: UInt64)
   {
     switch file.kind {
@@ -454,7 +482,9 @@ extension ExportTree: LocalWriterDetection, DescriptorManagement {
   {
     switch directory.kind {
     case .disk(let directory):
-      disk.openToRead(name, in: directory, for: caller).map { (ExportedObject($0), ExportedFile($1)) }
+      disk.openToRead(name, in: directory, for: caller).map {
+        (ExportedObject($0), ExportedFile($1))
+      }
     case .filer(let directory):
       (try? directory.export.contents.openToRead(name, in: directory, for: caller)).map {
         (ExportedObject($0.object), ExportedFile($0))
@@ -483,7 +513,8 @@ extension ExportTree: ExportPolicy {
   private func place(of object: ExportedObject) -> PosixObject? {
     switch object.kind {
     case .disk(let object): object
-    case .filer(let object): object.isExportRoot ? try? disk.mountPoint(ofExport: object.exportID) : nil
+    case .filer(let object):
+      object.isExportRoot ? try? disk.mountPoint(ofExport: object.exportID) : nil
     }
   }
 
@@ -492,7 +523,9 @@ extension ExportTree: ExportPolicy {
     object.disk.map { disk.isWorldReadable($0, change: change) } ?? false
   }
 
-  public func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+  public func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller)
+    -> [SecurityFlavor]
+  {
     let isBelow = object.disk == nil && entry?.elementsEqual("..".utf8) == false
     guard !isBelow, let place = place(of: object) else {
       return object.definition?.flavors(for: caller) ?? []
@@ -515,7 +548,9 @@ extension ExportTree: ExportPolicy {
     disk.metadataExports(forPeerAt: address)
   }
 
-  public func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32) -> Bool {
+  public func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32)
+    -> Bool
+  {
     disk.keepsRights(of: client, through: peer, in: export)
   }
 
@@ -526,7 +561,9 @@ extension ExportTree: ExportPolicy {
     return definitions.contains { $0.filer?.host == host && $0.isWritable }
   }
 
-  public func referralPaths(of object: ExportedObject, foundIn directory: ExportedObject, for caller: Caller)
+  public func referralPaths(
+    of object: ExportedObject, foundIn directory: ExportedObject, for caller: Caller
+  )
     -> ReferralPaths?
   {
     guard let directory = directory.disk, let place = place(of: object) else { return nil }

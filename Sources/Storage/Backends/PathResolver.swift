@@ -124,10 +124,13 @@ public struct PathResolver: Sendable {
     return true
   }
 
-  private func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4) -> ExportedObject {
+  private func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4)
+    -> ExportedObject
+  {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     return switch directory.kind {
-    case .disk(let directory): try tree.entering(tree.disk.lookups.child(name, of: directory), for: nil)
+    case .disk(let directory):
+      try tree.entering(tree.disk.lookups.child(name, of: directory), for: nil)
     case .filer(let directory): ExportedObject(try directory.export.names.find(name, in: directory))
     }
   }

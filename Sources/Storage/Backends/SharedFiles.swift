@@ -29,12 +29,16 @@ package struct SharedFiles: Sendable {
   }
 
   /// Whether a file has only a hidden name that `status` counts as a link. Never blocks.
-  package func isRemoved(_ object: ExportedObject) -> Bool { object.disk.map(disk.isRemoved) ?? false }
+  package func isRemoved(_ object: ExportedObject) -> Bool {
+    object.disk.map(disk.isRemoved) ?? false
+  }
 
   /// Returns a path below the export by which every user can read an object; nil if none is known.
   /// - Parameter hint: returns a path that the object had earlier.
   /// - Throws: I/O errors.
-  package func publicPath(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]? {
+  package func publicPath(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4)
+    -> [UInt8]?
+  {
     guard let local = object.disk else {
       return try names(of: object, hint: hint).first(where: \.permissionClass.isPublic)?.path
     }
@@ -43,7 +47,9 @@ package struct SharedFiles: Sendable {
 
   /// Returns the known paths of an object. A file with hard links can have a class for each.
   /// - Throws: I/O errors, and NFS4ERR_STALE if it was deleted.
-  package func names(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [ClassifiedPath] {
+  package func names(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4)
+    -> [ClassifiedPath]
+  {
     switch object.kind {
     case .disk(let object): try disk.visibility.names(of: object, hint: hint)
     case .filer(let object): try object.export.visibility.names(of: object, hint: hint())
@@ -53,7 +59,8 @@ package struct SharedFiles: Sendable {
   /// Returns the distinct digests of the guards of an object's path, sorted; nil if they cannot be
   /// read.
   /// - Throws: I/O errors.
-  package func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]? {
+  package func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]?
+  {
     switch object.kind {
     case .disk(let object): try disk.guards(above: path, of: object)
     case .filer(let object): try object.export.visibility.guards(above: path)
@@ -68,7 +75,8 @@ package struct SharedFiles: Sendable {
     throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool)
   {
     switch (object.kind, directory.kind) {
-    case (.disk(let object), .disk(let directory)): try disk.rights(to: object, in: directory, for: caller)
+    case (.disk(let object), .disk(let directory)):
+      try disk.rights(to: object, in: directory, for: caller)
     case (.filer(let object), .filer(let directory)):
       try object.export.visibility.rights(to: object, in: directory, for: caller)
     default: throw .NFS4ERR_ACCESS
@@ -130,14 +138,24 @@ package struct SharedFiles: Sendable {
   /// - Returns: the bytes of each part up to the first that fails. NFS4ERR_STALE means that the
   ///   file has changed, NFS4ERR_DELAY that it has a writer, and NFS4ERR_ACCESS that it cannot be
   ///   shared.
-  package func read(_ parts: [Part], buffer: (Int) -> ByteBuffer) -> (contents: [ByteBuffer], failure: Nfsstat4?) {
+  package func read(_ parts: [Part], buffer: (Int) -> ByteBuffer) -> (
+    contents: [ByteBuffer], failure: Nfsstat4?
+  ) {
     var contents: [ByteBuffer] = []
     do throws(Nfsstat4) {
       let remote = parts.compactMap { part -> (FilerObject, Changeid4, Range<UInt64>)? in
-        if case .filer(let object) = part.object.kind { (object, part.version.change, part.range) } else { nil }
+        if case .filer(let object) = part.object.kind {
+          (object, part.version.change, part.range)
+        } else {
+          nil
+        }
       }
-      for result in remote.first?.0.export.contents.read(remote) ?? [] { contents.append(try result.get()) }
-      while contents.count < parts.count, case let next = parts[contents.count], let object = next.object.disk {
+      for result in remote.first?.0.export.contents.read(remote) ?? [] {
+        contents.append(try result.get())
+      }
+      while contents.count < parts.count, case let next = parts[contents.count],
+        let object = next.object.disk
+      {
         let ranges = parts[contents.count...].prefix { $0.object.disk === object }.map(\.range)
         contents += try disk.read(ranges, of: object, version: next.version, buffer: buffer)
       }

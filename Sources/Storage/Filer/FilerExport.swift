@@ -2,6 +2,7 @@ import Accounts
 import Crypto
 import Dispatch
 import Exports
+import FilerClients
 import Linux
 import NFSv4
 import NIOCore
@@ -69,21 +70,23 @@ package final class FilerExport: Sendable {
       documentSuffix: suffix, group: context.group, problems: problems)
     let rule = definition.clients.first ?? ClientOptions()
     let anonymous = AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID)
-    let client = try context.connect(options)
+    let client = try options.connect()
     var watcher: (any FilerClient)?
     do throws(StorageError) {
       let (root, limits) = try Self.describeRoot(of: client, as: anonymous)
-      if definition.filerMayDelegate { watcher = try context.delegatingClient(beside: client, options) }
+      if definition.filerMayDelegate { watcher = options.delegatingClient(beside: client) }
       // The host's name and address may change, and the handles then remain.
       let directory = Array(client.facts.root.bytes.readableBytesView) + address.path.utf8
       objects = ObjectTable(
         exportID: definition.exportID, key: context.key,
         generation: UInt32(truncatingIfNeeded: stableHash(directory + "\(root.fileid)".utf8)),
-        longHandles: try LongHandles(store: store, document: "filer-handles-\(suffix)", problems: problems))
+        longHandles: try LongHandles(
+          store: store, document: "filer-handles-\(suffix)", problems: problems))
       versions = try Versions(
         delegations: watcher.map(ReadDelegations.init), store: store,
         document: "filer-versions-\(suffix)", problems: problems)
-      hiddenFiles = try HiddenFiles(store: store, document: "filer-hidden-\(suffix)", problems: problems)
+      hiddenFiles = try HiddenFiles(
+        store: store, document: "filer-hidden-\(suffix)", problems: problems)
       rootFSID = root.fsid
       fileSystems.withLock { $0[root.fsid] = limits }
     } catch {

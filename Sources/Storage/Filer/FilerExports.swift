@@ -2,6 +2,7 @@ import Accounts
 import Crypto
 import Dispatch
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import NIOPosix
@@ -25,38 +26,6 @@ struct FilerContext: Sendable {
     let derived = HKDF<SHA256>.deriveKey(
       inputKeyMaterial: key, info: Array("p2pnfs client name, 1".utf8), outputByteCount: 8)
     return String(derived.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) }, radix: 16)
-  }
-
-  /// Connects with the configured version of NFS, or else with the newest that works.
-  func connect(_ options: FilerOptions) throws(StorageError) -> any FilerClient {
-    guard options.address.version != .v3 else { return try NFSv3Client(options) }
-    do throws(StorageError) {
-      return try NFSv4Client(options)
-    } catch let first {
-      // The versions have different handles, so an outage must not choose among them.
-      guard options.address.version == nil, first.cause != .outage else { throw first }
-      do throws(StorageError) {
-        return try NFSv3Client(options)
-      } catch {
-        throw StorageError("with NFSv4, \(first); with NFSv3, \(error)", first.cause)
-      }
-    }
-  }
-
-  /// Returns a client that can take read delegations, if the filer delegates timestamps. Only
-  /// NFSv4.2 reveals that, whichever version the export uses.
-  func delegatingClient(beside client: any FilerClient, _ options: FilerOptions)
-    throws(StorageError) -> (any FilerClient)?
-  {
-    guard client.facts.version != .v42 else { return client.facts.delegatesTimestamps ? client : nil }
-    var options = options
-    options.address = FilerAddress(host: options.address.host, path: "/", version: .v42)
-    options.clientName += " delegations"
-    options.store = nil
-    guard let other = try? NFSv4Client(options) else { return nil }
-    if other.facts.delegatesTimestamps { return other }
-    other.shutDown(keepsLocks: false)
-    return nil
   }
 }
 
@@ -92,7 +61,9 @@ package final class FilerExports: Sendable {
 
   /// The exports that have not started.
   package var waiting: [WaitingExport] {
-    entries.withLock { $0.values.compactMap { if case .waiting(let one) = $0 { one } else { nil } } }
+    entries.withLock {
+      $0.values.compactMap { if case .waiting(let one) = $0 { one } else { nil } }
+    }
   }
 
   /// Returns the export with an ID; nil if it is not of a filer. Never blocks.
@@ -146,7 +117,9 @@ package final class FilerExports: Sendable {
   /// Reports the exports that cannot be served yet, and tries to start them in the background. Call
   /// it about once a second.
   /// - Parameter onStart: called when one has started, on a thread that may block.
-  package func startWaiting(among definitions: [ExportDefinition], onStart: @escaping @Sendable () -> Void) {
+  package func startWaiting(
+    among definitions: [ExportDefinition], onStart: @escaping @Sendable () -> Void
+  ) {
     let now = MonotonicClock.now()
     let isDue = nextAttempt.withLock { next in
       guard now >= next else { return false }
@@ -169,14 +142,18 @@ package final class FilerExports: Sendable {
       var isStarted = false
       defer { done(isStarted) }
       let prefix = definition.pseudo == "/" ? "/" : definition.pseudo + "/"
-      if let inner = definitions.first(where: { $0.pseudo != definition.pseudo && $0.pseudo.hasPrefix(prefix) }) {
+      if let inner = definitions.first(where: {
+        $0.pseudo != definition.pseudo && $0.pseudo.hasPrefix(prefix)
+      }) {
         throw StorageError(
           "the export \(inner.pseudo) lies within this export of a filer; change either 'pseudo'")
       }
       guard let address = definition.filer else { return }
       let export = try FilerExport(definition, at: address, in: context)
       isStarted = entries.withLock { entries in
-        guard case .waiting(let current) = entries[export.id], current === waiting else { return false }
+        guard case .waiting(let current) = entries[export.id], current === waiting else {
+          return false
+        }
         entries[export.id] = .served(export)
         return true
       }

@@ -38,7 +38,8 @@ extension PosixTree {
   /// Whether a file has only the hidden name that keeps it while it is open.
   package func isRemoved(_ object: PosixObject) -> Bool {
     guard case .file(let file) = object.backing else { return false }
-    return file.export.relativePath(of: file.descriptor, host.procFD).map(RemovedFiles.keeps) == true
+    return file.export.relativePath(of: file.descriptor, host.procFD).map(RemovedFiles.keeps)
+      == true
   }
 
   /// - Throws: I/O errors.

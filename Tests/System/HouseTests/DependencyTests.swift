@@ -33,6 +33,9 @@ import Testing
     "Accounts": ["Linux", "VFS"],
     "Exports": ["Linux", "VFS"],
     "LocalDisk": ["Accounts", "Exports", "Linux", "NFSClient", "RPC", "VFS"],
+    "FilerClients": ["Accounts", "Exports", "NFSClient", "RPC", "VFS"],
+    "Filer": ["Accounts", "Exports", "FilerClients", "Linux", "VFS"],
+    "Backends": ["Accounts", "Exports", "Filer", "LocalDisk", "VFS"],
     // Cluster
     "NodeIdentity": ["RPC"],
     "GossipCipher": [],
@@ -56,7 +59,8 @@ import Testing
     "AdminServer": ["AdminAPI", "CResources", "Placement", "Settings", "Swarm"],
     "Supervision": ["CMemoryLock", "RPC", "Settings"],
     "Origin": [
-      "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
+      "Availability", "Backends", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
+      "ClusterWire",
       "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSState", "Placement", "RPC",
       "Swarm", "VFS",
     ],
@@ -65,7 +69,8 @@ import Testing
       "NFSState", "Settings",
     ],
     "ClusterControl": [
-      "Accounts", "AdminAPI", "AdminServer", "Availability", "ClusterRPC", "ClusterWire",
+      "Accounts", "AdminAPI", "AdminServer", "Availability", "Backends", "ClusterRPC",
+      "ClusterWire",
       "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSSessions", "NFSState",
       "NodeIdentity", "Origin", "Placement", "RPC", "Settings", "Swarm", "VFS",
     ],

@@ -385,7 +385,9 @@ package struct DirectoryScanner {
       let object = try inspector.object(named: name.bytes)
       if object.type == .NF4DIR { added = watch?(object) }
       let seen = try inspector.observe(object)
-      return (object, seen, try inspector.attributes(of: object, mask: DirectoryObject.entryAttributes))
+      return (
+        object, seen, try inspector.attributes(of: object, mask: DirectoryObject.entryAttributes)
+      )
     }
     var result = Described(
       entry: DirectoryObject.Entry(

@@ -58,7 +58,9 @@ public struct DistributionCheck: Sendable {
     let isPrivate = entry.privateChange != nil
     if isPrivate, !definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
     // The export accepted AUTH_SYS when this entry was made.
-    if definition.requiresKerberos, !isPrivate || entry.permissionClass != nil { throw .NFS4ERR_ACCESS }
+    if definition.requiresKerberos, !isPrivate || entry.permissionClass != nil {
+      throw .NFS4ERR_ACCESS
+    }
     guard var source = entry.source else { return nil }
     if let day = source.checkedDay {
       guard today.distance(to: day).magnitude < Self.retentionDays else { throw .NFS4ERR_STALE }

@@ -89,7 +89,8 @@ public final class ServeRules: Sendable {
   }
 
   /// Returns the current state of a record's source.
-  func source(_ object: ExportedObject, for record: Distributed) throws(Nfsstat4) -> Distributed.Source
+  func source(_ object: ExportedObject, for record: Distributed) throws(Nfsstat4)
+    -> Distributed.Source
   {
     let status = try tree.shared.status(of: object)
     guard status.linkCount > 0 else { throw .NFS4ERR_STALE }
@@ -131,7 +132,8 @@ public final class ServeRules: Sendable {
       return false
     }
     // Other names matter only if there are several and the rules depend on the path.
-    return status.linkCount < 2 || definition.mayServe(nil, status.size) || isAllowedByAllNames(object)
+    return status.linkCount < 2 || definition.mayServe(nil, status.size)
+      || isAllowedByAllNames(object)
   }
 
   /// Whether peers may serve a file that has several names.
@@ -186,7 +188,9 @@ extension ServeRules: ServePolicy {
   public func peersTrusted(with object: ExportedObject, readBy client: HostAddress)
     -> ((HostAddress) -> Bool)?
   {
-    guard object.definition?.mapsUsersByClient == true, isServedPrivately(object) else { return nil }
+    guard object.definition?.mapsUsersByClient == true, isServedPrivately(object) else {
+      return nil
+    }
     let reader = object.clientOptions(at: client)
     return { address in
       let peer = object.clientOptions(at: address)

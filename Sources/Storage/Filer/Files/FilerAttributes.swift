@@ -1,5 +1,6 @@
 import Accounts
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -131,7 +132,9 @@ package struct FilerAttributes {
         let mode = try object.snapshot(since: MonotonicClock.now()).status.mode
         new.mode = mode & ~masked.maskBits | masked.valueToSet & masked.maskBits
       }
-      guard !new.present.isEmpty else { return SetAttributesResult(status: .NFS4_OK, set: Bitmap4()) }
+      guard !new.present.isEmpty else {
+        return SetAttributesResult(status: .NFS4_OK, set: Bitmap4())
+      }
       let open = new.size == nil ? nil : try file?.writing()
       let before = object.summary
       var result = SetAttributesResult(status: .NFS4_OK, set: Bitmap4())
@@ -183,7 +186,9 @@ package struct FilerAttributes {
       let inherits = try directory.acl(directory.snapshot())?.contains { $0.flag & flag != 0 }
       new.mode = inherits == true ? mode.mode : mode.mode & ~mode.umask
     }
-    if new.mode == nil, new.acl == nil, type != .NF4LNK { new.mode = type == .NF4DIR ? 0o700 : 0o600 }
+    if new.mode == nil, new.acl == nil, type != .NF4LNK {
+      new.mode = type == .NF4DIR ? 0o700 : 0o600
+    }
     return new
   }
 
@@ -219,7 +224,8 @@ package struct FilerAttributes {
   package func extendedAttribute(_ name: [UInt8], of object: FilerObject, for caller: Caller)
     throws(Nfsstat4) -> [UInt8]
   {
-    try export.contents.extensions().extendedAttribute(name, of: object.remote, as: export.user(caller))
+    try export.contents.extensions().extendedAttribute(
+      name, of: object.remote, as: export.user(caller))
   }
 
   /// A name's cookie is its hash, so that it stays valid when other names come and go.
@@ -243,7 +249,8 @@ package struct FilerAttributes {
     let (user, extensions) = (try export.writer(caller), try export.contents.extensions())
     try object.changing(modifies: false) { () throws(Nfsstat4) in
       if let new {
-        try extensions.setExtendedAttribute(name, to: new.value, new.option, of: object.remote, as: user)
+        try extensions.setExtendedAttribute(
+          name, to: new.value, new.option, of: object.remote, as: user)
       } else {
         try extensions.removeExtendedAttribute(name, of: object.remote, as: user)
       }
@@ -278,7 +285,8 @@ extension FilerObject {
   var summary: ObjectStatus {
     let status = lastSeen.status
     return ObjectStatus(
-      inode: fileid, type: type, linkCount: export.hiddenFiles.contains(self) ? 0 : status.linkCount,
+      inode: fileid, type: type,
+      linkCount: export.hiddenFiles.contains(self) ? 0 : status.linkCount,
       size: status.size, changed: Int64(bitPattern: status.fingerprint))
   }
 }

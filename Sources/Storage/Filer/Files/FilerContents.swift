@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -61,7 +62,9 @@ package struct FilerContents {
   }
 
   /// Returns an open for reading that all readers of a file share.
-  private func keeper(of object: FilerObject, as user: AuthsysParms) throws(Nfsstat4) -> (any FilerOpen)? {
+  private func keeper(of object: FilerObject, as user: AuthsysParms) throws(Nfsstat4) -> (
+    any FilerOpen
+  )? {
     if let known = object.state.withLock({ $0.keeper }) { return known }
     do throws(Nfsstat4) {
       let open = try export.client.open(object.remote, access: .read, as: user)
@@ -69,7 +72,8 @@ package struct FilerContents {
       return open
     } catch {
       // An owner may read what it cannot open, and a filer may limit the number of opens.
-      guard error == .NFS4ERR_STALE || error == .NFS4ERR_SHARE_DENIED || error == .NFS4ERR_DELAY else { return nil }
+      guard error == .NFS4ERR_STALE || error == .NFS4ERR_SHARE_DENIED || error == .NFS4ERR_DELAY
+      else { return nil }
       throw error
     }
   }
@@ -138,7 +142,8 @@ package struct FilerContents {
       let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
       try protect(object, as: user)
       let ticket = Ticket()
-      let range = FilerRange(file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
+      let range = FilerRange(
+        file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
       let data = try export.client.read([range], as: user)[0].get()
       if let found = data.attributes { try object.absorb(found, ticket) }
       return data.bytes
@@ -164,7 +169,8 @@ package struct FilerContents {
       }
     }
     let ranges = parts.map {
-      FilerRange(file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
+      FilerRange(
+        file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
     }
     var results = export.client.read(ranges, as: user).map { $0.map(\.bytes) }
     for (index, part) in parts.enumerated() {
@@ -196,7 +202,9 @@ package struct FilerContents {
       seen.isSettled
     else { return }
     let lifetime = max(FilerObject.cacheTime, export.definition.revalidateTime)
-    guard try !delegations.protect(object, seen.status, as: user, lifetime: lifetime) else { return }
+    guard try !delegations.protect(object, seen.status, as: user, lifetime: lifetime) else {
+      return
+    }
     export.problems.report(
       Problem(.filerFilesRehashed, subject: export.definition.pseudo), for: .seconds(60))
   }
@@ -224,7 +232,9 @@ package struct FilerContents {
   // MARK: Writing
 
   /// - Throws: the errors of `FileWriting.write`.
-  package func write(_ file: FilerFile, at offset: UInt64, _ data: ByteBuffer, stability: StableHow4)
+  package func write(
+    _ file: FilerFile, at offset: UInt64, _ data: ByteBuffer, stability: StableHow4
+  )
     throws(Nfsstat4) -> (count: Int, committed: StableHow4)
   {
     let open = try file.writing()
@@ -271,7 +281,8 @@ package struct FilerContents {
     guard source.object.inode !== target.object.inode || distance >= count else {
       throw .NFS4ERR_INVAL
     }
-    let data = try source.export.contents.read(source, at: sourceOffset, count: Int(min(count, 4 << 20)))
+    let data = try source.export.contents.read(
+      source, at: sourceOffset, count: Int(min(count, 4 << 20)))
     guard data.readableBytes > 0 else { return 0 }
     return UInt64(try write(target, at: targetOffset, data, stability: .UNSTABLE4).count)
   }

@@ -1,3 +1,4 @@
+import FilerClients
 import NFSv4
 import ONCRPC
 import Support
@@ -52,20 +53,6 @@ package final class FilerFile: Sendable {
     guard access.contains(.write), let open else { throw .NFS4ERR_OPENMODE }
     guard holder?.isLost != true else { throw .NFS4ERR_IO }
     return open
-  }
-}
-
-/// Stands for an open where the filer needs none, or refuses one that the client already has.
-/// NFSv4 then uses the anonymous stateid.
-final class AnonymousOpen: FilerOpen {
-  let file: NfsFh4
-  let access: FileAccess
-  let user: AuthsysParms
-
-  init(_ file: NfsFh4, access: FileAccess, user: AuthsysParms) {
-    self.file = file
-    self.access = access
-    self.user = user
   }
 }
 

@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import NFSv4
 import Support
 import Synchronization
@@ -143,6 +144,7 @@ private final class LocalLockHolder: RangeLockHolder {
 
 extension Problem.Kind {
   static let filerLocksRefused = Problem.Kind(
-    "filer_locks_refused", summary: "clients cannot lock files, because the MDS cannot at the filer",
+    "filer_locks_refused",
+    summary: "clients cannot lock files, because the MDS cannot at the filer",
     remedy: "follow the detail, or set 'local_locks: true' if only this MDS's clients lock there")
 }

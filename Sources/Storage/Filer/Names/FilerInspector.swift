@@ -63,7 +63,8 @@ package struct FilerInspector {
   }
 
   /// - Throws: I/O errors.
-  package func attributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {
+  package func attributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
+  {
     try export.attributes.attributes(of: object, mask: mask, since: since)
   }
 
@@ -80,7 +81,8 @@ package struct FilerInspector {
       // The filer would be asked in every directory, whereas a peer asks once for the class.
       classes.append(
         EntryClass(
-          value: value, commonAccess: 0, acl: Fattr4(try attributes(of: object, mask: mask), mask: mask)))
+          value: value, commonAccess: 0,
+          acl: Fattr4(try attributes(of: object, mask: mask), mask: mask)))
       if object !== directory { indices[value.id] = index }
     }
     return EntryDetails(

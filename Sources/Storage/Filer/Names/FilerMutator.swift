@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import NFSv4
 import ONCRPC
 import Support
@@ -38,7 +39,8 @@ package struct FilerMutator {
       do throws(Nfsstat4) {
         let existing = try export.names.lookup(name, in: directory, as: user, since: nil)
         let change = ChangeInfo4(atomic: false, before: 0, after: Versions.transient())
-        return Created(object: existing, file: nil, attributesSet: Bitmap4(), directoryChange: change)
+        return Created(
+          object: existing, file: nil, attributesSet: Bitmap4(), directoryChange: change)
       } catch {
         guard error == .NFS4ERR_NOENT else { throw error }
       }
@@ -65,8 +67,7 @@ package struct FilerMutator {
     }
     let seen = created.object.lastSeen
     // Another client's entry would have given the directory a later mtime.
-    if kind == .NF4DIR, seen.status.modified == seen.status.accessed, !seen.status.isCoarse
-    {
+    if kind == .NF4DIR, seen.status.modified == seen.status.accessed, !seen.status.isCoarse {
       export.entries.record(
         [], in: created.object, epoch: seen.epoch, ticket: seen.ticket, isComplete: true)
     }
@@ -138,12 +139,15 @@ package struct FilerMutator {
   }
 
   /// Removes the hidden name of a file that is no longer open.
-  func removeHidden(_ name: [UInt8], of object: FilerObject, in directory: FilerObject, as user: AuthsysParms)
+  func removeHidden(
+    _ name: [UInt8], of object: FilerObject, in directory: FilerObject, as user: AuthsysParms
+  )
     throws(Nfsstat4)
   {
     try holding([directory]) { () throws(Nfsstat4) in
       _ = try changing([directory], affecting: [object]) { () throws(Nfsstat4) in
-        let change = try export.client.remove(name, in: directory.remote, isDirectory: false, as: user)
+        let change = try export.client.remove(
+          name, in: directory.remote, isDirectory: false, as: user)
         return ((), [Effect(change, [(name, nil)])])
       }
     }
@@ -168,7 +172,9 @@ package struct FilerMutator {
       let oldPath = path(of: name, in: from)
       var undo: (() -> Void)?
       var hidden: [UInt8]?
-      if let target, !isSame, source.type != .NF4DIR, let name = export.hiddenFiles.name(for: target) {
+      if let target, !isSame, source.type != .NF4DIR,
+        let name = export.hiddenFiles.name(for: target)
+      {
         undo = try keep(target, named: newName, as: name, in: to, by: user)
         hidden = name
       }
@@ -179,7 +185,9 @@ package struct FilerMutator {
           let change = try export.client.rename(
             name, in: from.remote, to: newName, in: to.remote, as: user)
           // Both names remain if they are links to one file.
-          let (left, came) = ((name, isSame ? source.remote : nil), (newName, Optional(source.remote)))
+          let (left, came) = (
+            (name, isSame ? source.remote : nil), (newName, Optional(source.remote))
+          )
           guard directories.count == 2 else { return ((), [Effect(change.source, [left, came])]) }
           return ((), [Effect(change.source, [left]), Effect(change.target, [came])])
         }.1
@@ -211,12 +219,13 @@ package struct FilerMutator {
     func run(_ body: () throws(Nfsstat4) -> Void) throws(Nfsstat4) {
       _ = try changing([directory], affecting: [file]) { () throws(Nfsstat4) in
         try body()
-        return ((), [Effect(FilerDirectoryChange(), [])])
+        return ((), [Effect(.unknown, [])])
       }
     }
-    let isLinked = (try? run { () throws(Nfsstat4) in
-      _ = try client.link(file.remote, as: hidden, in: here, as: user)
-    }) != nil
+    let isLinked =
+      (try? run { () throws(Nfsstat4) in
+        _ = try client.link(file.remote, as: hidden, in: here, as: user)
+      }) != nil
     if !isLinked {
       try run { () throws(Nfsstat4) in
         _ = try client.rename(name, in: here, to: hidden, in: here, as: user)

@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -90,7 +91,9 @@ package struct FilerNames {
 
   /// Returns the object that a reply has found under a name.
   /// - Throws: NFS4ERR_ACCESS if it is on another file system, and `crossmnt` is off.
-  func entry(_ found: FileAttributes, named name: [UInt8], in directory: FilerObject, _ ticket: Ticket)
+  func entry(
+    _ found: FileAttributes, named name: [UInt8], in directory: FilerObject, _ ticket: Ticket
+  )
     throws(Nfsstat4) -> FilerObject
   {
     guard found.fsid == directory.inode.key.fsid || export.definition.crossesMounts else {
@@ -106,7 +109,8 @@ package struct FilerNames {
   package func parent(of directory: FilerObject, for caller: Caller) throws(Nfsstat4) -> FilerObject
   {
     try directory.requireDirectory()
-    guard try export.verdicts.rights(of: export.user(caller), to: directory).contains(.LOOKUP) else {
+    guard try export.verdicts.rights(of: export.user(caller), to: directory).contains(.LOOKUP)
+    else {
       throw .NFS4ERR_ACCESS
     }
     // The filer may export more than the MDS does, so the way to the root must be proven.
@@ -168,7 +172,10 @@ package struct FilerNames {
         if needsStatus {
           guard rights.contains(.LOOKUP) else { throw .NFS4ERR_ACCESS }
           if entry.refusal == .NFS4ERR_MOVED { throw export.refuseReferral(in: directory) }
-          let object = if let known = entry.object { known } else { try lookup(entry.name, in: directory, as: user, since: since) }
+          let object =
+            if let known = entry.object { known } else {
+              try lookup(entry.name, in: directory, as: user, since: since)
+            }
           attributes = try export.attributes.attributes(of: object, mask: mask, since: since)
         }
       } catch {
@@ -201,7 +208,8 @@ package struct FilerNames {
       try list(directory, after: 0, since: FilerObject.recently) { entry in
         let below = path + String(decoding: entry.name, as: UTF8.self)
         do throws(Nfsstat4) {
-          let object = if let known = entry.object { known } else { try find(entry.name, in: directory) }
+          let object =
+            if let known = entry.object { known } else { try find(entry.name, in: directory) }
           if object.type == .NF4DIR { try walk(object, below + "/", depth: depth + 1) }
           if object.type == .NF4REG, !definition.mayServe(below, object.lastSeen.status.size) {
             body(object.handle)

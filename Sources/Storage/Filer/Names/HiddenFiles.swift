@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -54,7 +55,9 @@ final class HiddenFiles: Sendable {
     return Array(".nfs\(String(UInt64.random(in: 1 << 60...(.max)), radix: 16))".utf8)
   }
 
-  func add(_ object: FilerObject, named name: [UInt8], in directory: FilerObject, by user: AuthsysParms) {
+  func add(
+    _ object: FilerObject, named name: [UInt8], in directory: FilerObject, by user: AuthsysParms
+  ) {
     let entry = Entry(
       directory: Array(directory.remote.bytes.readableBytesView), name: name, uid: user.uid,
       gid: user.gid, gids: user.gids)

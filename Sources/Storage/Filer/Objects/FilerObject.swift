@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import Linux
 import NFSv4
 import Support
@@ -107,7 +108,9 @@ package final class FilerObject: FileObject {
   /// Renews the attributes of several objects of one export together. Failures show at their use.
   static func refresh(_ objects: [FilerObject], since: Instant) {
     var seen = Set<NfsFh4>()
-    let outdated = objects.filter { $0.cached(since: since) == nil && seen.insert($0.remote).inserted }
+    let outdated = objects.filter {
+      $0.cached(since: since) == nil && seen.insert($0.remote).inserted
+    }
     guard outdated.count > 1 else { return }
     let export = outdated[0].export
     let ticket = Ticket()

@@ -1,5 +1,6 @@
 import Crypto
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import Support

@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import Linux
 import NFSv4
 import NIOCore
@@ -55,7 +56,8 @@ final class Versions: Sendable {
   func isSettled(_ status: FilerStatus, sentAt: Instant) -> Bool {
     let (now, uptime) = (HostClock.coarse, MonotonicClock.now())
     let changed = (status.changed.seconds, status.changed.nseconds)
-    let object = Int(truncatingIfNeeded: status.fileid ^ status.fsid.major &* 31 ^ status.fsid.minor)
+    let object = Int(
+      truncatingIfNeeded: status.fileid ^ status.fsid.major &* 31 ^ status.fsid.minor)
     guard clock.withLock({ $0.isSettled(changed, of: object, now: now, uptime: uptime) }) else {
       return false
     }
@@ -163,7 +165,9 @@ final class ReadDelegations: Sendable {
   /// - Parameter lifetime: for how long the version lasts without a delegation.
   /// - Returns: false if the filer has just declined to delegate the file.
   /// - Throws: the filer's refusal to open the file, or an I/O error.
-  func protect(_ object: FilerObject, _ status: FilerStatus, as user: AuthsysParms, lifetime: Duration)
+  func protect(
+    _ object: FilerObject, _ status: FilerStatus, as user: AuthsysParms, lifetime: Duration
+  )
     throws(Nfsstat4) -> Bool
   {
     let key = status.fingerprint

@@ -153,7 +153,8 @@ package struct FilerVisibility {
   private func guardDigest(of directory: FilerObject) throws(Nfsstat4) -> UInt64? {
     let seen = try directory.snapshot(since: since)
     // A guard keeps its digest when its entries change, or all classes below it would change too.
-    let permissions = FilerPermissions(directory, seen.status, acl: try directory.acl(seen), state: 0)
+    let permissions = FilerPermissions(
+      directory, seen.status, acl: try directory.acl(seen), state: 0)
     if try allowsEveryUser(.LOOKUP, directory, permissions) { return nil }
     return digest(permissions, below: [])
   }

@@ -1,5 +1,6 @@
 import Accounts
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -28,7 +29,9 @@ struct FilerPermissions: Hashable, Sendable {
     owner = status.owner
     group = status.group
     self.acl = acl
-    if acl == nil || object.export.definition.checksEachFile { individual = [status.fileid, state] }
+    if acl == nil || object.export.definition.checksEachFile {
+      individual = [status.fileid, state]
+    }
   }
 
   /// The rights to read (4) and to execute or search (1) that the mode and the ACL give to all.

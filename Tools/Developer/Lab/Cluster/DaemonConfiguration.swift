@@ -153,7 +153,8 @@ public struct Export: Sendable {
       // Flags at their default are left out, so that older builds accept the file.
       let flag = { (value: Bool, standard: Bool) -> Bool? in value == standard ? nil : value }
       let values: Values = [
-        path.hasPrefix("/") ? "path" : "filer": path, "pseudo": pseudo, "access": isWritable ? "rw" : "ro", "clients": clients,
+        path.hasPrefix("/") ? "path" : "filer": path, "pseudo": pseudo,
+        "access": isWritable ? "rw" : "ro", "clients": clients,
         "squash": squash.rawValue, "secure": flag(isSecure, true), "sec": flavors.unlessEmpty,
         "serve.metadata": flag(servesMetadata, false), "serve.private": flag(servesPrivate, false),
       ]

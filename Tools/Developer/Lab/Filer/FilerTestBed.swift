@@ -88,7 +88,8 @@ public final class FilerTestBed: Sendable {
     cluster.mds.configuration.admin.tokenFile = cluster.tokenFile
     cluster.mds.configuration.exports = shares.map { [server = self.filer.guest.address] share in
       var export = Export(
-        path: "\(server):\(share.version == .v3 ? "/mnt" : "")/\(share.source)", pseudo: "/\(share)",
+        path: "\(server):\(share.version == .v3 ? "/mnt" : "")/\(share.source)",
+        pseudo: "/\(share)",
         isWritable: true, servesMetadata: share.mountsPeers,
         overrides: ["filer_version: '\(share.version.rawValue)'", "filer_delegates: \(delegates)"]
           + (share.revalidateSeconds.map { ["revalidate_seconds: \($0)"] } ?? []))

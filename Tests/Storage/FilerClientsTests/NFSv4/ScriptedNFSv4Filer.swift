@@ -11,7 +11,7 @@ import Synchronization
 import Telemetry
 import XDR
 
-@testable import Filer
+@testable import FilerClients
 
 /// An NFSv4.1 and NFSv4.2 server on loopback, with a tree in memory and switches for its faults.
 final class ScriptedNFSv4Filer: RPCService, @unchecked Sendable {

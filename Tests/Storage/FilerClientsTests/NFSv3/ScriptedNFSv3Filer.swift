@@ -11,7 +11,7 @@ import Telemetry
 import TestSupport
 import XDR
 
-@testable import Filer
+@testable import FilerClients
 
 /// An NFSv3 server with a small tree in memory. It serves rpcbind, MOUNT, NFS_ACL, NLM and the
 /// statd of both hosts on the same port.

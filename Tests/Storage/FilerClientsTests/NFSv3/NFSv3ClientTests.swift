@@ -6,7 +6,7 @@ import Support
 import Testing
 import VFS
 
-@testable import Filer
+@testable import FilerClients
 
 private let user = AuthsysParms(uid: 1000, gid: 100)
 private let sample = ByteBuffer(bytes: (0..<5000).map { UInt8($0 % 251) })

@@ -17,7 +17,7 @@ import VFS
 /// `numlinks`, `owner`, `ownerGroup`, `rawdev`, `spaceUsed`, `timeAccess`, `timeMetadata` and
 /// `timeModify`. With NFSv3, `change` is a hash of the ctime, the mtime and the size. Handles and
 /// attributes share no storage with the reply.
-protocol FilerClient: AnyObject, Sendable {
+package protocol FilerClient: AnyObject, Sendable {
   typealias User = AuthsysParms
 
   var facts: FilerFacts { get }
@@ -138,17 +138,31 @@ protocol FilerClient: AnyObject, Sendable {
 }
 
 /// An open file at a filer. Releasing it closes the file in the background.
-protocol FilerOpen: AnyObject, Sendable {
+package protocol FilerOpen: AnyObject, Sendable {
   var file: NfsFh4 { get }
   var access: FileAccess { get }
   /// The user who has opened the file, and as whom it is written.
   var user: AuthsysParms { get }
 }
 
+/// Stands for an open where the filer needs none, or refuses one that the client already has.
+/// NFSv4 then uses the anonymous stateid.
+package final class AnonymousOpen: FilerOpen {
+  package let file: NfsFh4
+  package let access: FileAccess
+  package let user: AuthsysParms
+
+  package init(_ file: NfsFh4, access: FileAccess, user: AuthsysParms) {
+    self.file = file
+    self.access = access
+    self.user = user
+  }
+}
+
 /// One owner's locks on one file. They are reclaimed after the filer restarts.
 ///
 /// It is also an open file, whose I/O fails with NFS4ERR_IO once the locks are lost.
-protocol FilerLocks: FilerOpen, RangeLockHolder {
+package protocol FilerLocks: FilerOpen, RangeLockHolder {
   /// Whether a lock has been revoked or could not be reclaimed. It is never taken again. This
   /// property never blocks, and `lock` fails with NFS4ERR_IO while it is true.
   var isLost: Bool { get }
@@ -158,14 +172,14 @@ protocol FilerLocks: FilerOpen, RangeLockHolder {
 }
 
 /// A read delegation. While it is valid, nobody has opened the file for writing.
-protocol FilerDelegation: AnyObject, Sendable {
+package protocol FilerDelegation: AnyObject, Sendable {
   /// False before the filer lets a writer proceed, and while the lease may have run out. Never
   /// blocks.
   var isValid: Bool { get }
 }
 
 /// The optional operations of NFSv4.2 (RFC 7862, RFC 8276). Each can fail with NFS4ERR_NOTSUPP.
-protocol FilerExtensions: Sendable {
+package protocol FilerExtensions: Sendable {
   typealias User = AuthsysParms
 
   func seek(in file: NfsFh4, from offset: UInt64, to what: DataContent4, as user: User)
@@ -194,46 +208,58 @@ protocol FilerExtensions: Sendable {
 }
 
 /// One reply to READDIR.
-struct FilerListing: Sendable {
+package struct FilerListing: Sendable {
   /// Without "." and "..". Each has the attributes that `FilerClient.lookup` returns. If the filer
   /// withholds them, it has only `fileid` if that is known, and `rdattrError` if there is a reason.
-  var entries: [DirectoryEntry]
-  var verifier: UInt64
+  package var entries: [DirectoryEntry]
+  package var verifier: UInt64
   /// If this is false, there is at least one entry.
-  var isEnd: Bool
+  package var isEnd: Bool
   /// The directory's attributes after the entries were read, if they came with the reply.
-  var directory: FileAttributes?
+  package var directory: FileAttributes?
 }
 
 /// The effect of a change on a directory.
-struct FilerDirectoryChange: Sendable {
+package struct FilerDirectoryChange: Sendable {
   /// The directory's `change` just before and after, if the filer reports both atomically.
-  var atomic: (before: Changeid4, after: Changeid4)?
+  package var atomic: (before: Changeid4, after: Changeid4)?
   /// The directory's attributes at some time after the change, if they came with the reply.
-  var attributes: FileAttributes?
+  package var attributes: FileAttributes?
+}
+
+extension FilerDirectoryChange {
+  /// A change of which the filer has reported nothing.
+  package static let unknown = Self()
 }
 
 /// A new object.
-struct FilerCreation: Sendable {
+package struct FilerCreation: Sendable {
   /// As `FilerClient.lookup` returns them, but without the ACL.
-  var attributes: FileAttributes
+  package var attributes: FileAttributes
   /// The requested attributes that were set, and those that store the verifier.
-  var set: Bitmap4
-  var directory: FilerDirectoryChange
+  package var set: Bitmap4
+  package var directory: FilerDirectoryChange
 }
 
 /// A range to read.
-struct FilerRange: Sendable {
-  var file: NfsFh4
+package struct FilerRange: Sendable {
+  package var file: NfsFh4
   /// If it is nil, the anonymous stateid is used, or a temporary open where the filer refuses that.
-  var open: (any FilerOpen)?
-  var offset: UInt64
-  var count: Int
+  package var open: (any FilerOpen)?
+  package var offset: UInt64
+  package var count: Int
+
+  package init(file: NfsFh4, open: (any FilerOpen)?, offset: UInt64, count: Int) {
+    self.file = file
+    self.open = open
+    self.offset = offset
+    self.count = count
+  }
 }
 
 /// The result of reading a range.
-struct FilerData: Sendable {
-  var bytes: ByteBuffer
+package struct FilerData: Sendable {
+  package var bytes: ByteBuffer
   /// The attributes that came with the reads; nil if there were none, or if they differed.
-  var attributes: FileAttributes?
+  package var attributes: FileAttributes?
 }

@@ -6,7 +6,7 @@ import Testing
 import VFS
 
 @testable import Exports
-@testable import Filer
+@testable import FilerClients
 
 private let ann = AuthsysParms(uid: 1000, gid: 1000)
 private let bob = AuthsysParms(uid: 1001, gid: 1001)

@@ -205,7 +205,8 @@ final class NFSv4Contents: FilerExtensions {
         let piece = pieces[index]
         let slice = data.getSlice(at: data.readerIndex + piece.lowerBound, length: piece.count)
         let arguments = WRITE4args(
-          stateid: try state?.stateid(in: view) ?? .anonymous, offset: offset + UInt64(piece.lowerBound),
+          stateid: try state?.stateid(in: view) ?? .anonymous,
+          offset: offset + UInt64(piece.lowerBound),
           stable: stability, data: slice ?? ByteBuffer())
         return NFSv4Job(
           [.put(open.file), .init(WRITE.self, arguments)], then: isLast ? [.attributes] : [],

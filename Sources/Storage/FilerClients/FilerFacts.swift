@@ -1,0 +1,41 @@
+import Exports
+import NFSv4
+import Synchronization
+import Telemetry
+
+/// What a client has learned about a filer when it connected.
+package struct FilerFacts: Sendable {
+  package var version: FilerAddress.Version
+  /// The filer's handle of the exported directory.
+  package var root: NfsFh4
+  /// Whether `FilerClient.acls` can return an ACL.
+  package var hasACLs: Bool
+  /// Why the MDS cannot take locks there, with the remedy; nil if it can.
+  package var obstacleToLocks: String?
+  /// Whether a client that holds a write delegation can change a file and none of its attributes
+  /// (RFC 9754 §5).
+  package var delegatesTimestamps = false
+
+  package var hasLocks: Bool { obstacleToLocks == nil }
+}
+
+/// The traffic to one filer.
+package final class FilerCounters: Sendable {
+  /// The RPCs that were sent, including repeated ones.
+  package let requests = Atomic<Int>(0)
+  /// The file data in replies to READ.
+  package let readBytes = Atomic<Int>(0)
+  /// The file data in WRITEs.
+  package let writtenBytes = Atomic<Int>(0)
+  /// Whether a call has waited for over two seconds, and no reply has arrived since.
+  package let isStalled = Atomic<Bool>(false)
+}
+
+extension Problem.Kind {
+  static let filerMisbehaves = Problem.Kind(
+    "filer_misbehaves", summary: "a filer has sent an invalid reply, so a call has failed",
+    remedy: "set another 'filer_version' for the export, and report the detail to its vendor")
+  package static let filerLockLost = Problem.Kind(
+    "filer_lock_lost", summary: "a filer has dropped a client's lock, so its I/O fails",
+    remedy: "restart the program that held the lock, and check the link to the filer")
+}

@@ -1,0 +1,76 @@
+import Exports
+import Logging
+import NIOCore
+import RPC
+import Support
+import Telemetry
+
+/// What a ``FilerClient`` needs from the MDS.
+package struct FilerOptions: Sendable {
+  package var address: FilerAddress
+  /// Names this export of this MDS to the filer. It is the same after a restart or a failover.
+  package var clientName: String
+  /// Holds what is needed to resume locks, in documents whose names contain `documentSuffix`. It is
+  /// nil for a client that takes no locks.
+  package var store: (any StateStore)?
+  package var documentSuffix: String
+  /// Runs the connections. No thread of it may call the client.
+  package var group: any EventLoopGroup
+  /// Nil for plain TCP.
+  package var security: (any ConnectionSecurity)?
+  /// For how long a call that changes nothing is repeated.
+  package var readTimeout: Duration
+  package var problems: ProblemTracker
+  package var counters = FilerCounters()
+
+  var logger: Logger { problems.logger }
+
+  package init(
+    address: FilerAddress, clientName: String, store: (any StateStore)? = nil,
+    documentSuffix: String = "", group: any EventLoopGroup,
+    security: (any ConnectionSecurity)? = nil, readTimeout: Duration = .seconds(20),
+    problems: ProblemTracker
+  ) {
+    self.address = address
+    self.clientName = clientName
+    self.store = store
+    self.documentSuffix = documentSuffix
+    self.group = group
+    self.security = security
+    self.readTimeout = readTimeout
+    self.problems = problems
+  }
+
+  /// Connects with the configured version of NFS, or else with the newest that works.
+  /// - Throws: why the directory cannot be served, with the remedy.
+  package func connect() throws(StorageError) -> any FilerClient {
+    guard address.version != .v3 else { return try NFSv3Client(self) }
+    do throws(StorageError) {
+      return try NFSv4Client(self)
+    } catch let first {
+      // The versions have different handles, so an outage must not choose among them.
+      guard address.version == nil, first.cause != .outage else { throw first }
+      do throws(StorageError) {
+        return try NFSv3Client(self)
+      } catch {
+        throw StorageError("with NFSv4, \(first); with NFSv3, \(error)", first.cause)
+      }
+    }
+  }
+
+  /// Returns a client that can take read delegations, if the filer delegates timestamps. Only
+  /// NFSv4.2 reveals that, whichever version the export uses.
+  package func delegatingClient(beside client: any FilerClient) -> (any FilerClient)? {
+    guard client.facts.version != .v42 else {
+      return client.facts.delegatesTimestamps ? client : nil
+    }
+    var options = self
+    options.address = FilerAddress(host: address.host, path: "/", version: .v42)
+    options.clientName += " delegations"
+    options.store = nil
+    guard let other = try? NFSv4Client(options) else { return nil }
+    if other.facts.delegatesTimestamps { return other }
+    other.shutDown(keepsLocks: false)
+    return nil
+  }
+}
