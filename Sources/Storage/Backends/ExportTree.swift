@@ -110,6 +110,15 @@ public final class ExportTree: VirtualFileSystem, Sendable {
     return (local.added + remote.added, local.withdrawn + remote.withdrawn)
   }
 
+  /// Checks that this machine could take over the exports from the leader. May block.
+  /// - Throws: an error that names the export, the reason and the remedy.
+  public static func checkPortability(of definitions: [ExportDefinition], store: any StateStore)
+    throws(StorageError)
+  {
+    try PosixTree.checkPortability(of: definitions, store: store)
+    try FilerExports.checkPortability(of: definitions, store: store)
+  }
+
   /// Reports the exports that cannot be served yet, and tries to start them in the background. Call
   /// it about once a second.
   /// - Parameter onStart: called when one has started, on a thread that may block.

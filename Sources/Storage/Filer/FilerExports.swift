@@ -82,6 +82,7 @@ package final class FilerExports: Sendable {
   package func reload(_ definitions: [ExportDefinition]) -> (added: Int, withdrawn: Int) {
     let previous = served
     let problems = context.problems
+    publish(definitions)
     var next: [UInt32: Entry] = [:]
     for definition in definitions where definition.filer != nil {
       if let same = previous.first(where: { $0.serves(definition) }) {
@@ -204,6 +205,46 @@ package final class FilerExports: Sendable {
 
   package var tableSizes: [TableSize] {
     served.flatMap(\.tableSizes) + [TableSize("filer_inodes", context.inodes.count)]
+  }
+}
+
+/// All servers of a failover cluster must export the same directories with the same version of NFS,
+/// or a takeover would make all filehandles stale. Each may know a filer by another name.
+extension FilerExports {
+  private static let document = "filer-roots.json"
+
+  /// Describes the exports of filers, by pseudo path.
+  private static func roots(of definitions: [ExportDefinition]) -> [String: String] {
+    definitions.reduce(into: [:]) { roots, definition in
+      roots[definition.pseudo] = definition.filer.map {
+        $0.path + ($0.version == .v3 ? " with NFSv3" : "")
+      }
+    }
+  }
+
+  private func publish(_ definitions: [ExportDefinition]) {
+    guard context.store.isShared else { return }
+    do {
+      try context.store.writeJSON(Self.roots(of: definitions), to: Self.document)
+    } catch {
+      context.problems.report(
+        Problem(.filerStateNotSaved, subject: Self.document, detail: "\(error)"))
+    }
+  }
+
+  /// Compares a standby's exports with the leader's, unless the store cannot be read. It blocks on
+  /// the store, and calls no filer.
+  /// - Throws: an error that names the export that differs.
+  package static func checkPortability(of definitions: [ExportDefinition], store: any StateStore)
+    throws(StorageError)
+  {
+    let published = try? store.readJSON([String: String].self, from: document)
+    for (pseudo, own) in roots(of: definitions) {
+      guard let served = published?[pseudo], served != own else { continue }
+      throw StorageError(
+        "export \(pseudo): the filer's \(own) is not the directory that the leader served, "
+          + "\(served); give every MDS the same 'filer' and 'filer_version'")
+    }
   }
 }
 
