@@ -33,8 +33,21 @@ listen: 0.0.0.0:2049
 # The exported directories. Required: 1 to 1000 entries. SIGHUP reloads the list without
 # interrupting the clients of unchanged exports.
 exports:
-  - # The absolute path of the directory on this machine. Required.
+  - # The absolute path of the directory on this machine. Required, unless "filer" is set.
     path: /srv/images
+    # A directory of another NFS server, instead of "path" and "mountpoint". The MDS calls that
+    # server itself, and needs no mount. Default: none.
+    # filer: filer.example.org:/images
+    # Its version of NFS: "4.2", "4.1" or "3". Default: the newest that works.
+    # filer_version: "4.2"
+    # Its port. Default: 2049, or with NFSv3 the one that its rpcbind reports.
+    # filer_port: 2049
+    # Whether it may grant write delegations. Set false only if they are switched off there, which
+    # saves reading files again at a Linux 7.2 filer. Default true.
+    # filer_delegates: true
+    # Whether locks apply only between the clients of this MDS, for a filer without locks. They then
+    # do not exclude its other clients. Default false.
+    # local_locks: false
     # The path that clients mount, as in mds:/images. It must be unique. Default: same as path.
     pseudo: /images
     # If "pseudo" is below another export, which of the two applies to that export's clients:
@@ -86,7 +99,7 @@ exports:
     # files by atime. Reads served by peers count too. The ctime never changes. The systemd unit
     # needs ReadWritePaths= with the path for relatime. Default noatime.
     atime: noatime
-    # If the path is on a filer or another network file system: for how long peers answer before they
+    # At a filer, or if the path is on a network file system: for how long peers answer before they
     # have a directory checked again, 0 to 86400. 0 checks at each open. A long time suits software
     # and data sets, and "p2pnfs refresh" ends it. Default 3.
     # revalidate_seconds: 3
@@ -147,7 +160,7 @@ failover:
   # shorter lease, a brief stall of etcd or of the leader causes a needless failover. Default 5.
   # lease_seconds: 5
   # Whether locks apply only between p2pnfs clients. They then survive the failure of the leader's
-  # host, but do not exclude the other clients of a shared file system. Set it only if all programs
+  # host, but do not exclude the other clients of a cluster file system. Set it only if all programs
   # that lock a file use it through p2pnfs, and on all servers alike. Default false.
   # local_locks: false
 

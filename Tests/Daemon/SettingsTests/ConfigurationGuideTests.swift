@@ -4,8 +4,11 @@ import Testing
 
 extension ConfigurationGuide.Role {
   /// The reference with its commented-out sample values enabled.
-  var referenceWithSamples: String {
-    reference.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
+  /// - Parameter hasFiler: whether the export has the keys of a filer or those of a local path.
+  func referenceWithSamples(hasFiler: Bool = false) -> String {
+    let others = hasFiler ? /(?m)^    (?:path|mountpoint): .*$/ : /(?m)^    (?:filer\w*|local_locks): .*$/
+    return reference.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
+      .replacing(others, with: "")
   }
 }
 
@@ -16,10 +19,11 @@ extension ConfigurationGuide.Role {
       ConfigurationGuide.Role.mds, .peer,
     ])
   func complete(role: ConfigurationGuide.Role) throws {
-    let text = role.referenceWithSamples
-    let settings = try NodeSettings.read(Array(text.utf8), file: "example")
+    let keys = try [false, true].map(role.referenceWithSamples).flatMap {
+      try NodeSettings.read(Array($0.utf8), file: "example").values.keys
+    }
     // `exports[0].path` is explained as `exports.path`.
-    let used = Set(settings.values.keys.map { $0.replacing(/\[\d+\]/, with: "") })
+    let used = Set(keys.map { $0.replacing(/\[\d+\]/, with: "") })
     let explained = Set(ConfigurationGuide.all.filter { $0.role == role }.map(\.key))
     let missing = used.filter { key in !explained.contains { key == $0 || key.hasPrefix($0 + ".") }
     }

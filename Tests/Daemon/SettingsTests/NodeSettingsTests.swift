@@ -77,7 +77,7 @@ import Testing
 
   @Test("the complete MDS example is parsed to the values it specifies")
   func mdsComplete() throws {
-    let text = ConfigurationGuide.Role.mds.referenceWithSamples
+    let text = ConfigurationGuide.Role.mds.referenceWithSamples()
     guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml")
     else {
       Issue.record("another role")
