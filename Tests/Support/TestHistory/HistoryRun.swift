@@ -119,11 +119,11 @@ public final class HistoryRun {
   /// - Returns: a description of the failure, or nil.
   /// - Throws: the error of setting up a test bed.
   public static func failure(
-    seed: UInt64, episodeCount: Int, isPrivate: Bool, hasACLs: Bool = true,
+    seed: UInt64, episodeCount: Int, isPrivate: Bool, hasFiler: Bool = false,
     withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
   ) async throws -> String? {
     let history = MountHistory(
-      seed: seed, episodeCount: episodeCount, isPrivate: isPrivate, hasACLs: hasACLs)
+      seed: seed, episodeCount: episodeCount, isPrivate: isPrivate, hasFiler: hasFiler)
     var steps = history.steps
     var text = ""
     func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {

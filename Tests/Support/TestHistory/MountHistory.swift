@@ -44,6 +44,7 @@ public struct MountHistory {
   /// A failure that ends by itself. The history goes on meanwhile.
   public enum Fault {
     case restartMDS
+    case restartFiler
     case restartPeer(Int)
     case pauseMDS(Duration)
     case pausePeer(Int, Duration)
@@ -123,13 +124,14 @@ public struct MountHistory {
   var steps: [Step] = []
   private var random: SplitMix64
   private var writeCount = 0
-  private let hasACLs: Bool
+  private let hasFiler: Bool
 
   /// Each episode opens a file close to a change. It uses the file again three episodes later,
   /// or twelve, which includes restarts of a peer and of the MDS.
   /// - Parameter isPrivate: whether most directories start closed to others, and one is large.
-  init(seed: UInt64, episodeCount: Int, isPrivate: Bool, hasACLs: Bool) {
-    self.hasACLs = hasACLs
+  /// - Parameter hasFiler: whether to restart a filer, and to leave the ACLs alone.
+  init(seed: UInt64, episodeCount: Int, isPrivate: Bool, hasFiler: Bool) {
+    self.hasFiler = hasFiler
     random = SplitMix64(seed: seed)
     for directory in 0..<Self.directoryCount {
       if let script = Script(rawValue: directory), script != .cutOff {
@@ -155,6 +157,7 @@ public struct MountHistory {
       steps += start + endings.removeFirst()
       if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
       if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
+      if hasFiler, number % 12 == 3 { steps.insert(.fault(.restartFiler), at: max(first, steps.count - 3)) }
       if number % 4 == 1 {
         let fault = Fault.partition(pick([0, 1]), .milliseconds(100))
         steps.insert(.fault(fault), at: max(first, steps.count - pick([1, 3, 5])))
@@ -176,7 +179,7 @@ public struct MountHistory {
   }
 
   private func restrict(_ name: String) -> Change {
-    hasACLs ? .setfacl(name) : .chmod(name, mode: 0o700)
+    hasFiler ? .chmod(name, mode: 0o700) : .setfacl(name)
   }
 
   private mutating func change(of name: String) -> Change {

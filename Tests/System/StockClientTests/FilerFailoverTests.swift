@@ -3,7 +3,7 @@ import Lab
 import Testing
 
 extension StockClients {
-  /// Failover between two machines, each with its own kernel and its own mount of the files.
+  /// Failover between two machines, each with its own kernel.
   @Suite("Filer failover", .serialized, .timeLimit(.minutes(6)))
   struct FilerFailoverTests {
     /// A guest that runs an MDS.
@@ -20,15 +20,14 @@ extension StockClients {
       }
 
       func configure(
-        export: String, state: String, etcd: EtcdCluster? = nil, hasLocalLocks: Bool = false
+        export: String, options: [String] = [], state: String, etcd: EtcdCluster? = nil
       ) async throws {
-        let exports = ["/", "/again"].map {
-          Export(path: export, pseudo: $0, isWritable: true, squash: .none)
+        let exports = ["/data", "/again"].map {
+          Export(path: export, pseudo: $0, isWritable: true, squash: .none, overrides: options)
         }
         var configuration = MDSConfiguration(exports: exports, stateDirectory: state)
         configuration.leaseSeconds = 20
         if let etcd { configuration.merge(etcd.failoverSection()) }
-        if hasLocalLocks { configuration.merge("failover: {local_locks: true}") }
         var text = try configuration.yaml()
         let files: [String] = etcd.map { [$0.caFile, $0.certFile, $0.keyFile] } ?? []
         for (index, file) in files.enumerated() {
@@ -104,13 +103,13 @@ extension StockClients {
       """
 
     private func startHolder(on client: Guest, other: Guest, service: String) async throws {
-      try await client.mount(service, options: "vers=4.2,actimeo=0")
+      try await client.mount(service, path: "/data", options: "vers=4.2,actimeo=0")
       try await client.check("mkfifo /tmp/request /tmp/reply")
       let script = try client.put(Array(Self.holder.utf8), as: "holder")
       _ = try client.start("python3 \(script) 2>/dev/console")
       try await useHeldFiles(client, count: 1)
       try await other.mount(service, at: "/tmp/other")
-      try await other.check("rm /tmp/other/removed && busybox umount /tmp/other")
+      try await other.check("rm /tmp/other/data/removed && busybox umount /tmp/other")
     }
 
     /// Checks that the holder can use all its files for the `count`th time.
@@ -123,7 +122,7 @@ extension StockClients {
     /// Checks that another client cannot take the holder's lock through either export.
     private func expectLocked(for other: Guest, service: String) async throws {
       try await other.mount(service, at: "/tmp/other")
-      for (name, status) in [("locked", 1), ("again/locked", 1), ("changed", 0)] {
+      for (name, status) in [("data/locked", 1), ("again/locked", 1), ("data/changed", 0)] {
         let result = try await other.run("flock --nonblock 3 3<>/tmp/other/\(name)")
         #expect(Int(result.status) == status, "\(name): \(result.error)")
       }
@@ -137,18 +136,17 @@ extension StockClients {
       return ["READ", "READ_PLUS"].allSatisfy { before[$0] == after[$0] }
     }
 
-    @Test(
-      "a client keeps its files, lock and cache when leadership moves between mounts of a filer")
+    @Test("a client keeps its files and cache, and its lock at the filer, when leadership moves")
     func filer() async throws {
-      try await Network.temporary { try await failOverFiler($0, hasLocalLocks: true) }
+      try await Network.temporary { try await failOverFiler($0, version: .v4) }
     }
 
-    @Test("by default, a lock excludes the filer's other clients, and its loss with a host is told")
-    func forwardedLocks() async throws {
-      try await Network.temporary { try await failOverFiler($0, hasLocalLocks: false) }
+    @Test("the same holds at an NFSv3 filer")
+    func version3() async throws {
+      try await Network.temporary { try await failOverFiler($0, version: .v3) }
     }
 
-    private func failOverFiler(_ network: Network, hasLocalLocks: Bool) async throws {
+    private func failOverFiler(_ network: Network, version: Filer.Version) async throws {
       let node = try await network.node("bed")
       let service = try network.reserveAddress()
       let etcd = try await EtcdCluster.start(on: [node])
@@ -158,24 +156,24 @@ extension StockClients {
       async let aBoot = Server("a", on: node, service: service)
       let b = try await Server("b", on: node, service: service)
       let a = try await aBoot
-      let (filer, client) = try await (filerBoot.guest, clientBoot)
+      let (nfsd, client) = try await (filerBoot, clientBoot)
+      let filer = nfsd.guest
       defer { for guest in [filer, client, a.guest, b.guest] { guest.kill() } }
       try await filer.check(
         "set -e; mkdir /mnt/data; cd /mnt/data; \(Self.populate); cp -a /mnt/data /mnt/copy")
-      // An extra mount gives the export another device number and mount ID on this machine.
-      try await b.guest.check("busybox mount -t tmpfs none /mnt")
       for server in [a, b] {
-        try await server.guest.mount(filer.address, options: "vers=4.2,actimeo=600")
+        try await nfsd.mount("data", on: server.guest, at: "/mnt/direct", version: version)
         try await server.configure(
-          export: "/mnt/nfs/data", state: "/tmp/state", etcd: etcd, hasLocalLocks: hasLocalLocks)
+          export: filer.address + (version == .v3 ? ":/mnt/data" : ":/data"),
+          options: ["filer_version: '\(version.rawValue)'"], state: "/tmp/state", etcd: etcd)
       }
       let first = try a.start()
       try await a.lead()
 
       let copy = try await b.guest.run(
-        "sed s,nfs/data,nfs/copy, /tmp/mds.yml >/tmp/copy.yml; /tmp/p2pnfsd --config /tmp/copy.yml")
+        "sed /filer:/s,/data,/copy, /tmp/mds.yml >/tmp/copy.yml; /tmp/p2pnfsd --config /tmp/copy.yml")
       #expect(copy.status != 0)
-      #expect(copy.error.contains("is not the directory that the leader on a served"))
+      #expect(copy.error.contains("is not the directory that the leader served"))
 
       _ = try b.start()
       // By chance, one client in 359 connects to the second leader from the port that it used for
@@ -194,26 +192,18 @@ extension StockClients {
       try await useHeldFiles(client, count: 2)
       #expect(try await readsFromCache(client))
       try await a.wait(forRole: "standby")
-      let direct = try await a.guest.run("flock --nonblock 3 3<>/mnt/nfs/data/locked")
-      try #require(direct.status == (hasLocalLocks ? 0 : 1))
-      // Fill the standby's kernel caches with what is about to become stale.
-      try await a.guest.check(look.replacing("/mnt/nfs", with: "/mnt/nfs/data"))
+      let direct = "flock --nonblock 3 3<>/mnt/direct/locked"
+      try #require(try await a.guest.run(direct).status == 1)
       try await client.check("cd /mnt/nfs && echo newer > changed && touch created && rm deleted")
 
-      // The filer keeps the state of this machine for the rest of the test.
       b.guest.kill()
       try await a.lead()
-      guard hasLocalLocks else {
-        let reply = try await client.check(
-          "echo > /tmp/request; cat /tmp/reply", within: .seconds(120))
-        #expect(reply.contains("Input/output error"))
-        return
-      }
       try await useHeldFiles(client, count: 3)
       #expect(try await readsFromCache(client))
       try await client.dropCaches()
       #expect(try await client.check(look) == "changed 6\ncreated 0\nchanged\ncreated\nnewer\n")
       try await expectLocked(for: a.guest, service: service)
+      #expect(try await a.guest.run(direct).status == 1)
     }
 
     @Test("a client keeps its files and lock when a volume with state_dir moves to another machine")

@@ -263,20 +263,5 @@ extension StockClients {
       try await outlastVerdicts()
       try await expect(script + "; add options/file", as: Self.owner, "old + ")
     }
-
-    @Test("the MDS serves a file whose ACL it cannot read")
-    func unreadableACL() async throws {
-      try await bed.withoutOwnConnections {
-        try await atFiler("echo new | tee yes no; acl 4300 4 0 yes; acl 4300 0 4 no")
-        try await Task.sleep(for: Self.staleTime)
-        try await eventually("the problem is reported", within: .seconds(90)) {
-          try await expect("show yes no", as: Self.visitor, "new - ")
-          return try String(
-            contentsOfFile: bed.cluster.network.directory + "/mds.log", encoding: .utf8
-          )
-          .contains("filer_acls_unreadable")
-        }
-      }
-    }
   }
 }

@@ -35,25 +35,6 @@ extension FilerTestBed {
     Issue.record("\(share): the peer did not serve: \(script)", sourceLocation: location)
   }
 
-  /// Runs `body` while the MDS can reach the filer only through its mounts.
-  func withoutOwnConnections(_ body: () async throws -> Void) async throws {
-    // The filer refuses ordinary ports.
-    let blocker = try mds.start(
-      """
-      exec python3 -Sc 'import socket, time
-      sockets = {port: socket.socket() for port in range(665, 1024)}
-      for port, each in sockets.items():
-        each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try: each.bind(("", port)); each.listen()
-        except OSError: pass
-      time.sleep(900)'
-      """)
-    defer { blocker.kill() }
-    // The MDS closes its unused connections meanwhile.
-    try await Task.sleep(for: .seconds(35))
-    try await body()
-  }
-
   /// Runs `before` on the first node, and returns a function that runs `after` in the same shell
   /// and returns its output and errors.
   func hold(

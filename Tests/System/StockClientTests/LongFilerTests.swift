@@ -5,11 +5,11 @@ import Testing
 @Suite(.serialized, .needsGuests, .explainsFailures, .timeLimit(.minutes(20)))
 struct LongFilerTests {
   private func withBed(
-    _ shares: [FilerTestBed.Share], nodeCount: Int = 1, files: String,
+    _ shares: [FilerTestBed.Share], nodeCount: Int = 1, delegates: Bool = true, files: String,
     _ body: (FilerTestBed) async throws -> Void
   ) async throws {
     try await Network.temporary { network in
-      let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: nodeCount)
+      let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: nodeCount, delegates: delegates)
       bed.cluster.mds.configuration.leaseSeconds = 20
       try await bed.populate(files: files)
       try await body(bed)
@@ -25,7 +25,7 @@ struct LongFilerTests {
       for share in bed.shares {
         for guest in bed.clients + [bed.login] { try await guest.unmount(share.path) }
       }
-      // The MDS's kernel takes up to three minutes to return its delegations.
+      // The MDS takes some minutes to release what nobody uses.
       var minutes: [Int] = []
       while minutes.count < 5, minutes.last ?? .max >= 6 {
         minutes.append(
@@ -92,22 +92,27 @@ struct LongFilerTests {
     }
   }
 
-  /// With Kerberos or TLS, the MDS has no connection of its own either.
-  @Test("an overwrite under a write delegation is seen if the MDS can only use its mount")
-  func delegatedOverwriteWithoutConnection() async throws {
-    let share = FilerTestBed.Share(.v4, mountsPeers: true)
-    try await withBed([share], files: "echo old > file") { bed in
-      try await bed.filer.populate("chown 4201 /mnt/\(share.source)/file")
+  /// The program on the filer ends the delegation, so that no recall reveals it later.
+  @Test("a colleague's overwrite under a write delegation is seen by old and new nodes")
+  func endedDelegation() async throws {
+    try await withBed(filerShares(), nodeCount: 2, files: "echo old | tee file > late") { bed in
       try await bed.start()
-      try await bed.filer.guest.check("echo 0 > /proc/sys/fs/leases-enable")
-      try await bed.readFromPeer("cat file", in: share)
+      try await bed.filer.mount("fine", on: bed.login, at: "/mnt/all", version: .v4)
+      // The MDS holds a read delegation of the first file, and gets none of the second.
+      for (name, leases) in [("file", 1), ("late", 0)] {
+        try await bed.filer.guest.check("echo \(leases) > /proc/sys/fs/leases-enable")
+        for share in bed.shares { try await bed.readFromPeer("cat \(name)", in: share) }
+      }
       try await bed.filer.guest.check("echo 1 > /proc/sys/fs/leases-enable")
-      try await bed.withoutOwnConnections {
-        try await bed.run(
-          "echo new | dd of=file conv=notrunc,nocreat,fsync", on: bed.login, in: share)
-        try await Task.sleep(for: .seconds(5))
-        let seen = try await bed.seen("cat file", in: share)
-        #expect(seen == "new\n")
+      try await bed.login.check(
+        "for f in /mnt/all/v*/*; do echo new | dd of=$f conv=notrunc,nocreat,fsync; done",
+        as: FilerTestBed.user)
+      try await bed.filer.guest.check("cat /mnt/fine/v*/*")
+      try await Task.sleep(for: .seconds(5))
+      for share in bed.shares {
+        for client in bed.clients.reversed() {
+          #expect(try await bed.run("cat file late", on: client, in: share) == "new\nnew\n", "\(share)")
+        }
       }
     }
   }
@@ -115,7 +120,7 @@ struct LongFilerTests {
   /// The newest kernel keeps the ctime in all three cases, because it does not take the user for
   /// the owner.
   @Test(
-    "a node's own changes under the MDS's write delegation reach the other nodes",
+    "a node's own changes reach the other nodes",
     arguments: [false, true])
   func ownDelegatedChanges(isSquashedOwner: Bool) async throws {
     let shares = filerShares().filter { $0.version == .v4 }
@@ -151,6 +156,56 @@ struct LongFilerTests {
     }
   }
 
+  @Test("no change is made twice, although replies are lost")
+  func lostReplies() async throws {
+    try await withBed(filerShares(), files: "") { bed in
+      try await bed.loseReplies(oneIn: 20)
+      try await bed.start()
+      let job = """
+        python3 -Sc 'import fcntl, os
+        for n in range(100):
+          os.mkdir("d"); file = os.open("d/f", os.O_CREAT | os.O_EXCL | os.O_WRONLY)
+          fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB); os.write(file, b"x"); os.close(file)
+          os.link("d/f", "d/l"); os.rename("d/f", str(n)); os.unlink("d/l"); os.rmdir("d")'
+        """
+      for share in bed.shares { #expect(try await bed.seen(job, in: share) == "", "\(share)") }
+      #expect(try await bed.filer.guest.check("cat /mnt/fine/v*/* | wc -c") == "400\n")
+    }
+  }
+
+  @Test("a writer keeps its data and its lock when the filer crashes")
+  func filerCrash() async throws {
+    try await withBed(filerShares(), delegates: false, files: "") { bed in
+      try await bed.start()
+      let expected = try await bed.clients[0].check(
+        "head -c 4M /dev/urandom | tee /tmp/data | md5sum")
+      // sync_file_range(2) sends the pages, and leaves the COMMIT for later.
+      let write = """
+        exec 3<> file; flock 3; mkfifo /tmp/$$.written /tmp/$$.go
+        python3 -Sc 'import ctypes, os, sys
+        os.write(3, open("/tmp/data", "rb").read())
+        ctypes.CDLL(None).sync_file_range(3, ctypes.c_long(0), ctypes.c_long(0), 7)
+        open(sys.argv[1] + ".written").read(); open(sys.argv[1] + ".go").read()
+        os.fsync(3)' /tmp/$$ & echo > /tmp/$$.written
+        """
+      var writers: [() async throws -> String] = []
+      for share in bed.shares {
+        // The lock stays with the sleeping process.
+        let then = "echo > /tmp/$$.go; wait; sleep 600 > /dev/null 2>&1 &"
+        writers.append(try await bed.hold(write, then: then, in: share))
+      }
+      try await bed.filer.restart(crashed: "fine")
+      let sums = "for f in /mnt/fine/v*/file; do md5sum < $f; done | uniq"
+      try #require(try await bed.filer.guest.check(sums) != expected)
+      for finish in writers { #expect(try await finish() == "") }
+      #expect(try await bed.filer.guest.check(sums) == expected)
+      for share in bed.shares {
+        let status = try await bed.run("flock -n 3 3<> file || echo held", on: bed.login, in: share)
+        #expect(status == "held\n", "\(share)")
+      }
+    }
+  }
+
   @Test("writing costs at most 1.5 times a direct mount's requests, and twice its disk flushes")
   func writing() async throws {
     try await withBed(filerShares(), files: "") { bed in
@@ -169,19 +224,20 @@ struct LongFilerTests {
     }
   }
 
-  @Test("a working directory that root cannot reach survives a reboot of the MDS's host")
+  @Test("caches, and a working directory that root cannot reach, survive a reboot of the MDS's host")
   func reboot() async throws {
     let files = """
       mkdir -p group/job unlisted/job
       echo old | tee public group/job/file unlisted/job/file
       chmod -R o= group
       chmod 711 unlisted
+      head -c 12M /dev/urandom > large
       """
-    try await withBed(filerShares(), files: files) { bed in
+    try await withBed(filerShares(), delegates: false, files: files) { bed in
       try await bed.start()
       var jobs: [(name: String, finish: () async throws -> String)] = []
       for share in bed.shares {
-        try await bed.readFromPeer("cat public", in: share)
+        try await bed.readFromPeer("cat public large", in: share)
         for parent in ["group", "unlisted"] {
           let finish = try await bed.hold(
             "cd \(parent)/job", then: "cat file; echo new > result; ls", in: share)
@@ -193,6 +249,11 @@ struct LongFilerTests {
         let seen = try await job.finish()
         #expect(seen == "old\nfile\nresult\n", "\(job.name)")
       }
+      try await bed.clients[0].dropCaches()
+      let counts = try await bed.filer.counts {
+        for share in bed.shares { try await bed.run("cksum large", on: bed.clients[0], in: share) }
+      }
+      #expect(counts.bytes < 1 << 20, "[cost] \(counts.operations)")
     }
   }
 }

@@ -23,12 +23,12 @@ extension StockClients {
 
     @Test(
       "a peer's mount sees a login node's changes at a filer within the stated time",
-      arguments: [nil, 0] as [Int?])
-    func filer(revalidateSeconds: Int?) async throws {
-      let share = FilerTestBed.Share(.v4, mountsPeers: true, revalidateSeconds: revalidateSeconds)
+      arguments: Filer.Version.allCases, [nil, 0] as [Int?])
+    func filer(version: Filer.Version, revalidateSeconds: Int?) async throws {
+      let share = FilerTestBed.Share(version, mountsPeers: true, revalidateSeconds: revalidateSeconds)
       for seed in TestLength.seeds {
         let failure = try await HistoryRun.failure(
-          seed: seed, episodeCount: 24, isPrivate: true, hasACLs: false
+          seed: seed, episodeCount: 24, isPrivate: true, hasFiler: true
         ) { run in
           try await Network.temporary { await run(try await TestBed(on: $0, share: share)) }
         }
@@ -115,7 +115,7 @@ private struct TestBed: HistoryTestBed {
     try await addClients(reading: "/env", writing: "/rw")
   }
 
-  /// Exports a mount of a filer. The filer grants no delegations, which would announce its changes.
+  /// Exports a filer. It grants no delegations, which would announce its changes.
   init(on network: Network, share: FilerTestBed.Share) async throws {
     let bed = try await FilerTestBed(on: network, shares: [share], nodeCount: 3, delegates: false)
     let site = Site(bed: bed)
@@ -126,6 +126,7 @@ private struct TestBed: HistoryTestBed {
     paths = (bed.cluster.exportPath, network.directory + "/mirror")
     bed.cluster.mds.configuration.leaseSeconds = 30
     try await bed.populate(files: "ln -s $PWD /tmp/tree")
+    try await bed.loseReplies(oneIn: 200)
     try await bed.start()
     for guest in bed.clients + [bed.login] { try await guest.unmount(share.path) }
     try await bed.filer.mount(
@@ -192,6 +193,7 @@ private struct TestBed: HistoryTestBed {
     accounts.filer = bed.filer
     try await bed.populate(files: "mkdir -p -m 777 /mnt/\(control); ln -sfn /mnt /tmp/tree")
     try await bed.filer.export(shares[0].disk, options: "rw," + filerOption)
+    try await bed.loseReplies(oneIn: 200)
     try await bed.start()
     for guest in guests {
       for share in shares { try await guest.unmount(share.path) }
@@ -284,8 +286,7 @@ private struct TestBed: HistoryTestBed {
       try await guests[node].check("stat -f /mnt/env")
     case .restartMDS:
       if let site {
-        // A crash would end the most recent locks.
-        try await site.bed.restartMDS(signal: SIGTERM) {}
+        try await site.bed.restartMDS(signal: SIGKILL) {}
       } else {
         await cluster.mds.kill()
         try await cluster.mds.start()
@@ -293,6 +294,7 @@ private struct TestBed: HistoryTestBed {
       kill(local.pid, SIGUSR1)
       // An idle client would notice the restart only with its next renewal.
       for guest in guests { try await guest.check("stat -f /mnt/*") }
+    case .restartFiler: try await site?.bed.filer.restart()
     case .pauseMDS(let time):
       // A filer sends no notification that a request could overtake.
       if site == nil { pause(try cluster.mds.daemon, for: time) }
@@ -442,7 +444,7 @@ private struct Agent: HistoryClient {
   /// SIGUSR1 says that the MDS has restarted. With plain NFS, that ends the opens of files that
   /// have lost their name or changed their permissions.
   ///
-  /// With the argument `filer`, it ignores the hidden names that the MDS's mount gives to removed
+  /// With the argument `filer`, it ignores the hidden names that the MDS gives to removed
   /// files. A user and a group may follow, which replace root's.
   static let program = """
     import ctypes, errno, fcntl, mmap, os, select, signal, socket, struct, subprocess, sys, zlib

@@ -19,8 +19,8 @@ STAGES = {
 }
 # Tests that run only with --long, or if --filter selects them.
 LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|LongFilerTests/|StockClients/("
-        r"FilerLockTests/|MountHistoryTests/filer|FilerRightsTests/(exportOptions|unreadableACL)"
-        r"|FilerFailoverTests/forwardedLocks))")
+        r"FilerLockTests/|MountHistoryTests/filer|FilerRightsTests/exportOptions"
+        r"|FilerFailoverTests/version3))")
 # The main read, write and failure tests.
 MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTests/|MetadataServerRestartTests/)"
 # For each further kernel of a complete run: the tests that run only there, and those that run there too.

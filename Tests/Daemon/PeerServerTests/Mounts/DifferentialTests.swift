@@ -107,6 +107,7 @@ import Testing
 
     func inject(_ fault: MountHistory.Fault) throws {
       switch fault {
+      case .restartFiler: Issue.record("this cluster has no filer")
       case .restartPeer(let node): try cluster.peers[node].restart()
       case .restartMDS:
         try cluster.mds.stop()

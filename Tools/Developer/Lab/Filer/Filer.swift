@@ -160,6 +160,64 @@ public struct Filer: Sendable {
       """)
   }
 
+  /// Restarts the server with a grace period of ten seconds. It forgets all state and all replies.
+  /// - Parameter crashed: a disk that loses what has not been flushed. No file on it may be open.
+  /// - Throws: ``LabError`` if a command fails.
+  public func restart(crashed disk: String? = nil) async throws {
+    // The number is that of EXT4_IOC_SHUTDOWN, and 2 keeps it from flushing.
+    let crash = disk.map {
+      """
+      python3 -Sc 'import fcntl, os
+      fcntl.ioctl(os.open("/mnt/\($0)", 0), 0x8004587d, bytes([2, 0, 0, 0]))'
+      exportfs -f
+      device=$(busybox awk '$2 == "/mnt/\($0)" { print $1 }' /proc/mounts)
+      exec 3< $device; busybox umount /mnt/\($0); busybox mount -t ext4 $device /mnt/\($0)
+      """
+    }
+    try await guest.check(
+      "set -e; rpc.nfsd 0\n\(crash ?? "")\nrpc.nfsd --grace-time 10 8; sm-notify -f")
+  }
+
+  /// The port of ``startLossyRelay(oneIn:)``.
+  public static let relayPort = 2050
+
+  /// Relays NFS to the server, but closes the connection instead of passing on some of its replies.
+  /// - Throws: ``LabError`` if it does not start.
+  public func startLossyRelay(oneIn count: Int) async throws {
+    let program = """
+      import os, random, socket, struct, threading
+      from socket import SOL_SOCKET, SO_LINGER, SO_REUSEADDR, SHUT_RD
+      def requests(client, server):
+        try:
+          while data := client.recv(1 << 20): server.sendall(data)
+          server.shutdown(SHUT_RD)
+        except OSError: pass
+      def relay(client, port):
+        with client, socket.socket() as server:
+          for end in client, server:
+            end.setsockopt(SOL_SOCKET, SO_LINGER, struct.pack('ii', 1, 0))
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+          try:
+            # The server recognizes a repeated call by its source port.
+            server.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)
+            server.bind(('127.0.0.2', port))
+            server.connect(('127.0.0.1', 2049))
+            sender = threading.Thread(target=requests, args=(client, server))
+            sender.start()
+            while (data := server.recv(1 << 20)) and random.randrange(\(count)): client.sendall(data)
+            client.shutdown(SHUT_RD)
+            sender.join()
+          except OSError: pass
+      listener = socket.create_server(('', \(Self.relayPort)))
+      os.mkdir('/tmp/relay')
+      while True:
+        client, (_, port) = listener.accept()
+        threading.Thread(target=relay, args=(client, port)).start()
+      """
+    _ = try guest.start("exec python3 -S \(guest.put(Array(program.utf8), as: "relay"))")
+    try await guest.check("until [ -d /tmp/relay ]; do sleep 0.1; done")
+  }
+
   /// Returns what the server did while `body` ran.
   /// - Throws: ``LabError`` if the guest is off, or the error of `body`.
   public func counts(during body: () async throws -> Void) async throws -> Counts {

@@ -133,6 +133,15 @@ public final class FilerTestBed: Sendable {
     }
   }
 
+  /// Makes the MDS lose one in `count` of the filer's replies. Call it before ``start()``.
+  /// - Throws: ``LabError`` if the relay does not start.
+  public func loseReplies(oneIn count: Int) async throws {
+    try await filer.startLossyRelay(oneIn: count)
+    for index in shares.indices {
+      cluster.mds.configuration.exports[index].overrides.append("filer_port: \(Filer.relayPort)")
+    }
+  }
+
   /// Starts the daemons, and mounts each share on the clients. Measure a direct mount before this,
   /// or its counts include the MDS's periodic requests.
   /// - Throws: ``LabError`` if a step fails.
