@@ -118,7 +118,9 @@ final class FilerLockHolder: RangeLockHolder {
   var isLost: Bool { hasLapsed.load(ordering: .acquiring) || locks.isLost }
 
   func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
-    guard locks.access.contains(isExclusive ? .write : .read) else { throw .NFS4ERR_OPENMODE }
+    guard !isExclusive || locks.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
+    // The file's mode may have forbidden an open for both reading and writing.
+    let isExclusive = isExclusive || !locks.access.contains(.read)
     if let conflict = try locks.lock(range, isExclusive: isExclusive) { return conflict }
     object.state.withLock { $0.lastHolder = Weak(self) }
     // The holder must see what the previous one has written.
