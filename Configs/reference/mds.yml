@@ -160,7 +160,7 @@ failover:
   # shorter lease, a brief stall of etcd or of the leader causes a needless failover. Default 5.
   # lease_seconds: 5
   # Whether locks apply only between p2pnfs clients. They then survive the failure of the leader's
-  # host, but do not exclude the other clients of a cluster file system. Set it only if all programs
+  # host, but do not exclude the other clients of a shared file system. Set it only if all programs
   # that lock a file use it through p2pnfs, and on all servers alike. Default false.
   # local_locks: false
 

@@ -123,6 +123,9 @@ public struct MetadataServerSettings: Hashable, Sendable {
         "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500)
     logLevel = root.optional("log_level", .word()) ?? .notice
     logFormat = root.optional("log_format", .word()) ?? .text
+    for index in exports.indices where failover?.hasLocalLocks == true {
+      exports[index].filer?.hasLocalLocks = true
+    }
     let admitsPeers = root.has("gossip") || tls.hasSiteCertificate
     if givenLayouts == .files, !admitsPeers {
       root.refuse(

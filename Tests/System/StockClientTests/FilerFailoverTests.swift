@@ -20,7 +20,7 @@ extension StockClients {
       }
 
       func configure(
-        export: String, options: [String] = [], state: String, etcd: EtcdCluster? = nil
+        export: String, options: [String] = [], state: String, etcd: EtcdCluster? = nil, hasLocalLocks: Bool = false
       ) async throws {
         let exports = ["/data", "/again"].map {
           Export(path: export, pseudo: $0, isWritable: true, squash: .none, overrides: options)
@@ -28,6 +28,7 @@ extension StockClients {
         var configuration = MDSConfiguration(exports: exports, stateDirectory: state)
         configuration.leaseSeconds = 20
         if let etcd { configuration.merge(etcd.failoverSection()) }
+        if hasLocalLocks { configuration.merge("failover: {local_locks: true}") }
         var text = try configuration.yaml()
         let files: [String] = etcd.map { [$0.caFile, $0.certFile, $0.keyFile] } ?? []
         for (index, file) in files.enumerated() {
@@ -141,12 +142,17 @@ extension StockClients {
       try await Network.temporary { try await failOverFiler($0, version: .v4) }
     }
 
-    @Test("the same holds at an NFSv3 filer")
-    func version3() async throws {
-      try await Network.temporary { try await failOverFiler($0, version: .v3) }
+    /// NLM ties a lock to its host.
+    @Test(
+      "at an NFSv3 filer, a local lock survives, and the loss of another is told",
+      arguments: [true, false])
+    func version3(hasLocalLocks: Bool) async throws {
+      try await Network.temporary {
+        try await failOverFiler($0, version: .v3, hasLocalLocks: hasLocalLocks)
+      }
     }
 
-    private func failOverFiler(_ network: Network, version: Filer.Version) async throws {
+    private func failOverFiler(_ network: Network, version: Filer.Version, hasLocalLocks: Bool = false) async throws {
       let node = try await network.node("bed")
       let service = try network.reserveAddress()
       let etcd = try await EtcdCluster.start(on: [node])
@@ -165,7 +171,7 @@ extension StockClients {
         try await nfsd.mount("data", on: server.guest, at: "/mnt/direct", version: version)
         try await server.configure(
           export: filer.address + (version == .v3 ? ":/mnt/data" : ":/data"),
-          options: ["filer_version: '\(version.rawValue)'"], state: "/tmp/state", etcd: etcd)
+          options: ["filer_version: '\(version.rawValue)'"], state: "/tmp/state", etcd: etcd, hasLocalLocks: hasLocalLocks)
       }
       let first = try a.start()
       try await a.lead()
@@ -189,11 +195,18 @@ extension StockClients {
       try await b.lead()
       try await a.guest.check("rm /tmp/log")
       _ = try a.start()
+      let direct = "flock --nonblock 3 3<>/mnt/direct/locked"
+      guard version == .v4 || hasLocalLocks else {
+        let reply = try await client.check(
+          "echo > /tmp/request; cat /tmp/reply", within: .seconds(120))
+        #expect(reply.contains("Input/output error"))
+        #expect(try await b.guest.run(direct).status == 0)
+        return
+      }
       try await useHeldFiles(client, count: 2)
       #expect(try await readsFromCache(client))
       try await a.wait(forRole: "standby")
-      let direct = "flock --nonblock 3 3<>/mnt/direct/locked"
-      try #require(try await a.guest.run(direct).status == 1)
+      try #require(try await a.guest.run(direct).status == (hasLocalLocks ? 0 : 1))
       try await client.check("cd /mnt/nfs && echo newer > changed && touch created && rm deleted")
 
       b.guest.kill()
@@ -203,7 +216,7 @@ extension StockClients {
       try await client.dropCaches()
       #expect(try await client.check(look) == "changed 6\ncreated 0\nchanged\ncreated\nnewer\n")
       try await expectLocked(for: a.guest, service: service)
-      #expect(try await a.guest.run(direct).status == 1)
+      #expect(try await a.guest.run(direct).status == (hasLocalLocks ? 0 : 1))
     }
 
     @Test("a client keeps its files and lock when a volume with state_dir moves to another machine")

@@ -17,7 +17,7 @@ package struct FilerLocker {
   package func makeLockHolder(on file: FilerFile, owner: UInt64) throws(Nfsstat4)
     -> any RangeLockHolder
   {
-    guard separatesOwners else { return LocalLockHolder() }
+    guard separatesOwners else { return LocalLockHolder(file.object.inode) }
     try requireLocks()
     let object = file.object
     let isWriting = file.access.contains(.write)
@@ -51,7 +51,9 @@ package struct FilerLocker {
   package func conflict(with range: LockRange, isExclusive: Bool, on file: FilerFile)
     throws(Nfsstat4) -> RangeConflict?
   {
-    guard separatesOwners else { return nil }
+    guard separatesOwners else {
+      return try LocalLockHolder(file.object.inode).conflict(with: range, isExclusive: isExclusive)
+    }
     try requireLocks()
     return try export.client.conflict(
       with: range, isExclusive: isExclusive, on: file.object.remote,
@@ -135,13 +137,42 @@ final class FilerLockHolder: RangeLockHolder {
   func unlock(_ range: LockRange) throws(Nfsstat4) { try locks.unlock(range) }
 }
 
-/// Grants every lock. The MDS itself resolves the conflicts among its clients.
+/// Holds locks only in the MDS. That resolves the conflicts on one filehandle, so this class need
+/// only find those between the different handles of a file.
 private final class LocalLockHolder: RangeLockHolder {
-  func lock(_ range: LockRange, isExclusive: Bool) -> RangeConflict? { nil }
+  private let inode: FilerInode
 
-  func conflict(with range: LockRange, isExclusive: Bool) -> RangeConflict? { nil }
+  init(_ inode: FilerInode) { self.inode = inode }
 
-  func unlock(_ range: LockRange) {}
+  deinit { inode.localLocks.withLock { [id = ObjectIdentifier(self)] in $0[id] = nil } }
+
+  func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    let wanted = try LockedRange(range, isExclusive: isExclusive)
+    return inode.localLocks.withLock { locks in
+      if let conflict = conflict(with: wanted, among: locks) { return conflict }
+      locks[descriptionID, default: []].apply(wanted, isUnlock: false)
+      inode.invalidate()
+      return nil
+    }
+  }
+
+  func conflict(with range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    let wanted = try LockedRange(range, isExclusive: isExclusive)
+    return inode.localLocks.withLock { conflict(with: wanted, among: $0) }
+  }
+
+  private func conflict(with wanted: LockedRange, among locks: [ObjectIdentifier: [LockedRange]])
+    -> RangeConflict?
+  {
+    locks.lazy.filter { $0.key != self.descriptionID }.flatMap(\.value)
+      .first { $0.bytes.overlaps(wanted.bytes) && ($0.isExclusive || wanted.isExclusive) }
+      .map { RangeConflict(range: $0.range, isExclusive: $0.isExclusive, processID: nil) }
+  }
+
+  func unlock(_ range: LockRange) throws(Nfsstat4) {
+    let freed = try LockedRange(range, isExclusive: false)
+    inode.localLocks.withLock { $0[descriptionID]?.apply(freed, isUnlock: true) }
+  }
 }
 
 extension Problem.Kind {

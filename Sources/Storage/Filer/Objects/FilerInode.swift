@@ -1,3 +1,4 @@
+import FilerClients
 import NFSv4
 import Support
 import Synchronization
@@ -43,6 +44,8 @@ final class FilerInode: Sendable {
   let state: Mutex<State>
   /// Held while a directory's entries are changed.
   let entries = Mutex(())
+  /// With `local_locks`, the ranges of each holder.
+  let localLocks = Mutex<[ObjectIdentifier: [LockedRange]]>([:])
   private let table: InodeTable
 
   fileprivate init(_ key: Key, changedSerial: UInt64, in table: InodeTable) {

@@ -534,7 +534,7 @@ final class NFSv3Client: FilerClient {
     throws(Nfsstat4) -> RangeConflict?
   {
     guard let lockManager else { throw .NFS4ERR_NOTSUPP }
-    let lock = try NFSv3Lock(range, isExclusive: isExclusive)
+    let lock = try LockedRange(range, isExclusive: isExclusive)
     return try lockManager.conflict(with: lock, for: lockManager.stranger(on: file, as: user))
   }
 

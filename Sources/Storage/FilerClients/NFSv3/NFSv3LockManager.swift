@@ -75,7 +75,7 @@ final class NFSv3LockManager: Sendable {
   private enum Reply {
     case granted
     /// Only TEST names the holder.
-    case denied(svid: UInt32, NFSv3Lock?)
+    case denied(svid: UInt32, LockedRange?)
     case grace
     case failed(Nfsstat4)
   }
@@ -195,7 +195,7 @@ final class NFSv3LockManager: Sendable {
 
   // MARK: Locking
 
-  func change(_ lock: NFSv3Lock, isUnlock: Bool, for owner: Owner, as user: AuthsysParms)
+  func change(_ lock: LockedRange, isUnlock: Bool, for owner: Owner, as user: AuthsysParms)
     throws(Nfsstat4) -> RangeConflict?
   {
     try perform(for: owner, .forever) { deadline in
@@ -203,7 +203,7 @@ final class NFSv3LockManager: Sendable {
       if isUnlock, old.record.locks.isEmpty, !old.isUncertain { return nil }
       guard !old.isLost else { throw Nfsstat4.NFS4ERR_IO }
       var record = old.record
-      record.apply(lock, isUnlock: isUnlock)
+      record.locks.apply(lock, isUnlock: isUnlock)
       guard record.locks.count <= NFSv3LockRecord.lockLimit else {
         report("an owner has reached the limit of \(NFSv3LockRecord.lockLimit) ranges in a file")
         throw Nfsstat4.NFS4ERR_NOSPC
@@ -249,7 +249,7 @@ final class NFSv3LockManager: Sendable {
     }
   }
 
-  func conflict(with lock: NFSv3Lock, for record: NFSv3LockRecord) throws(Nfsstat4)
+  func conflict(with lock: LockedRange, for record: NFSv3LockRecord) throws(Nfsstat4)
     -> RangeConflict?
   {
     try repeating(link.reading) { deadline in
@@ -298,7 +298,7 @@ final class NFSv3LockManager: Sendable {
         case 1 where request.procedure == 1:
           let (isExclusive, svid) = try (reply.bool(), reply.uint32())
           _ = try reply.opaque3(limit: 1024)
-          return .denied(svid: svid, try NFSv3Lock(isExclusive: isExclusive, from: &reply))
+          return .denied(svid: svid, try LockedRange(isExclusive: isExclusive, from: &reply))
         case 1, 5: return .denied(svid: 0, nil)
         case 2:
           report("the filer has no lock left, or its statd cannot monitor the MDS")
@@ -480,7 +480,7 @@ final class NFSv3LockManager: Sendable {
   /// Asks the filer whether it still has an owner's first lock. It drops all of them together.
   private func examine(_ record: NFSv3LockRecord, _ deadline: DispatchTime) throws -> Finding {
     guard let held = record.locks.first else { return .dropped }
-    let probe = NFSv3Lock(bytes: held.bytes, isExclusive: true)
+    let probe = LockedRange(bytes: held.bytes, isExclusive: true)
     let stranger = stranger(on: record.key.file, as: record.user)
     switch try call(stranger.test(probe, client: client), deadline) {
     case .granted: return .dropped
@@ -547,7 +547,7 @@ final class NFSv3LockManager: Sendable {
       }
     }
     if old.record.caller != caller, let lock = old.record.locks.first {
-      let probe = NFSv3Lock(bytes: lock.bytes, isExclusive: true)
+      let probe = LockedRange(bytes: lock.bytes, isExclusive: true)
       let request = stranger(on: old.record.key.file, as: old.record.user).test(
         probe, client: client)
       if case .denied(old.record.svid, _) = try call(request, deadline) {
@@ -589,18 +589,18 @@ final class NFSv3Locks: FilerLocks {
   func confirm(_ effort: NFSv3Link.Effort) throws(Nfsstat4) { try manager.confirm(owner, effort) }
 
   func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
-    let lock = try NFSv3Lock(range, isExclusive: isExclusive)
+    let lock = try LockedRange(range, isExclusive: isExclusive)
     return try manager.change(lock, isUnlock: false, for: owner, as: user)
   }
 
   func unlock(_ range: LockRange) throws(Nfsstat4) {
-    let lock = try NFSv3Lock(range, isExclusive: false)
+    let lock = try LockedRange(range, isExclusive: false)
     _ = try manager.change(lock, isUnlock: true, for: owner, as: user)
   }
 
   func conflict(with range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
     var record = owner.now.record
     record.user = user
-    return try manager.conflict(with: NFSv3Lock(range, isExclusive: isExclusive), for: record)
+    return try manager.conflict(with: LockedRange(range, isExclusive: isExclusive), for: record)
   }
 }

@@ -6,40 +6,6 @@ import Synchronization
 import VFS
 import XDR
 
-/// A locked range of bytes.
-struct NFSv3Lock: Hashable, Sendable {
-  /// One more than the last byte that can be locked. A range that ends here has no end.
-  private static let limit: UInt64 = 1 << 63
-  static let wholeFile = NFSv3Lock(bytes: 0..<limit, isExclusive: false)
-
-  var bytes: Range<UInt64>
-  var isExclusive: Bool
-
-  var range: LockRange {
-    LockRange(offset: bytes.lowerBound, count: length == 0 ? .max : length)
-  }
-
-  /// The length in the form of NLM.
-  var length: UInt64 { bytes.upperBound == Self.limit ? 0 : bytes.upperBound - bytes.lowerBound }
-}
-
-extension NFSv3Lock {
-  init(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) {
-    guard range.count > 0 else { throw .NFS4ERR_INVAL }
-    guard range.offset < Self.limit, range.count == .max || range.count <= Self.limit - range.offset
-    else { throw .NFS4ERR_BAD_RANGE }
-    bytes = range.offset..<(range.count == .max ? Self.limit : range.offset + range.count)
-    self.isExclusive = isExclusive
-  }
-
-  /// Decodes an offset and a length in the form of NLM.
-  init(isExclusive: Bool, from decoder: inout XDRDecoder) throws {
-    let (offset, length) = (min(try decoder.uint64(), Self.limit - 1), try decoder.uint64())
-    bytes = offset..<(length == 0 ? Self.limit : offset + min(length, Self.limit - offset))
-    self.isExclusive = isExclusive
-  }
-}
-
 /// An owner of locks on one file, with all that the next run needs to resume or release them.
 struct NFSv3LockRecord: Sendable {
   struct Key: Hashable {
@@ -59,46 +25,26 @@ struct NFSv3LockRecord: Sendable {
   /// The NSM state number of the MDS's host.
   var hostState: UInt32 = 0
   /// In the order of their offsets.
-  var locks: [NFSv3Lock] = []
-
-  /// Applies a LOCK or an UNLOCK as fcntl(2) does.
-  mutating func apply(_ new: NFSv3Lock, isUnlock: Bool) {
-    var pieces = isUnlock ? [] : [new]
-    for old in locks {
-      for side in [0..<new.bytes.lowerBound, new.bytes.upperBound..<UInt64.max] {
-        let rest = old.bytes.clamped(to: side)
-        if !rest.isEmpty { pieces.append(NFSv3Lock(bytes: rest, isExclusive: old.isExclusive)) }
-      }
-    }
-    locks = []
-    for var piece in pieces.sorted(by: { $0.bytes.lowerBound < $1.bytes.lowerBound }) {
-      if let last = locks.last, last.isExclusive == piece.isExclusive,
-        last.bytes.upperBound == piece.bytes.lowerBound
-      {
-        piece.bytes = locks.removeLast().bytes.lowerBound..<piece.bytes.upperBound
-      }
-      locks.append(piece)
-    }
-  }
+  var locks: [LockedRange] = []
 
   // MARK: Calls of NLM version 4 (RFC 1813 §6, X/Open XNFS chapter 10)
 
   /// - Parameter client: the name of the export, which makes the owner's handle unique.
-  func test(_ lock: NFSv3Lock, client: UInt64) -> NFSv3Request {
+  func test(_ lock: LockedRange, client: UInt64) -> NFSv3Request {
     request(1, flags: [lock.isExclusive], lock, client, trailer: [])
   }
 
-  func lock(_ lock: NFSv3Lock, isReclaim: Bool = false, client: UInt64) -> NFSv3Request {
+  func lock(_ lock: LockedRange, isReclaim: Bool = false, client: UInt64) -> NFSv3Request {
     let trailer = [isReclaim ? 1 : 0, hostState]
     return request(2, flags: [false, lock.isExclusive], lock, client, trailer: trailer)
   }
 
-  func unlock(_ lock: NFSv3Lock, client: UInt64) -> NFSv3Request {
+  func unlock(_ lock: LockedRange, client: UInt64) -> NFSv3Request {
     request(4, flags: [], lock, client, trailer: [])
   }
 
   private func request(
-    _ procedure: UInt32, flags: [Bool], _ lock: NFSv3Lock, _ client: UInt64, trailer: [UInt32]
+    _ procedure: UInt32, flags: [Bool], _ lock: LockedRange, _ client: UInt64, trailer: [UInt32]
   ) -> NFSv3Request {
     NFSv3Request(.nlm, procedure, as: user) { encoder in
       // The cookie, which a filer may use to recognize a retransmission.
@@ -123,7 +69,7 @@ extension NFSv3LockRecord {
     (svid, hostState) = try decoder.uint32s()
     caller = String(buffer: try decoder.opaque(limit: 255))
     for _ in 0..<(try decoder.count(limit: Self.lockLimit)) {
-      locks.append(try NFSv3Lock(isExclusive: decoder.bool(), from: &decoder))
+      locks.append(try LockedRange(isExclusive: decoder.bool(), from: &decoder))
     }
   }
 
