@@ -152,48 +152,73 @@ package struct FilerContents {
     return try export.readers.attempt(on: object, read)
   }
 
-  /// Reads ranges of files for peers, all together, and then confirms their versions.
-  /// - Returns: for each file its bytes, or NFS4ERR_STALE if it no longer has that version.
-  package func read(_ parts: [(object: FilerObject, change: Changeid4, range: Range<UInt64>)])
-    -> [Result<ByteBuffer, Nfsstat4>]
-  {
+  /// A range of one version of a file.
+  package typealias Part = (object: FilerObject, change: Changeid4, range: Range<UInt64>)
+
+  /// Reads ranges of files for peers, all together, and confirms their versions.
+  /// - Returns: for each part its bytes, or NFS4ERR_STALE if the file no longer has that version.
+  package func read(_ parts: [Part]) -> [Result<ByteBuffer, Nfsstat4>] {
     guard let first = parts.first?.object, export.versions.save() else {
       return parts.map { _ in .failure(.NFS4ERR_ACCESS) }
     }
-    let user = export.readers.likeliest(for: first)
-    let failures = parts.map { part in
+    // Adjacent blocks share a READ.
+    var runs: [(whole: Part, counts: [Int])] = []
+    for part in parts {
+      if let (last, counts) = runs.last, last.object === part.object, last.change == part.change,
+        last.range.upperBound == part.range.lowerBound
+      {
+        let range = last.range.lowerBound..<part.range.upperBound
+        runs[runs.count - 1] = ((part.object, part.change, range), counts + [part.range.count])
+      } else {
+        runs.append((part, [part.range.count]))
+      }
+    }
+    let protections = runs.map { run in
       Result { () throws(Nfsstat4) in
-        try export.readers.attempt(on: part.object) { user throws(Nfsstat4) in
-          try protect(part.object, as: user)
+        try export.readers.attempt(on: run.whole.object) { user throws(Nfsstat4) in
+          try protect(run.whole.object, as: user)
         }
       }
     }
-    let ranges = parts.map {
-      FilerRange(
-        file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
+    let ranges = runs.map(\.whole).map {
+      FilerRange(file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
     }
-    var results = export.client.read(ranges, as: user).map { $0.map(\.bytes) }
-    for (index, part) in parts.enumerated() {
-      guard case .failure(.NFS4ERR_ACCESS) = results[index] else { continue }
-      results[index] = Result { () throws(Nfsstat4) in
-        try read(openUnchecked(part.object), at: part.range.lowerBound, count: part.range.count)
+    let ticket = Ticket()
+    let replies = export.client.read(ranges, as: export.readers.likeliest(for: first))
+    return runs.indices.flatMap { index in
+      let bytes = Result { () throws(Nfsstat4) in
+        try protections[index].get()
+        let part = runs[index].whole
+        guard case .failure(.NFS4ERR_ACCESS) = replies[index] else {
+          return try confirm(replies[index].get(), ticket, of: part)
+        }
+        return try export.readers.attempt(on: part.object) { user throws(Nfsstat4) in
+          try confirm(export.client.read([ranges[index]], as: user)[0].get(), ticket, of: part)
+        }
+      }
+      var rest = (try? bytes.get()) ?? ByteBuffer()
+      return runs[index].counts.map { count in
+        bytes.map { _ in rest.readSlice(length: count) ?? ByteBuffer() }
       }
     }
-    // The attributes of a READ would not do: Linux takes them before it copies the file's pages.
-    let since = MonotonicClock.now()
-    FilerObject.refresh(parts.map(\.object), since: since)
-    return parts.indices.map { index in
-      Result { () throws(Nfsstat4) in
-        let (object, change, range) = parts[index]
-        try failures[index].get()
-        let bytes = try results[index].get()
-        let seen = try object.snapshot(since: since)
-        guard bytes.readableBytes == range.count, seen.isSettled, object.change(seen) == change,
-          !export.locker.hasLostLocks(on: object)
-        else { throw .NFS4ERR_STALE }
-        return bytes
+  }
+
+  /// Returns the bytes in a reply if they are of the expected version.
+  ///
+  /// Linux takes the attributes just before it sends the file's pages. A write in between ends the
+  /// version, and until that is noticed, readers can get parts of both, as on a direct mount.
+  private func confirm(_ data: FilerData, _ ticket: Ticket, of part: Part) throws(Nfsstat4)
+    -> ByteBuffer
+  {
+    let object = part.object
+    let seen =
+      if let found = data.attributes { try object.absorb(found, ticket) } else {
+        try object.snapshot(since: MonotonicClock.now())
       }
-    }
+    guard data.bytes.readableBytes == part.range.count, seen.isSettled,
+      object.change(seen) == part.change, !export.locker.hasLostLocks(on: object)
+    else { throw .NFS4ERR_STALE }
+    return data.bytes
   }
 
   /// Ensures that any later change of a file gives it another version.
