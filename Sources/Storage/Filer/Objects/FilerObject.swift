@@ -34,6 +34,8 @@ package final class FilerObject: FileObject {
     var snapshot: Snapshot
     /// The ACL is nil if the filer does not show it.
     var acl: (value: [Nfsace4]?, epoch: UInt64)?
+    /// The epoch in which the MDS has created it, unless it was given or has inherited an ACL.
+    var plainEpoch: UInt64?
     var linkText: [UInt8]?
     /// The name under which it was last found, and for a file with hard links the one before.
     var locations: [Location] = []

@@ -56,6 +56,8 @@ final class Verdicts: Sendable {
   private struct Key: Hashable, Sendable {
     let permissions: FilerPermissions
     let user: AuthsysParms
+    /// New files share verdicts only with each other, because their ACLs were merely inferred.
+    var isNew = false
   }
 
   private struct State: Sendable {
@@ -87,10 +89,12 @@ final class Verdicts: Sendable {
 
   private func key(_ user: AuthsysParms, _ object: FilerObject, _ seen: FilerObject.Snapshot) -> Key
   {
+    let isNew = object.state.withLock { $0.plainEpoch } == seen.epoch
     // Fetching the ACL would cost as much as the ACCESS that it might save.
-    let acl = object.cachedACL(seen) ?? nil
+    let acl = isNew ? [] : object.cachedACL(seen) ?? nil
     return Key(
-      permissions: FilerPermissions(object, seen.status, acl: acl, state: seen.epoch), user: user)
+      permissions: FilerPermissions(object, seen.status, acl: acl, state: seen.epoch), user: user,
+      isNew: isNew)
   }
 
   private func cached(_ user: AuthsysParms, _ object: FilerObject, _ seen: FilerObject.Snapshot)
@@ -111,7 +115,8 @@ final class Verdicts: Sendable {
       }
     // The filer reads the attributes after it has decided, so they may be of a newer state.
     guard after.status.fingerprint == before.status.fingerprint else { return rights }
-    let key = key(user, object, after)
+    let earlier = key(user, object, before)
+    let key = earlier.isNew ? earlier : key(user, object, after)
     state.withLock { state in
       guard ticket.serial >= state.firstSerial else { return }
       state.verdicts[key] = (rights, ticket.sentAt + Self.lifetime)
