@@ -225,6 +225,7 @@ public struct MetadataRole: Service {
       service.clientConnections.flush()
       documents.flush(cluster)
       tree.disk.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
+      tree.disconnect()
     }
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger

@@ -200,7 +200,10 @@ package final class FilerExports: Sendable {
         return .waiting(WaitingExport(export.definition, reason: WaitingExport.noResponse))
       }
     }
-    for export in all { export.stop(keepsLocks: true) }
+    for export in all {
+      // NLM ties a lock to its host, so the next leader could neither resume nor release it.
+      export.stop(keepsLocks: !context.store.isShared || export.client.facts.version != .v3)
+    }
   }
 
   package var tableSizes: [TableSize] {
