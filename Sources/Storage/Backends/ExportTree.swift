@@ -301,8 +301,10 @@ extension ExportTree: AttributeReading {
   public func attributesAfterWrite(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
     -> FileAttributes
   {
-    guard let local = object.disk else { return try attributes(of: object, mask: mask) }
-    return try disk.attributesAfterWrite(of: local, mask: mask)
+    switch object.kind {
+    case .disk(let object): try disk.attributesAfterWrite(of: object, mask: mask)
+    case .filer(let object): try object.export.attributes.attributesAfterWrite(of: object, mask: mask)
+    }
   }
 
   public func supportedAttributes(of object: ExportedObject) throws(Nfsstat4) -> Bitmap4 {

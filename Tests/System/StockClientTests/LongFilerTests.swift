@@ -178,28 +178,20 @@ struct LongFilerTests {
     try await withBed(filerShares(), delegates: false, files: "") { bed in
       try await bed.start()
       let expected = try await bed.clients[0].check(
-        "head -c 4M /dev/urandom | tee /tmp/data | md5sum")
-      // sync_file_range(2) sends the pages, and leaves the COMMIT for later.
-      let write = """
-        exec 3<> file; flock 3; mkfifo /tmp/$$.written /tmp/$$.go
-        python3 -Sc 'import ctypes, os, sys
-        os.write(3, open("/tmp/data", "rb").read())
-        ctypes.CDLL(None).sync_file_range(3, ctypes.c_long(0), ctypes.c_long(0), 7)
-        open(sys.argv[1] + ".written").read(); open(sys.argv[1] + ".go").read()
-        os.fsync(3)' /tmp/$$ & echo > /tmp/$$.written
-        """
-      var writers: [() async throws -> String] = []
+        "head -c 48M /dev/urandom | tee /tmp/data | md5sum")
       for share in bed.shares {
+        let file = "/mnt/\(share.source)/file"
         // The lock stays with the sleeping process.
-        let then = "echo > /tmp/$$.go; wait; sleep 600 > /dev/null 2>&1 &"
-        writers.append(try await bed.hold(write, then: then, in: share))
-      }
-      try await bed.filer.restart(crashed: "fine")
-      let sums = "for f in /mnt/fine/v*/file; do md5sum < $f; done | uniq"
-      try #require(try await bed.filer.guest.check(sums) != expected)
-      for finish in writers { #expect(try await finish() == "") }
-      #expect(try await bed.filer.guest.check(sums) == expected)
-      for share in bed.shares {
+        let finish = try await bed.hold(
+          "exec 3<> file; flock 3", then: "dd if=/tmp/data bs=1M conv=fsync status=none >&3; sleep 600 >&- 2>&- &", in: share)
+        try await bed.filer.guest.check("sync")
+        let crash = Task {
+          try await bed.filer.guest.check("until [ -s \(file) ]; do :; done")
+          try await bed.filer.restart(crashed: "fine")
+        }
+        #expect(try await finish() == "", "\(share)")
+        try await crash.value
+        #expect(try await bed.filer.guest.check("md5sum < \(file)") == expected, "\(share)")
         let status = try await bed.run("flock -n 3 3<> file || echo held", on: bed.login, in: share)
         #expect(status == "held\n", "\(share)")
       }

@@ -30,6 +30,19 @@ package struct FilerAttributes {
     let seen =
       mask.isSubset(of: Self.constant)
       ? object.lastSeen : try object.snapshot(since: since ?? FilerObject.recently)
+    return try attributes(of: object, seen, mask: mask)
+  }
+
+  /// - Throws: the errors of `AttributeReading.attributesAfterWrite`.
+  package func attributesAfterWrite(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    try attributes(of: object, object.snapshotAfterWrite(), mask: mask)
+  }
+
+  private func attributes(of object: FilerObject, _ seen: FilerObject.Snapshot, mask: Bitmap4)
+    throws(Nfsstat4) -> FileAttributes
+  {
     let status = seen.status
     var attributes = FileAttributes.constant
     attributes.filehandle = object.handle

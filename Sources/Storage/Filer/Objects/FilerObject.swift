@@ -36,6 +36,8 @@ package final class FilerObject: FileObject {
     var acl: (value: [Nfsace4]?, epoch: UInt64)?
     /// The epoch in which the MDS has created it, unless it was given or has inherited an ACL.
     var plainEpoch: UInt64?
+    /// The newest attributes in the replies to changes that have overlapped.
+    var overlapped: Snapshot?
     var linkText: [UInt8]?
     /// The name under which it was last found, and for a file with hard links the one before.
     var locations: [Location] = []
@@ -236,7 +238,27 @@ package final class FilerObject: FileObject {
     let ticket = inode.endChange(begun, isModified: modifies && (try? result.get()) != nil)
     let (value, found) = try result.get()
     if let ticket, let found { _ = try? absorb(found, ticket) }
+    let reply = ticket == nil ? found.flatMap(FilerStatus.init) : nil
+    state.withLock { state in
+      guard var status = reply else { return state.overlapped = nil }
+      if let other = state.overlapped, other.ticket.serial > begun.serial,
+        (other.status.packedChangeTime, other.status.size) > (status.packedChangeTime, status.size)
+      {
+        status = other.status
+      }
+      state.overlapped = Snapshot(status: status, ticket: Ticket())
+    }
     return value
+  }
+
+  /// Returns attributes for the reply to a WRITE. Like any server's, they may lack the effects of
+  /// other WRITEs that are in progress.
+  func snapshotAfterWrite() throws(Nfsstat4) -> Snapshot {
+    if let known = cached(since: Self.recently) { return known }
+    if let known = state.withLock({ $0.overlapped }), known.ticket.sentAt >= Self.recently {
+      return known
+    }
+    return try snapshot()
   }
 
   /// - Throws: the status that OPEN returns for an object that is not a regular file.
