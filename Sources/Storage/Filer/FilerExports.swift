@@ -112,6 +112,7 @@ package final class FilerExports: Sendable {
       start(export, among: definitions) { _ in attempts.leave() }
     }
     _ = attempts.wait(timeout: .now() + .seconds(3))
+    for export in waiting { problems.report(export.problem, for: Problem.recurrence) }
     return (new.count, withdrawn.count)
   }
 
