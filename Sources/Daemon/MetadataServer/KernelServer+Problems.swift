@@ -51,7 +51,9 @@ extension KernelServer {
           Problem(.trialOutdated, subject: "/var/lib/nfs/etab", detail: "\(error)"),
           for: Problem.recurrence)
       }
-    } else if let export = settings.exports.first(where: { kernel?.shares($0.path) == true }) {
+    } else if let export = settings.exports.first(where: {
+      $0.filer == nil && kernel?.shares($0.path) == true
+    }) {
       problems.report(Problem(.kernelServerDelayed, subject: export.path))
     } else {
       problems.resolve(.kernelServerDelayed)
