@@ -110,7 +110,8 @@ let package = Package(
     .library("Tools/Operator/LoadGenerator", ["NFSClient", "Terminal", .histogram]),
     .library("Tools/Operator/Commands", ["AdminAPI", "LoadGenerator", "Settings", .arguments]),
     .library("Tools/Operator/Doctor", ["ClusterRPC", "Etcd", "Settings", .subprocess]),
-    .library("Tools/Operator/Setup", ["AdminAPI", "ClusterRPC", "Settings", .subprocess]),
+    .library(
+      "Tools/Operator/Setup", ["AdminAPI", "ClusterRPC", "FilerClients", "Settings", .subprocess]),
     .library(
       "Tools/Operator/Simulation",
       ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm"]),

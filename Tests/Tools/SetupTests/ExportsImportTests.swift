@@ -173,6 +173,36 @@ import Testing
     #expect(mount.nesting == .innerFirst && !mount.hasWriters)
   }
 
+  private func convert(_ text: String, filer source: String) throws -> ExportSettings {
+    let result = try ExportsImport(
+      ExportsFile.parse(text, file: "exports"), filer: #require(FilerSettings(source: source)),
+      host: ExportsImport.Host(mountPoints: []))
+    return try ServerFile(#require(result.configuration).text).settings.exports[0]
+  }
+
+  @Test("a filer's directory gets its own entries by either name", arguments: ["/a", "/top/a"])
+  func filerEntries(path: String) throws {
+    let text = "/top *(rw,fsid=0)\n/top/a 10.0.0.0/24 build(rw,no_root_squash)"
+    let export = try convert(text, filer: "filer:" + path)
+    #expect(export.path == "filer:" + path)
+    #expect(export.clients.map(\.options.access) == [.readWrite, .readOnly])
+    #expect(export.clients.map(\.options.squash) == [.none, .root])
+  }
+
+  @Test(
+    "a filer's export reaches no file system that has other entries",
+    arguments: [("/a *", false), ("/a *(crossmnt)", true), ("/a *(crossmnt)\n/a/b build", false)])
+  func filerMounts(text: String, crosses: Bool) throws {
+    #expect(try convert(text, filer: "filer:/a").crossesMounts == crosses)
+  }
+
+  @Test(
+    "a filer's directory must be exactly one export",
+    arguments: ["/b *", "/ *", "/a *\n/top *(fsid=0)\n/top/a build"])
+  func filerPath(text: String) {
+    #expect(throws: SetupError.self) { _ = try convert(text, filer: "filer:/a") }
+  }
+
   @Test("a syntax error stops the import", arguments: ["a *", "\"/a *", "/a *(rw, all_squash)"])
   func syntax(text: String) {
     #expect(throws: SetupError.self) { _ = try convert(text) }

@@ -69,22 +69,59 @@ import Testing
     #expect(ServerSetup.dropIn(settings).hasSuffix("ReadWritePaths=\"-/srv/50%% off\"\n"))
   }
 
-  @Test("the service neither waits for a filer nor names its mount point in the sandbox")
-  func filer() throws {
-    let configuration = try ServerConfiguration(
-      directory: "[fd00::2]:/vol/a b/", clients: ["10.0.0.0/8"], isWritable: true,
-      mountOptions: "vers=3")
-    guard case .mds(let settings) = try configuration.settings() else { throw SetupError("role") }
-    #expect(settings.exports.map(\.pseudo) == ["/vol/a b"])
+  private func filer(_ source: String, version: FilerSettings.Version? = nil, port: Int? = nil)
+    throws -> ServerConfiguration
+  {
+    var filer = FilerSettings(source: source)
+    filer?.version = version
+    filer?.port = port
+    return try ServerConfiguration(
+      directory: source, filer: filer, clients: ["10.0.0.0/8"], isWritable: true)
+  }
+
+  @Test(
+    "the service needs no mount for a filer, and statd only for NFSv3",
+    arguments: FilerSettings.Version.allCases)
+  func filerService(version: FilerSettings.Version) throws {
+    let text = try filer("[fd00::2]:/vol/a b/", version: version, port: 3000).text
+    let settings = try ServerSetup().withOptions(ServerFile(text), running: nil).settings
+    let export = settings.exports[0]
+    #expect(export.path == "[fd00::2]:/vol/a b" && export.pseudo == "/vol/a b")
+    #expect(export.filer?.version == version && export.filer?.port == 3000 && export.serve.metadata)
     #expect(
-      ServerSetup.dropIn(settings).split(separator: "\n").dropFirst(2) == [
-        "Before=nfs-server.service",
-        #"Wants=p2pnfs-mount@srv-p2pnfs-fd00\x2d2\x2dvol\x2da\x2db.service"#, "[Service]",
-        "ReadWritePaths=/srv/p2pnfs",
+      ServerSetup.dropIn(settings).split(separator: "\n").dropFirst(2)
+        == ["Before=nfs-server.service"] + (version == .v3 ? ["Wants=rpc-statd.service"] : []))
+  }
+
+  @Test("only a change between NFSv3 and NFSv4 at a filer makes the nodes mount again")
+  func filerVersions() throws {
+    let files = try [FilerSettings.Version.v42, .v41, .v3].map {
+      try ServerFile(filer("filer:/data", version: $0).text)
+    }
+    #expect(
+      files.map { ServerSetup.steps(from: files[0].values, to: $0.settings).count } == [0, 0, 1])
+  }
+
+  @Test("without visible ACLs, the sample counts every file as private")
+  func hiddenACLs() throws {
+    let export = try ServerFile(filer("filer:/data").text).settings.exports[0]
+    let file = TreeSample.Entry(name: "a", mode: 0o644, kind: .file(bytes: 1))
+    let root = TreeSample.Entry(name: "", mode: 0o755, kind: .directory { $0(file) || true })
+    let sample = TreeSample(of: export, root: root, showsACLs: false, timeLimit: .seconds(600))
+    #expect(sample.lines.first?.contains("cannot serve 1 of 1") == true)
+  }
+
+  @Test("an export on an NFS mount gets the lines to write instead")
+  func exportOnMount() throws {
+    let export = try server("10.0.0.0/8").exports[0]
+    let table = "/dev/a / xfs rw\nfiler:/vol /srv nfs rw,vers=3,port=3000\nsystemd /srv autofs rw\n"
+    let lines = export.replacement(among: MountEntry.parse(table))?.split(separator: "\n")
+    #expect(
+      lines?.filter { $0.hasPrefix(" ") }.map { $0.dropFirst(4) } == [
+        #"filer: "filer:/vol/50% off""#, "filer_version: 3", "filer_port: 3000",
+        #"pseudo: "/srv/50% off""#,
       ])
-    let filer = try #require(configuration.filer)
-    #expect(filer.options(kernel: "6.12.9-amd64") == "hard,actimeo=1,nosuid,nodev,vers=3")
-    #expect(filer.options(kernel: "7.0.1").contains("rdirplus=force"))
+    #expect(export.replacement(among: MountEntry.parse(table + "/dev/b /srv xfs rw")) == nil)
   }
 
   @Test("joining again keeps the cache size and the operator's edits")

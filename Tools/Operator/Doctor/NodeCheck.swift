@@ -19,7 +19,9 @@ public enum NodeCheck {
     switch settings {
     case .mds(let settings):
       findings += Capabilities.findings(Machine.this)
-      findings += settings.exports.map { directory($0.path, "export \($0.pseudo)") }
+      // The daemon itself reports a filer that it cannot use.
+      findings += settings.exports.filter { $0.filer == nil }
+        .map { directory($0.path, "export \($0.pseudo)") }
       findings += [
         port(settings.listen, .stream, "NFS (listen)"),
         port(settings.gossip.listen, .datagram, "gossip (gossip.listen)"),

@@ -45,6 +45,17 @@ public struct ExportsImport {
     var exists: (String) -> Bool = LocalHost.exists
     var hasNetgroup: (String) -> Bool = { _ in true }
 
+    /// This machine's addresses and name service, without its mounts.
+    static var local: Host {
+      var host = Host(mountPoints: [])
+      host.hasIPv6 = LocalHost.addresses().contains { !$0.address.isIPv4 }
+      host.hasNetgroup = { name in
+        defer { endnetgrent() }
+        return setnetgrent(name) == 1
+      }
+      return host
+    }
+
     /// The directory to which the paths in the exports file are relative.
     var top: String { canonical(settings["exports.rootdir"]?.text ?? "/").normalizedPath }
   }
@@ -66,27 +77,32 @@ public struct ExportsImport {
   /// - Parameter settingsFile: the server's nfs.conf(5); nil for the standard one, if it exists.
   /// - Throws: if a file cannot be read or has a syntax error.
   public init(file: String, port: Int, settingsFile: String? = nil) throws {
-    let others = try LocalHost.names(in: file + ".d")
-      .filter { $0.hasSuffix(".exports") && !$0.hasPrefix(".") }
-      .sorted { Self.versionKey($0) < Self.versionKey($1) }
-    var entries: [ExportsFile.Entry] = []
-    for path in [file] + others.map({ "\(file).d/\($0)" }) {
-      guard let text = try PrivateFile.read(path) else {
-        throw SetupError("\(path) does not exist; pass the NFS server's exports file")
-      }
-      entries += try ExportsFile.parse(text, file: path)
-    }
-    var host = Host(mountPoints: try LocalHost.mountPoints())
-    host.hasIPv6 = LocalHost.addresses().contains { !$0.address.isIPv4 }
-    host.hasNetgroup = { name in
-      defer { endnetgrent() }
-      return setnetgrent(name) == 1
-    }
+    let entries = try Self.entries(in: file)
+    var host = Host.local
+    host.mountPoints = try LocalHost.mountPoints()
     if let settingsFile, !LocalHost.exists(settingsFile) {
       throw SetupError("\(settingsFile) does not exist; pass the NFS server's nfs.conf")
     }
     try host.settings.read(settingsFile ?? "/etc/nfs.conf")
     self.init(entries, port: port, host: host)
+  }
+
+  /// Gives a filer's directory the client entries that it has in a copy of that filer's exports.
+  /// - Throws: if a file cannot be read, has a syntax error or does not export that directory.
+  public init(file: String, filer: FilerSettings) throws {
+    try self.init(Self.entries(in: file), filer: filer, host: .local)
+  }
+
+  private static func entries(in file: String) throws -> [Entry] {
+    let others = try LocalHost.names(in: file + ".d")
+      .filter { $0.hasSuffix(".exports") && !$0.hasPrefix(".") }
+      .sorted { versionKey($0) < versionKey($1) }
+    return try ([file] + others.map { "\(file).d/\($0)" }).flatMap { path in
+      guard let text = try PrivateFile.read(path) else {
+        throw SetupError("\(path) does not exist; pass the NFS server's exports file")
+      }
+      return try ExportsFile.parse(text, file: path)
+    }
   }
 
   /// Pads numbers, because exportfs reads `9.exports` before `10.exports`.
@@ -121,6 +137,42 @@ public struct ExportsImport {
       let address = listenAddress(host.settings, port: port) ?? (needsIPv6 ? IPAddress("::") : nil)
       configuration = ServerConfiguration(exports: exports, port: port, address: address)
     }
+    sortNotes()
+  }
+
+  init(_ entries: [ExportsFile.Entry], filer: FilerSettings, host: Host) throws {
+    // NFSv3 names a directory by its path, and NFSv4 by the path below the root.
+    let root = entries.first { $0.options.isRoot }?.path ?? "/"
+    let all = Set(entries.map(\.path))
+    let paths = all.intersection([filer.path, (root + filer.path).normalizedPath])
+    guard paths.count == 1, let path = paths.first else {
+      throw SetupError(
+        "\(filer.path) must be exactly one of the file's exports, which are: "
+          + all.sorted().joined(separator: ", ") + ". Correct the path, or use --clients.")
+    }
+    let kept = usable(entries.filter { $0.path == path }, host).entries
+    // The filer sees only the MDS, so it cannot apply the entries of an export below this one.
+    let inner = entries.filter { $0.path != path && $0.path.isWithin(path) }
+    for entry in inner {
+      add(
+        .note, export: entry,
+        "these entries do not apply below \(path); if this is another file system, give it an "
+          + "export of its own in mds.yml")
+    }
+    var export = ServerConfiguration.Export(
+      path: filer.path, clients: kept.flatMap(\.clients), filer: filer)
+    if !inner.isEmpty || !kept.allSatisfy(\.options.crossesMounts) {
+      export.options.append("crossmnt: false")
+    }
+    if !kept.isEmpty {
+      let needsIPv6 = host.hasIPv6 && kept.contains { CIDR($0.host) == nil }
+      configuration = ServerConfiguration(
+        exports: [export], port: 2049, address: needsIPv6 ? IPAddress("::") : nil)
+    }
+    sortNotes()
+  }
+
+  private mutating func sortNotes() {
     var seen = Set<Note>()
     notes = notes.filter { seen.insert($0).inserted }
       .sorted { Self.versionKey($0.source) < Self.versionKey($1.source) }

@@ -60,7 +60,7 @@ extension MountEntry {
     }
   }
 
-  private func option(_ name: String) -> String? {
+  func option(_ name: String) -> String? {
     options.split(separator: ",").last { $0.hasPrefix(name + "=") }
       .map { String($0.dropFirst(name.count + 1)) }
   }

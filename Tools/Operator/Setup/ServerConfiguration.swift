@@ -14,12 +14,24 @@ public struct ServerConfiguration: Sendable {
     var clients: [Client]
     /// Further `key: value` lines.
     var options: [String] = []
+    /// The server that has `path`; nil if it is local.
+    var filer: FilerSettings?
+
+    /// The lines that say where the files are, without indentation.
+    fileprivate var location: [String] {
+      guard let filer else { return ["path: \(path.yamlScalar)"] }
+      let lines: [String?] = [
+        "filer: \(filer.source.yamlScalar)", filer.version.map { "filer_version: \($0.rawValue)" },
+        filer.port.map { "filer_port: \($0)" },
+        // The root of the namespace cannot have serve.metadata.
+        filer.path == "/" ? "pseudo: /filer" : nil,
+      ]
+      return lines.compactMap { $0 }
+    }
   }
 
   var exports: [Export]
   var port: Int
-  /// The filer to mount at the export's path.
-  var filer: FilerMount?
   /// The only address to listen on; nil for all.
   var address: IPAddress?
 
@@ -45,7 +57,7 @@ public struct ServerConfiguration: Sendable {
         let host = client.host.yamlScalar
         return own.isEmpty ? host : "{host: \(host)\(own.joined())}"
       }
-      lines.append("  - path: \(export.path.yamlScalar)")
+      lines.append("  - " + export.location.joined(separator: "\n    "))
       lines += common.merging(["access": "ro"]) { own, _ in own }.map { "    \($0): \($1)" }
         .sorted()
       lines +=
@@ -65,6 +77,21 @@ public struct ServerConfiguration: Sendable {
     try NodeSettings.read(Array(text.utf8), file: "the new configuration")
   }
 
+  /// Connects to the filers, and pins each to a version of NFS, because filehandles differ between
+  /// versions. A version that `current` has pinned is kept, unless another one is asked for.
+  /// - Throws: ``SetupError`` if a filer cannot be served.
+  mutating func pinVersions(keeping current: [ExportSettings]) throws {
+    for index in exports.indices {
+      guard var filer = exports[index].filer else { continue }
+      filer.version = filer.version ?? current.first { $0.path == filer.source }?.filer?.version
+      do {
+        exports[index].filer?.version = try FilerProbe(filer).version
+      } catch {
+        throw SetupError("cannot serve \(filer.source): \(error). Nothing was changed.")
+      }
+    }
+  }
+
   /// Writes the file, unless it already has these settings.
   /// - Parameter force: whether a file with other settings is replaced, after saving `PATH.bak`.
   /// - Returns: whether the file was written.
@@ -80,28 +107,20 @@ public struct ServerConfiguration: Sendable {
 
 extension ServerConfiguration {
   /// Creates a configuration with one export.
-  /// - Parameter directory: a local directory, or a filer's export as `HOST:/PATH`.
+  /// - Parameter directory: a local directory; it is ignored if there is a `filer`.
   /// - Parameter flavors: the values of `sec`, separated by commas or colons.
-  /// - Parameter mountOptions: further options for the mount of a filer, separated by commas.
   /// - Parameter clients: addresses or ranges. Each element may be a comma-separated list.
   /// - Throws: ``SetupError`` if a relative path does not exist or a range is malformed.
   public init(
-    directory: String, clients: [String], isWritable: Bool, flavors: String? = nil,
-    mountOptions: String? = nil
+    directory: String, filer: FilerSettings? = nil, clients: [String], isWritable: Bool,
+    flavors: String? = nil
   ) throws {
-    let filer = FilerMount(directory, options: mountOptions)
-    guard filer != nil || mountOptions == nil else {
-      throw SetupError("--mount-options needs a filer's export, such as filer:/data")
-    }
-    let directory = filer?.directory ?? directory
-    let path = directory.hasPrefix("/") ? directory : LocalHost.canonical(directory)
+    let path =
+      filer?.path ?? (directory.hasPrefix("/") ? directory : LocalHost.canonical(directory))
     guard path.hasPrefix("/") else {
       throw SetupError("'\(path)' does not exist; create it first, or name a filer as HOST:/PATH")
     }
-    var export = Export(path: path.normalizedPath, clients: [])
-    if let filer {
-      export.options = ["pseudo: \(filer.pseudo.yamlScalar)", "mountpoint: \(path.yamlScalar)"]
-    }
+    var export = Export(path: path.normalizedPath, clients: [], filer: filer)
     for word in clients.joined(separator: ",").split(whereSeparator: { ", ".contains($0) }) {
       guard let range = CIDR(String(word)) else {
         let example = CIDR(masking: String(word))?.description ?? "10.0.0.0/24"
@@ -113,6 +132,6 @@ extension ServerConfiguration {
       let list = names.map { String($0).yamlScalar }.joined(separator: ", ")
       export.options.append("sec: [\(list)]")
     }
-    self.init(exports: [export], port: 2049, filer: filer)
+    self.init(exports: [export], port: 2049)
   }
 }

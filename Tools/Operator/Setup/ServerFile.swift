@@ -89,7 +89,7 @@ struct ServerFile {
   private func keys(ofExport index: Int) -> ArraySlice<Substring>? {
     let list = lines.drop { !$0.hasPrefix("exports:") }
     guard let start = list.indices.filter({ list[$0].hasPrefix("  - ") }).dropFirst(index).first,
-      list[start].hasPrefix("  - path:")
+      list[start].hasPrefix("  - path:") || list[start].hasPrefix("  - filer:")
     else { return nil }
     return list[(start + 1)...].prefix { $0.hasPrefix("    ") }
   }

@@ -51,7 +51,8 @@ public struct ServerSetup {
     let imports =
       configuration == nil && kernel != nil
       && (!Self.isConfigured || force && directory == nil && current?.settings.isTrial == true)
-    let new = imports ? try Self.importExports() : configuration
+    var new = imports ? try Self.importExports() : configuration
+    try new?.pinVersions(keeping: current?.settings.exports ?? [])
     var file = try new.map { try ServerFile($0.text) } ?? ServerFile.installed()
     let running = await Self.runningValues(of: current ?? file)
     file = try withOptions(file, running: new == nil ? running : nil)
@@ -77,14 +78,19 @@ public struct ServerSetup {
       }
       try await Self.checkPort(of: server, running: running)
     }
-    try await configuration?.filer?.install()
-    // This precedes the start, or the sample would count as the server's requests at a filer.
-    let findings = try server.exports.map {
+    let timeLimit = Duration.seconds(3) / server.exports.count
+    let findings = try server.exports.map { export -> [String] in
+      guard export.filer == nil else { return [] }
+      if let replacement = try export.replacementForNFSMount() {
+        guard server.exports.count > 1 else { throw SetupError(replacement) }
+        return replacement.split(separator: "\n").map(String.init)
+      }
       // An export that has lost its directory must not hold up changes to the others.
       guard
-        new != nil || server.exports.count == 1 || $0.mountPoint != nil || LocalHost.exists($0.path)
-      else { return ["\($0.path) does not exist. It is not served until it does."] }
-      return try Self.examine($0, timeLimit: .seconds(3) / server.exports.count)
+        new != nil || server.exports.count == 1 || export.mountPoint != nil
+          || LocalHost.exists(export.path)
+      else { return ["\(export.path) does not exist. It is not served until it does."] }
+      return try Self.examine(export, timeLimit: timeLimit)
     }
     try await Self.activate(file, starts: starts)
 
@@ -94,7 +100,10 @@ public struct ServerSetup {
         .joined(separator: ", ")
       let access = export.defaults.access.rawValue
       LocalHost.report("Export \(export.pseudo) (\(access)) admits \(clients)")
-      for line in lines { LocalHost.report("  " + line) }
+      // A filer is examined after the start, which also starts the statd that its locks need.
+      for line in lines + FilerProbe.findings(of: export, timeLimit: timeLimit) {
+        LocalHost.report("  " + line)
+      }
     }
     for line in Self.steps(from: running ?? current?.values ?? [:], to: server) {
       LocalHost.report(line)
@@ -127,15 +136,15 @@ public struct ServerSetup {
   /// - Parameter running: the daemon's settings. What it serves without metadata stays so.
   func withOptions(_ original: ServerFile, running: [String: String]?) throws -> ServerFile {
     var file = original
-    let path = directory.map { FilerMount($0, options: nil)?.directory ?? $0.normalizedPath }
+    let path = directory.map { FilerSettings(source: $0)?.source ?? $0.normalizedPath }
     if let path, !file.settings.exports.contains(where: { $0.path == path }) {
       throw SetupError("\(path) is not exported; to export only that directory, add --clients")
     }
     let values = running ?? [:]
     let plain = values.filter { $0.key.hasSuffix(".serve.metadata") && $0.value == "false" }
-      .map { values[$0.key.replacing("serve.metadata", with: "path")] }
+      .map { values[$0.key.replacing("serve.metadata", with: "pseudo")] }
     for (index, export) in original.settings.exports.enumerated() {
-      if !file.choosesMetadata(export: index), !plain.contains(export.path),
+      if !file.choosesMetadata(export: index), !plain.contains(export.pseudo),
         export.flavors.contains(.sys)
       {
         // Where this is impossible, the export's findings say that metadata is off.
@@ -157,7 +166,8 @@ public struct ServerSetup {
     // Clients may be writing to a running server, which only reports the problem.
     guard let kernel, file.settings.trial == nil, running == nil || running?["trial"] == "true",
       file.settings.exports.contains(where: {
-        kernel.shares($0.mountPoint == nil ? LocalHost.canonical($0.path) : $0.path)
+        $0.filer == nil
+          && kernel.shares($0.mountPoint == nil ? LocalHost.canonical($0.path) : $0.path)
       })
     else { return file }
     guard before?.replacesKernelServer != true || !KernelServer.isEnabled("p2pnfs-mds") else {
@@ -205,14 +215,16 @@ public struct ServerSetup {
     for index in 0... {
       func value(_ key: String) -> String { old["exports[\(index)].\(key)"] ?? "" }
       let pseudo = value("pseudo")
-      let path = value("path")
       guard !pseudo.isEmpty else { break }
-      guard let export = server.exports.first(where: { $0.pseudo == pseudo && $0.path == path })
-      else {
+      guard let export = server.exports.first(where: { $0.pseudo == pseudo }) else {
         lines.append("\(pseudo) was withdrawn. Unmount it on the nodes, and edit their /etc/fstab.")
-        if path.isWithin(FilerMount.parent) {
-          lines.append("If \(path) is unused, unmount it here and remove it from /etc/fstab.")
-        }
+        continue
+      }
+      let versions = [value("filer_version"), export.filer?.version?.rawValue ?? ""]
+      guard export.path == value(export.filer == nil ? "path" : "filer"),
+        versions.contains("") || versions[0].first == versions[1].first
+      else {
+        lines.append("\(pseudo) has new filehandles. Unmount it on the nodes, and mount it again.")
         continue
       }
       if export.hasWriters, value("access") == "ro", !value("clients").contains("access: rw") {
@@ -254,17 +266,16 @@ public struct ServerSetup {
   }
 
   static func dropIn(_ server: MetadataServerSettings) -> String {
-    let written = server.exports.filter { $0.hasWriters || $0.accessTimes == .relatime }
+    let local = server.exports.filter { $0.filer == nil }
+    let written = local.filter { $0.hasWriters || $0.accessTimes == .relatime }
     let state = server.stateDirectory.isWithin("/var/lib/p2pnfs") ? [] : [server.stateDirectory]
-    let writable = written.map { export -> String in
-      if export.path.isWithin(FilerMount.parent) { return FilerMount.parent }
-      // Without the prefix, one missing directory would keep systemd from starting the MDS.
-      return "-" + (export.mountPoint ?? export.path)
-    }
+    // Without the prefix, one missing directory would keep systemd from starting the MDS.
+    let writable = written.map { "-" + ($0.mountPoint ?? $0.path) }
+    let needsStatd = server.exports.compactMap(\.filer)
+      .contains { $0.version == .v3 && !$0.hasLocalLocks }
     return ServiceUnit.dropIn(
-      paths: server.exports.filter { $0.mountPoint == nil }.map(\.path) + state,
-      writable: writable + state,
-      mounts: server.exports.compactMap(\.mountPoint).filter { $0.isWithin(FilerMount.parent) },
+      paths: local.filter { $0.mountPoint == nil }.map(\.path) + state,
+      writable: writable + state, wants: needsStatd ? "rpc-statd.service" : nil,
       // The MDS keeps its port at boot if something enables the kernel's server again.
       precedes: server.replacesKernelServer ? "nfs-server.service" : nil)
   }
@@ -297,7 +308,7 @@ public struct ServerSetup {
     return words.map(\.shellWord).joined(separator: " ")
   }
 
-  /// Checks an export and returns what peers can serve of it, without waiting for a filer.
+  /// Checks a local export and returns what peers can serve of it, without waiting for its disk.
   private static func examine(_ export: ExportSettings, timeLimit: Duration) throws -> [String] {
     let calls = TimedBlockingCalls(timeLimit: .seconds(5)) { _ in }
     let type = calls.run { () -> String? in
@@ -310,8 +321,7 @@ public struct ServerSetup {
       return ["\(export.path) is not mounted or does not respond. Its clients wait until it does."]
     }
     try check(export)
-    let isFiler = type?.hasPrefix("nfs") == true
-    return TreeSample(of: export, isFiler: isFiler, timeLimit: timeLimit).lines
+    return TreeSample(of: export, timeLimit: timeLimit).lines
   }
 
   private static func check(_ export: ExportSettings) throws {

@@ -4,74 +4,57 @@ import Settings
 /// A sample of an export's files, which predicts what peers will be unable to serve. It goes by
 /// modes only, so it misses files that are private because of an ACL.
 struct TreeSample {
+  /// An object in the tree.
+  struct Entry {
+    enum Kind {
+      case file(bytes: UInt64)
+      /// Lists entries until `visit` returns false, and returns whether root may list them.
+      case directory((_ visit: (Entry) -> Bool) -> Bool)
+      case other
+    }
+
+    var name: String
+    var mode: UInt32
+    var kind: Kind
+  }
+
   private typealias Counts = (files: Int, bytes: Double)
 
   private let export: ExportSettings
-  private let isFiler: Bool
-  /// Whether root may read, and write, the first sampled entry whose mode denies that to others.
-  private var mayRootRead: Bool?
-  private var mayRootWrite: Bool?
+  private let showsACLs: Bool
   private var unlistedCount = 0
   private var (all, excluded, closed): (Counts, Counts, Counts) = ((0, 0), (0, 0), (0, 0))
 
   /// Visits directories in random order, so that no single subtree fills the sample.
+  /// - Parameter root: nil for the export's local directory.
+  /// - Parameter showsACLs: false if every file is private, because its ACL is unknown.
   init(
-    of export: ExportSettings, isFiler: Bool = false, entryLimit: Int = 20_000, timeLimit: Duration
+    of export: ExportSettings, root: Entry? = nil, showsACLs: Bool = true,
+    entryLimit: Int = 20_000, timeLimit: Duration
   ) {
     self.export = export
-    self.isFiler = isFiler
+    self.showsACLs = showsACLs
     let deadline = ContinuousClock.now + timeLimit
-    let mode = LocalHost.status(of: export.path)
-    var pending = [(path: "", isOpen: (mode?.st_mode ?? 0) & 0o111 == 0o111)]
+    let root = root ?? Entry("", at: export.path, LocalHost.status(of: export.path) ?? stat())
+    var pending = [(path: "", entry: root, isAboveOpen: showsACLs)]
     var remaining = entryLimit
-    if let mode { testRoot(on: "", mode) }
     while remaining > 0, .now < deadline, let index = pending.indices.randomElement() {
-      let (directory, isOpen) = pending.remove(at: index)
-      guard let stream = opendir(export.path + "/" + directory) else {
-        unlistedCount += 1
-        continue
-      }
-      defer { closedir(stream) }
-      for _ in 0..<min(remaining, 500) {
-        guard .now < deadline, let entry = readdir(stream) else { break }
-        let start = UnsafeRawPointer(entry) + (MemoryLayout<dirent>.offset(of: \.d_name) ?? 0)
-        let name = String(cString: start.assumingMemoryBound(to: CChar.self))
-        var status = stat()
-        guard name != ".", name != "..",
-          fstatat(dirfd(stream), name, &status, AT_SYMLINK_NOFOLLOW) == 0
-        else { continue }
-        remaining -= 1
-        testRoot(on: directory + name, status)
-        if status.st_mode & S_IFMT == S_IFDIR {
-          pending.append((directory + name + "/", isOpen && status.st_mode & 0o111 == 0o111))
-        } else if status.st_mode & S_IFMT == S_IFREG {
-          let isPublic = isOpen && status.st_mode & 0o444 == 0o444 || export.squashesAll
-          add(directory + name, bytes: UInt64(clamping: status.st_size), isPublic: isPublic)
+      let (path, directory, isAboveOpen) = pending.remove(at: index)
+      guard case .directory(let list) = directory.kind else { continue }
+      let isOpen = isAboveOpen && directory.mode & 0o111 == 0o111
+      let end = max(0, remaining - 500)
+      let isListed = list { entry in
+        switch entry.kind {
+        case .directory: pending.append((path + entry.name + "/", entry, isOpen))
+        case .file(let bytes):
+          let isPublic = isOpen && entry.mode & 0o444 == 0o444 || export.squashesAll
+          add(path + entry.name, bytes: bytes, isPublic: isPublic)
+        case .other: break
         }
+        remaining -= 1
+        return remaining > end && .now < deadline
       }
-    }
-  }
-
-  /// Asks the filer for root's rights, which changes nothing there.
-  private mutating func testRoot(on name: String, _ status: stat) {
-    // What belongs to the usual anonymous user or group proves nothing.
-    guard isFiler, status.st_mode & S_IFMT != S_IFLNK, status.st_uid != 65534,
-      status.st_gid != 65534
-    else { return }
-    let path = export.path + "/" + name
-    if mayRootRead == nil, status.st_mode & 0o004 == 0 { mayRootRead = access(path, R_OK) == 0 }
-    if mayRootWrite == nil, status.st_mode & 0o002 == 0 { mayRootWrite = access(path, W_OK) == 0 }
-  }
-
-  private var squashing: String {
-    let effect =
-      " With --private (serve.private), peers still share the private files that users open, but "
-      + "'p2pnfs warm' cannot read them."
-    switch (mayRootRead, mayRootWrite) {
-    case (false?, _): return "The filer squashes root." + effect
-    case (true?, _), (nil, true?): return "The filer does not squash root."
-    case (nil, false?): return "The filer squashes root, or its export is read-only." + effect
-    case (nil, nil): return "The sampled files do not show whether the filer squashes root."
+      if !isListed { unlistedCount += 1 }
     }
   }
 
@@ -100,11 +83,11 @@ struct TreeSample {
       "The sample omits \(unlistedCount) \(unlistedCount == 1 ? "directory" : "directories") that "
       + "root cannot list. Peers serve such files only with --private (serve.private)."
     let lines: [String?] = [
-      isFiler ? squashing : nil,
       unlistedCount > 0 ? unlisted : nil,
       refusal(
         closed,
-        "not every user may read them. With --private (serve.private) peers serve them, and "
+        (showsACLs ? "not every user may read them." : "their ACLs are unknown.")
+          + " With --private (serve.private) peers serve them, and "
           + "store them unencrypted on the nodes' cache disks."),
       refusal(excluded, "serve.include, serve.exclude or serve.max_size excludes them."),
       all.files > 0 && closed.files + excluded.files == 0
@@ -114,5 +97,28 @@ struct TreeSample {
         : "Every lookup and open goes to this server. --metadata (serve.metadata) changes that.",
     ]
     return lines.compactMap { $0 }
+  }
+}
+
+extension TreeSample.Entry {
+  /// Describes an object of a local file system.
+  fileprivate init(_ name: String, at path: String, _ status: stat) {
+    self.init(name: name, mode: status.st_mode, kind: .other)
+    if mode & S_IFMT == S_IFREG { kind = .file(bytes: UInt64(clamping: status.st_size)) }
+    guard mode & S_IFMT == S_IFDIR else { return }
+    kind = .directory { visit in
+      guard let stream = opendir(path) else { return false }
+      defer { closedir(stream) }
+      while let entry = readdir(stream) {
+        let start = UnsafeRawPointer(entry) + (MemoryLayout<dirent>.offset(of: \.d_name) ?? 0)
+        let name = String(cString: start.assumingMemoryBound(to: CChar.self))
+        var status = stat()
+        guard name != ".", name != "..",
+          fstatat(dirfd(stream), name, &status, AT_SYMLINK_NOFOLLOW) == 0
+        else { continue }
+        guard visit(Self(name, at: path + "/" + name, status)) else { break }
+      }
+      return true
+    }
   }
 }

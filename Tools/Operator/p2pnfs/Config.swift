@@ -4,6 +4,7 @@ import Commands
 import Glibc
 import NodeIdentity
 import Settings
+import Setup
 import Support
 import Telemetry
 
@@ -64,8 +65,15 @@ struct Config: ParsableCommand {
         for secret in secrets + certificates where !KeyFile.exists(file: secret) {
           print("not checked: \(secret) does not exist on this machine")
         }
-        for path in settings.exportedPaths where access(path, F_OK) != 0 {
-          print("warning: export \(path) does not exist on this machine, so it cannot be served")
+        guard case .mds(let server) = settings else { return }
+        for export in server.exports where export.filer == nil {
+          if let replacement = try? export.replacementForNFSMount() {
+            print("warning: export " + replacement)
+          } else if access(export.path, F_OK) != 0 {
+            print(
+              "warning: export \(export.path) does not exist on this machine, so it cannot be "
+                + "served")
+          }
         }
       } catch {
         printError("\(error)")

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import Settings
 import Setup
 
 /// `p2pnfs init`
@@ -15,10 +16,11 @@ struct InitCommand: AsyncParsableCommand {
 
         p2pnfs init /srv/data --clients 10.0.0.0/24
 
-      Given a filer's export, it mounts that below /srv/p2pnfs, adds it to /etc/fstab, and says \
-      whether the filer squashes root.
+      Given a filer's export, it connects to the filer, chooses a version of NFS, and says what \
+      the filer allows. It needs no mount. The clients can come from the filer's exports file.
 
         p2pnfs init filer:/data --clients 10.0.0.0/24
+        p2pnfs init filer:/data --from-exports exports
 
       Beside the kernel's NFS server, it needs no arguments. It then starts a trial, which offers \
       that server's exports read-only on port 2051. --take-over and --switch-back move port 2049 \
@@ -62,8 +64,25 @@ struct InitCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Further options for the mount of a filer, such as vers=3,nconnect=4.", valueName: "LIST"))
-  var mountOptions: String?
+      "Take the clients and their options from a copy of the filer's /etc/exports.",
+      valueName: "FILE"), completion: .file())
+  var fromExports: String?
+
+  @Option(
+    help: ArgumentHelp(
+      "The version of NFS at the filer: 4.2, 4.1 or 3. (default: the current one, or the newest "
+        + "that works)", valueName: "VERSION"),
+    transform: { text in
+      guard let version = FilerSettings.Version(rawValue: text) else {
+        throw ValidationError("it must be 4.2, 4.1 or 3")
+      }
+      return version
+    })
+  var filerVersion: FilerSettings.Version?
+
+  @Option(
+    help: ArgumentHelp("The filer's TCP port for NFS. (default: 2049)", valueName: "PORT"))
+  var filerPort: UInt16?
 
   @Option(help: "The TCP port for NFS. (default: the current one, or 2049, or 2051 in a trial)")
   var port: UInt16?
@@ -98,9 +117,13 @@ struct InitCommand: AsyncParsableCommand {
 
   private var choosesSharing: Bool { metadata != nil || servesPrivate != nil }
 
+  private var hasFilerOptions: Bool {
+    fromExports != nil || filerVersion != nil || filerPort != nil
+  }
+
   /// Whether the arguments describe a new export, as opposed to changing the existing ones.
   private var describesExport: Bool {
-    !clients.isEmpty || writable || mountOptions != nil || sec != nil
+    !clients.isEmpty || writable || hasFilerOptions || sec != nil
       || directory != nil && !(choosesSharing && ServerSetup.isConfigured)
   }
 
@@ -111,10 +134,20 @@ struct InitCommand: AsyncParsableCommand {
     {
       throw ValidationError("--take-over and --switch-back can be combined only with --force")
     }
-    if describesExport, directory == nil || clients.isEmpty, isatty(STDIN_FILENO) != 1 {
+    if hasFilerOptions, directory.flatMap(FilerSettings.init(source:)) == nil {
+      throw ValidationError(
+        "--from-exports, --filer-version and --filer-port need a filer's export, as in filer:/data")
+    }
+    if fromExports != nil, !clients.isEmpty || writable || sec != nil {
+      throw ValidationError("--from-exports replaces --clients, --writable and --sec")
+    }
+    if describesExport, fromExports == nil, directory == nil || clients.isEmpty,
+      isatty(STDIN_FILENO) != 1
+    {
       throw Self.missingExport
     }
     if port == 0 { throw ValidationError("--port must be between 1 and 65535") }
+    if filerPort == 0 { throw ValidationError("--filer-port must be between 1 and 65535") }
   }
 
   func run() async throws {
@@ -127,19 +160,33 @@ struct InitCommand: AsyncParsableCommand {
     setup.port = port.map { Int($0) }
     setup.address = address
     if describesExport || !setup.hasExports {
-      let path = try directory ?? ask("Directory to export", suggesting: nil)
-      var ranges = clients
-      if ranges.isEmpty {
-        let network = ServerSetup.localNetwork?.description
-        ranges = [try ask("Address range of the nodes", suggesting: network)]
-      }
-      setup.configuration = try ServerConfiguration(
-        directory: path, clients: ranges, isWritable: writable, flavors: sec,
-        mountOptions: mountOptions)
+      setup.configuration = try configuration()
     } else {
       setup.directory = directory
     }
     try await setup.run(force: force, starts: !noStart)
+  }
+
+  private func configuration() throws -> ServerConfiguration {
+    let path = try directory ?? ask("Directory to export", suggesting: nil)
+    var filer = FilerSettings(source: path)
+    filer?.version = filerVersion
+    filer?.port = filerPort.map { Int($0) }
+    if let filer, let fromExports {
+      let result = try ExportsImport(file: fromExports, filer: filer)
+      for line in result.report { print(line) }
+      guard let configuration = result.configuration else {
+        throw ValidationError("no entry of \(filer.path) can be converted; use --clients")
+      }
+      return configuration
+    }
+    var ranges = clients
+    if ranges.isEmpty {
+      let network = ServerSetup.localNetwork?.description
+      ranges = [try ask("Address range of the nodes", suggesting: network)]
+    }
+    return try ServerConfiguration(
+      directory: path, filer: filer, clients: ranges, isWritable: writable, flavors: sec)
   }
 
   private func ask(_ question: String, suggesting suggestion: String?) throws -> String {

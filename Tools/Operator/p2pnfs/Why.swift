@@ -100,7 +100,7 @@ struct Why: AsyncParsableCommand {
   /// Returns the path's mount, unless the question is for the admin API of the MDS.
   private func mounted() throws -> MountedPath? {
     guard client == nil, !node.isGiven else { return nil }
-    // On the server, an export's name can also be the path of a filer's mount, which may hang.
+    // On the server, an export's name can also be the path of a mount, which may hang.
     if mds == nil, path.hasPrefix("/"), access("/etc/p2pnfs/mds.yml", F_OK) == 0 { return nil }
     let found = MountedPath(path)
     if found == nil, mds != nil || access("/etc/p2pnfs/peer.yml", F_OK) == 0 {

@@ -1,0 +1,144 @@
+import Exports
+import FilerClients
+import Logging
+import NFSv4
+import NIOCore
+import NIOPosix
+import ONCRPC
+import Settings
+import Support
+import Telemetry
+import VFS
+
+/// A connection to a filer with the MDS's own client, which finds out what the filer allows. It
+/// changes nothing there. All its methods block.
+final class FilerProbe {
+  private static let root = AuthsysParms(uid: 0, gid: 0)
+
+  private let filer: FilerSettings
+  private let options: FilerOptions
+  private let client: any FilerClient
+  /// Whether root may read, and write, the first sampled entry whose mode denies that to others.
+  private var mayRootRead: Bool?
+  private var mayRootWrite: Bool?
+
+  /// - Throws: why the directory cannot be served, with the remedy.
+  init(_ filer: FilerSettings) throws(StorageError) {
+    self.filer = filer
+    // Under the name of a running MDS, the probe would end that server's opens and locks.
+    options = FilerOptions(
+      address: FilerAddress(
+        host: filer.host, path: filer.path,
+        version: filer.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) },
+        port: filer.port),
+      clientName: "p2pnfs init \(UInt64.random(in: 0...(.max)))",
+      group: MultiThreadedEventLoopGroup.singleton, readTimeout: .seconds(5),
+      problems: ProblemTracker(logger: Logger(label: "init") { _ in SwiftLogNoOpLogHandler() }))
+    client = try options.connect()
+  }
+
+  deinit { client.shutDown(keepsLocks: false) }
+
+  /// The configured version of NFS, or else the newest that works.
+  var version: FilerSettings.Version? { .init(rawValue: client.facts.version.rawValue) }
+
+  /// Says what an export's filer allows, and what peers can serve of a sample of its files. The
+  /// result is empty for a local export.
+  static func findings(of export: ExportSettings, timeLimit: Duration) -> [String] {
+    guard let filer = export.filer else { return [] }
+    do {
+      return try FilerProbe(filer).findings(for: export, timeLimit: timeLimit)
+    } catch {
+      let effect = error.cause == .missingDirectory ? "It is not served" : "Its clients wait"
+      return ["Warning: \(error). \(effect) until then."]
+    }
+  }
+
+  private func findings(for export: ExportSettings, timeLimit: Duration) -> [String] {
+    let top = try? client.attributes(of: [client.facts.root], as: Self.root)[0].get()
+    let sample = TreeSample(
+      of: export, root: entry(named: "", top ?? FileAttributes(), handle: client.facts.root),
+      showsACLs: client.facts.hasACLs, timeLimit: timeLimit)
+    let lines: [String?] = [
+      "It is served from \(filer.source) with NFSv\(client.facts.version.rawValue).",
+      filer.version == nil
+        ? "Set 'filer_version: \(client.facts.version.rawValue)', because filehandles become stale "
+          + "if a later start chooses another version." : nil,
+      squashing(in: export), acls(in: export), locks, delegations,
+    ]
+    return lines.compactMap { $0 } + sample.lines
+  }
+
+  private func entry(named name: String, _ found: FileAttributes, handle: NfsFh4)
+    -> TreeSample.Entry
+  {
+    testRoot(on: handle, found)
+    var entry = TreeSample.Entry(name: name, mode: found.mode ?? 0, kind: .other)
+    if found.type == .NF4REG { entry.kind = .file(bytes: found.size ?? 0) }
+    guard found.type == .NF4DIR else { return entry }
+    entry.kind = .directory { [self] visit in
+      guard let page = try? client.readDirectory(handle, after: 0, verifier: 0, as: Self.root)
+      else { return false }
+      for child in page.entries {
+        guard let handle = child.attributes.filehandle else { continue }
+        let name = String(decoding: child.name, as: UTF8.self)
+        guard visit(self.entry(named: name, child.attributes, handle: handle)) else { break }
+      }
+      return true
+    }
+    return entry
+  }
+
+  private func testRoot(on handle: NfsFh4, _ found: FileAttributes) {
+    // What belongs to the usual anonymous user or group proves nothing.
+    let isAnonymous = [found.owner, found.ownerGroup].contains { owner in
+      guard case .name(let name) = owner else { return owner == .id(65534) }
+      return ["nobody@", "nogroup@"].contains { name.starts(with: $0.utf8) }
+    }
+    guard let mode = found.mode, found.type != .NF4LNK, !isAnonymous else { return }
+    func may(_ right: Access4) -> Bool? {
+      (try? client.access(to: handle, as: Self.root))?.0.contains(right)
+    }
+    if mayRootRead == nil, mode & 0o004 == 0 { mayRootRead = may(.READ) }
+    if mayRootWrite == nil, mode & 0o002 == 0 { mayRootWrite = may(.MODIFY) }
+  }
+
+  private func squashing(in export: ExportSettings) -> String {
+    let effect =
+      export.clients.contains { $0.options.squash == .none }
+      ? " Entries with 'squash: none' need no_root_squash in its entry for this host." : ""
+    switch (mayRootRead, mayRootWrite) {
+    case (false?, _): return "The filer squashes root." + effect
+    case (true?, _), (nil, true?): return "The filer does not squash root."
+    case (nil, false?): return "The filer squashes root, or its export is read-only." + effect
+    case (nil, nil): return "The sampled files do not show whether the filer squashes root."
+    }
+  }
+
+  private func acls(in export: ExportSettings) -> String {
+    guard !client.facts.hasACLs else { return "The filer shows its ACLs." }
+    return "The filer does not show ACLs"
+      + (export.squashesAll
+        ? "." : ", so every file counts as private and needs --private (serve.private).")
+  }
+
+  private var locks: String {
+    if filer.hasLocalLocks { return "Locks exclude only this server's clients (local_locks)." }
+    // With NFSv4, the only obstacle is that the probe has no state_dir.
+    guard client.facts.version == .v3, let obstacle = client.facts.obstacleToLocks else {
+      return "Locks are taken at the filer, so they also exclude its other clients."
+    }
+    return "Warning: locks are refused, because \(obstacle). Then restart p2pnfs-mds. If only this "
+      + "server's clients lock there, set 'local_locks: true' instead."
+  }
+
+  private var delegations: String? {
+    guard filer.mayDelegate, let other = options.delegatingClient(beside: client) else {
+      return nil
+    }
+    if other !== client { other.shutDown(keepsLocks: false) }
+    return "The filer delegates timestamps, which can hide overwrites, so this server may read "
+      + "files again to be sure of them. To avoid that, set fs.leases-enable=0 on the filer, and "
+      + "then 'filer_delegates: false' on the export."
+  }
+}
