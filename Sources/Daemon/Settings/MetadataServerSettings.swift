@@ -193,15 +193,11 @@ public struct MetadataServerSettings: Hashable, Sendable {
     var seen: [String: Int] = [:]
     for (index, export) in exports.enumerated() {
       let section = exportSections[index]
-      guard section.has("path") || section.has("pseudo") else { continue }
+      guard let key = ["pseudo", "filer", "path"].first(where: section.has) else { continue }
       if (export.pseudo + "/").hasPrefix("/.direct/") {
-        section.refuse(
-          section.has("pseudo") ? "pseudo" : "path",
-          expected: "a pseudo path outside /.direct, which is reserved")
+        section.refuse(key, expected: "a pseudo path outside /.direct, which is reserved")
       } else if let first = seen[export.pseudo] {
-        section.refuse(
-          section.has("pseudo") ? "pseudo" : "path",
-          expected: "a pseudo path other than that of exports[\(first)]")
+        section.refuse(key, expected: "a pseudo path other than that of exports[\(first)]")
       } else {
         seen[export.pseudo] = index
       }

@@ -60,7 +60,7 @@ public enum NodeSettings: Hashable, Sendable {
     if found.isEmpty || !mistakes.isEmpty {
       // A new entry may be meant to restrict a part of a valid one, so it keeps its place too.
       let placed = found.indices.filter { index in
-        !["path", "pseudo"].contains { mistakes.contains("exports[\(index)].\($0)") }
+        !["path", "filer", "pseudo"].contains { mistakes.contains("exports[\(index)].\($0)") }
       }.map { found[$0] }
       for var export in settings.exports + placed
       where !valid.contains(where: { $0.pseudo == export.pseudo }) {
@@ -78,14 +78,6 @@ public enum NodeSettings: Hashable, Sendable {
     switch self {
     case .mds(let settings): settings.gossip.keyFile
     case .peer(let settings): settings.keyFile
-    }
-  }
-
-  /// The local paths of the exported directories. Empty for a peer.
-  public var exportedPaths: [String] {
-    switch self {
-    case .mds(let settings): settings.exports.filter { $0.filer == nil }.map(\.path)
-    case .peer: []
     }
   }
 

@@ -531,6 +531,7 @@ import Testing
         - {path: /b, clients: 10.0.0.1,
            pseudo: /a/}
         - {path: /a, clients: 10.0.0.1}
+        - {filer: "nas:/a", clients: 10.0.0.1}
       """
     #expect(
       problems(text) == [
@@ -538,6 +539,8 @@ import Testing
           + "than that of exports[0]",
         "node.yml:7: exports[2].path: invalid value '/a', expected a pseudo path other than "
           + "that of exports[0]",
+        "node.yml:8: exports[3].filer: invalid value 'nas:/a', expected a pseudo path other "
+          + "than that of exports[0]",
       ])
   }
 
