@@ -14,6 +14,10 @@ p2pnfs_mds:
         - path: /srv/images
           pseudo: /images
           clients: [10.0.0.0/8]
+        # A filer needs no mount. "filer_version: 3" also starts statd, which its locks need.
+        # - filer: filer.example.org:/data
+        #   filer_version: 4.2
+        #   clients: [10.0.0.0/8]
 
 p2pnfs_peers:
   hosts:

@@ -250,6 +250,28 @@ def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, pr
     node.power_off()
 
 
+def test_an_nfsv3_filer_is_served_with_locks_and_without_a_mount(network, programs, deb):
+    mds, filer, node = (Guest(network, name) for name in ("front", "back", "user"))
+    filer.write("/etc/nfs.conf", "[nfsd]\ngrace-time=10\n")
+    filer.write("/etc/exports", f"/data {mds.address}(rw,no_subtree_check)\n")
+    filer.run("mkdir -m 777 /data; systemctl start nfs-server")
+    site = Site(network, programs, deb, [mds], [node])
+    for host in site.hosts:
+        host.install(deb)
+    site.variables["p2pnfs_package"] = ""
+    site.mds["exports"].append({
+        "filer": f"{filer.address}:/data", "filer_version": 3, "access": "rw",
+        "clients": [network.cidr]})
+    site.inventory["p2pnfs_peers"]["vars"]["p2pnfs_mounts"] = [
+        {"src": f"{mds.address}:/data", "path": "/mnt/data"}]
+    site.play()
+    node.run("flock /mnt/data/lock sh -c 'echo new >/mnt/data/new'")
+    assert filer.output("cat /data/new") == "new"
+    assert not mds.succeeds("grep :/data /proc/mounts /etc/fstab")
+    for host in mds, filer, node:
+        host.crash()
+
+
 def test_both_units_serve_a_kerberos_user_before_and_after_a_key_rotation(network, programs, deb):
     realm, mds, node = Realm(network), Container(network, "filer"), Guest(network, "desk")
     site = Site(network, programs, deb, [mds], [node])

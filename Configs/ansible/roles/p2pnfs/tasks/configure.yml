@@ -40,6 +40,17 @@
     mode: "0644"
     validate: p2pnfs config check %s
 
+- name: Install statd for the locks at an NFSv3 filer
+  when: p2pnfs_needs_statd
+  block:
+    - name: Find the package manager
+      ansible.builtin.setup:
+        gather_subset: min
+
+    - name: Install the NFS utilities
+      ansible.builtin.package:
+        name: "{{ 'nfs-common' if ansible_facts.pkg_mgr == 'apt' else 'nfs-utils' }}"
+
 - name: Create the service's drop-in directory
   ansible.builtin.file:
     path: /etc/systemd/system/{{ p2pnfs_unit }}.d
@@ -60,7 +71,7 @@
     content: |
       # Managed by Ansible.
       [Unit]
-      {% for export in p2pnfs_settings.exports if export.mountpoint is not defined %}
+      {% for export in p2pnfs_settings.exports if 'path' in export and 'mountpoint' not in export %}
       RequiresMountsFor={{ export.path | replace('%', '%%') | to_json(ensure_ascii=false) }}
       {% endfor %}
     dest: /etc/systemd/system/{{ p2pnfs_unit }}.d/ansible-exports.conf

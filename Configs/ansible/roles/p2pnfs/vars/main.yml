@@ -14,6 +14,9 @@ p2pnfs_settings: >-
 p2pnfs_secret_files: "{{ p2pnfs_secrets | combine({'key': p2pnfs_key} if p2pnfs_key else {}) }}"
 p2pnfs_data_directory: >-
   {{ p2pnfs_settings.state_dir if p2pnfs_role == 'mds' else p2pnfs_settings.cache.path }}
+p2pnfs_needs_statd: >-
+  {{ '3' in p2pnfs_settings.exports | default([]) | selectattr('filer_version', 'defined')
+     | map(attribute='filer_version') | map('string') }}
 
 # The state of the running daemon, or {} if none replies. tasks/status.yml refreshes it.
 p2pnfs_status: "{{ p2pnfs_reply.stdout | default('{}', true) | from_json }}"
