@@ -18,8 +18,8 @@ clients: [10.42.0.0/24, "fd00::/64"]
 exports:
   models: {volume: {persistentVolumeClaim: {claimName: models}}, claimNamespaces: [default]}
   home:
-    volume: {nfs: {server: filer.example.org, path: /home}}
-    options: {access: rw, squash: none, serve: {max_size: 10000000000}}
+    filer: filer.example.org:/home
+    options: {filer_version: 4.2, access: rw, squash: none, serve: {max_size: 10000000000}}
     storageClass: home
 mds: {clusterIP: 10.96.0.9}
 peer: {startupTaint: {enabled: true}}
@@ -33,13 +33,14 @@ monitoring:
 """)
 
 
-def helm(*arguments, **options):
+def helm(*arguments, values=VALUES, **options):
     command = [tool(HELM_3, "helm"), *arguments, CHART, "--values", "-"]
-    return run(command, input=json.dumps(VALUES), **options)
+    return run(command, input=json.dumps(values), **options)
 
 
-def render(*arguments):
-    objects = filter(None, yaml.safe_load_all(helm("template", "p2pnfs", *arguments).stdout))
+def render(*arguments, **options):
+    text = helm("template", "p2pnfs", *arguments, **options).stdout
+    objects = filter(None, yaml.safe_load_all(text))
     return {(item["kind"], item["metadata"]["name"]): item for item in objects}
 
 
@@ -101,6 +102,9 @@ def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
     ("exports.home.options.acess=rw", "acess"),
     ("peer.config.cache.bytes=10Gi", "bytes"),
     ("exports.models.storageClass=a", "set options.access to rw"),
+    ("exports.models.filer=a:/b", "either a volume or a filer"),
+    ("exports.home.subPath=a", "takes no subPath"),
+    ("exports.old.volume.nfs.server=a,exports.old.volume.nfs.path=/b", "'filer: a:/b'"),
     ("mds.failover.enabled=true", "failover needs etcd"),
     ("mds.podSecurityContext.fsGroup=1", "fsGroup"),
     ("peer.updateStrategy.rollingUpdate.maxSurge=1", "maxSurge"),
@@ -132,9 +136,20 @@ def test_the_preflight_check_names_what_a_daemon_would_refuse(programs, tmp_path
 def test_the_mds_has_the_capabilities_of_its_systemd_unit():
     unit = (REPOSITORY / "Configs/systemd/p2pnfs-mds.service").read_text()
     needed = re.search("^CapabilityBoundingSet=(.*)", unit, re.M)[1].replace("CAP_", "").split()
-    mds = render()["StatefulSet", "p2pnfs-mds"]["spec"]["template"]["spec"]["containers"][0]
-    # In a pod, the MDS listens on a port above 1023.
-    assert set(mds["securityContext"]["capabilities"]["add"]) == set(needed) - {"NET_BIND_SERVICE"}
+    # In a pod, the MDS needs a port below 1024 only to call a filer.
+    local = VALUES | {"exports": {"models": VALUES["exports"]["models"]}}
+    for values, omitted in (VALUES, set()), (local, {"NET_BIND_SERVICE"}):
+        pod = render(values=values)["StatefulSet", "p2pnfs-mds"]["spec"]["template"]["spec"]
+        added = pod["containers"][0]["securityContext"]["capabilities"]["add"]
+        assert set(added) == set(needed) - omitted
+
+
+def test_a_filer_needs_no_volume():
+    objects = render()
+    home, _ = yaml.safe_load(objects["ConfigMap", "p2pnfs-mds"]["data"]["mds.yml"])["exports"]
+    assert home["filer"] == "filer.example.org:/home" and "path" not in home
+    pod = json.dumps(objects["StatefulSet", "p2pnfs-mds"])
+    assert "export-models" in pod and "export-home" not in pod
 
 
 def test_only_a_peer_that_serves_mounts_has_a_capability():

@@ -14,10 +14,10 @@ image:
 # the pod range or set mds.hostNetwork. Root at any of these addresses can claim any user ID.
 clients: []
 
-# The exported volumes, by name. Clients mount /NAME.
+# The exported volumes and filers, by name. Clients mount /NAME.
 exports: {}
 #  models:
-#    # Any volume source of a pod, such as {nfs: {server: filer.example.org, path: /models}}.
+#    # Any volume source of a pod that is not on NFS.
 #    volume: {persistentVolumeClaim: {claimName: models}}
 #    # The directory to export. Default: the whole volume.
 #    subPath: published
@@ -30,6 +30,11 @@ exports: {}
 #    claimNamespaces: [default]
 #    # The name of a StorageClass that gives each claim a subdirectory. It needs access: rw.
 #    storageClass: p2pnfs
+#  home:
+#    # Instead of a volume: an NFS server, which the MDS calls itself. It must admit the MDS's node.
+#    filer: filer.example.org:/home
+#    # A pod has no statd, so with filer_version 3, locks are refused unless local_locks is true.
+#    options: {filer_version: 4.2}
 
 # The names of your own Secrets. By default the chart generates them once. Set both with Argo CD or
 # "helm template", which would generate new ones every time.
@@ -75,7 +80,7 @@ mds:
   # mid-2023. With such a release, set the type to Unconfined.
   seccompProfile: {type: RuntimeDefault}
   failover:
-    # Whether several servers elect a leader. Every export must then be on a shared file system.
+    # Whether several servers elect a leader. Each export then needs a filer or a shared file system.
     enabled: false
     replicas: 2
     # The client URLs of your etcd members. Do not use the etcd of Kubernetes itself.

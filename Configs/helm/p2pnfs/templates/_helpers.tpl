@@ -128,6 +128,9 @@ state_dir: /var/lib/p2pnfs/state
 exports:
   {{- range $name, $export := .Values.exports }}
   {{- $entry := dict "path" (print "/exports/" $name) "pseudo" (print "/" $name) "clients" $.Values.clients }}
+  {{- with $export.filer }}
+  {{- $_ := set (unset $entry "path") "filer" . }}
+  {{- end }}
   {{- with $export.mountpoint }}
   {{- $_ := set $entry "mountpoint" (print $entry.path "/" . | clean) }}
   {{- $_ := set $entry "path" (print $entry.path "/" ($export.subPath | default .) | clean) }}

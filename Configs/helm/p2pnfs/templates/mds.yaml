@@ -6,6 +6,16 @@
 {{- if $kerberos.sssdHostPath }}
 {{- $_ := set $etc "nsswitch.conf" "hosts: files dns\npasswd: files sss\ngroup: files sss\n" }}
 {{- end }}
+{{- $capabilities := list "DAC_READ_SEARCH" "SETUID" "SETGID" "DAC_OVERRIDE" "FOWNER" "CHOWN" "FSETID" "MKNOD" "LEASE" }}
+{{- $volumes := dict }}
+{{- range $export, $value := .Values.exports }}
+{{- if $value.filer }}
+{{- /* Most filers admit only source ports below 1024. */}}
+{{- $capabilities = append $capabilities "NET_BIND_SERVICE" | uniq }}
+{{- else }}
+{{- $_ := set $volumes $export $value }}
+{{- end }}
+{{- end }}
 {{- $config := mergeOverwrite (include "p2pnfs.mdsConfig" . | fromYaml) $mds.config -}}
 apiVersion: v1
 kind: ConfigMap
@@ -103,7 +113,7 @@ spec:
       securityContext: {{ mergeOverwrite (dict "seccompProfile" $mds.seccompProfile) $mds.podSecurityContext | toJson }}
       containers:
         - name: mds
-          {{- include "p2pnfs.container" (list . 0 (list "DAC_READ_SEARCH" "SETUID" "SETGID" "DAC_OVERRIDE" "FOWNER" "CHOWN" "FSETID" "MKNOD" "LEASE") $mds.securityContext) | nindent 10 }}
+          {{- include "p2pnfs.container" (list . 0 $capabilities $mds.securityContext) | nindent 10 }}
           args: [--config, /etc/p2pnfs/mds.yml, --auto-reload]
           ports:
             - {name: nfs, containerPort: 2049}
@@ -152,7 +162,7 @@ spec:
             {{- if $mds.failover.enabled }}
             - {name: etcd, mountPath: /run/etcd, readOnly: true}
             {{- end }}
-            {{- range $export, $value := .Values.exports }}
+            {{- range $export, $value := $volumes }}
             - name: export-{{ $export }}
               mountPath: /exports/{{ $export }}
               {{- if $value.mountpoint }}
@@ -201,7 +211,7 @@ spec:
           secret: {secretName: {{ quote $mds.failover.tlsSecret }}, defaultMode: 256}
         {{- include "p2pnfs.scriptVolumes" . | nindent 8 }}
         {{- end }}
-        {{- range $export, $value := .Values.exports }}
+        {{- range $export, $value := $volumes }}
         - name: export-{{ $export }}
           {{- toYaml $value.volume | nindent 10 }}
         {{- end }}
