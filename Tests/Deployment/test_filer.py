@@ -9,7 +9,7 @@ from test_quick_start import STATE, commands, join_command
 from test_setup import refusal
 
 INIT = commands("1.", "filer.md")
-POINT = "/srv/p2pnfs/filer-data"
+CONFIGURATION = "/etc/p2pnfs/mds.yml"
 SIZE = 4 << 20
 
 
@@ -26,8 +26,11 @@ def hosts(network, deb):
     hosts = [Guest(network, name, 768) for name in ("server", "filer", "node1", "node2")]
     server, filer, *nodes = hosts
     filer.write("/etc/nfs.conf", "[nfsd]\ngrace-time=10\nlease-time=10\n")
-    filer.write("/etc/exports", f"/data {server.address}(rw,no_subtree_check)\n")
-    filer.run(f"""mkdir -m 755 /data; cd /data; mkdir -m 750 group; mkdir -m 777 out
+    filer.write("/etc/exports", f"""/data {server.address}(rw,no_subtree_check)
+        /kerberos *(sec=krb5p,no_subtree_check)
+        /foreign 192.0.2.1(no_subtree_check)\n""")
+    filer.run(f"""mkdir -m 755 /data /kerberos /foreign; cd /data
+        mkdir -m 750 group; mkdir -m 777 out
         head -c {SIZE} /dev/urandom >sample; systemctl start nfs-server""")
     server.run(f"echo {filer.address} filer >>/etc/hosts")
     for host in server, *nodes:
@@ -35,15 +38,26 @@ def hosts(network, deb):
     return hosts
 
 
-def test_a_failed_mount_changes_nothing(hosts):
-    assert "cannot mount filer:/typo" in refusal(hosts[0], INIT.replace("/data", "/typo"))
+@pytest.mark.parametrize("source, reason", [
+    ("filer:/typo", "does not exist"),
+    ("filer:/kerberos", "Kerberos"),
+    ("filer:/foreign", "does not export"),
+    ("filer:/data --filer-port 2050", "does not reply"),
+    ("10.42.0.200:/data", "does not reply"),
+])
+def test_what_cannot_be_served_changes_nothing(hosts, source, reason):
+    assert reason in refusal(hosts[0], INIT.replace("filer:/data", source))
 
 
-def test_init_mounts_the_filer_once_and_reports_squashing(hosts):
+def test_init_needs_no_mount_and_says_what_the_filer_allows(hosts):
     server, _, *nodes = hosts
     output = server.output(INIT)
     print(output)
     assert "The filer squashes root." in output and "omits 1 directory" in output
+    assert "shows its ACLs" in output and "Locks are taken at the filer" in output
+    assert "filer_version: 4.2" in server.output(f"cat {CONFIGURATION}")
+    assert not server.succeeds("grep filer /etc/fstab /proc/mounts || pgrep rpc.statd")
+    assert "filer:/data" not in server.output("p2pnfs doctor", check=False)
     assert commands("2.", "filer.md") + "\n" in output
     before = server.output(STATE)
     server.run(f"{INIT}; p2pnfs init")
@@ -60,13 +74,15 @@ def test_status_shows_that_the_filer_sent_one_copy_for_two_nodes(hosts):
         assert node.output("cksum </mnt/data/sample") == filer.output("cksum </data/sample")
     wait_until(lambda: status(server)["filers"][0]["served_read_bytes"] == 2 * SIZE, "the reports")
     (export,) = status(server)["filers"]
-    assert export["filer_read_bytes"] == SIZE and export["filer_requests"] > 0
-    assert f"}} {SIZE}" in server.output("curl -s 127.0.0.1:9701/metrics | grep filer_read_bytes")
+    # The first pages are read again as part of a block, because the MDS has no page cache for them.
+    sent = export["filer_read_bytes"]
+    assert SIZE <= sent <= SIZE + (256 << 10) and export["filer_requests"] > 0
+    assert f"}} {sent}" in server.output("curl -s 127.0.0.1:9701/metrics | grep filer_read_bytes")
     print(server.output("p2pnfs status"))
 
 
-@pytest.mark.parametrize("reason", ["does not respond", "is not mounted"])
-def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reason):
+@pytest.mark.parametrize("reboots", [False, True])
+def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reboots):
     server, filer, reader, other = hosts
     server.run("""[ ! -d /srv/local ] || exit 0; mkdir /srv/local; echo local >/srv/local/file
         sed -i '/^exports:/a\\  - {path: /srv/local, clients: [10.42.0.0/24]}' /etc/p2pnfs/mds.yml
@@ -78,13 +94,12 @@ def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reason)
     reader.run("rm -f /run/opened /run/go; systemd-run sh -e /root/job")
     wait_until(lambda: reader.succeeds("test -e /run/opened"), "the open")
     filer.run("systemctl stop nfs-server")
-    if reason == "is not mounted":
+    if reboots:
         server.crash()
         server.boot()
-        assert server.output(f"ls -A {POINT}") == ""
     else:
         server.run("systemctl restart p2pnfs-mds")
-    assert reason in problems(server)["export_waiting"]
+    assert "filer:/data" in problems(server)["export_waiting"]
     assert "Its clients wait" in server.output("p2pnfs init")
     reader.run("touch /run/go")
     listing = f"mount {server.address}:/ /media; ls /media; cat /media/srv/local/file"
@@ -97,20 +112,44 @@ def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reason)
     assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, "the peer lost its cache"
 
 
-def test_init_mounts_a_filer_with_only_nfsv3(hosts):
+def test_an_upgrade_keeps_a_server_that_exports_a_mount_and_names_the_new_lines(hosts, deb):
+    server, point = hosts[0], "/srv/p2pnfs/filer-data"
+    process = server.output("systemctl show -P MainPID p2pnfs-mds")
+    server.run(f"""cp {CONFIGURATION} /root/new.yml; cp /etc/fstab /root; mkdir -p {point}
+        echo filer:/data {point} nfs vers=4.2,noauto 0 0 >>/etc/fstab; mount {point}
+        sed -i -e 's,- filer:.*,- path: {point},' \\
+          -e 's,filer_version:.*,pseudo: /data\\n    mountpoint: {point},' {CONFIGURATION}""")
+    lines = '    filer: "filer:/data"\n    filer_version: 4.2\n    pseudo: /data\n'
+    server.copy(deb, "/root/p2pnfs.deb")
+    assert lines in server.run("dpkg --install /root/p2pnfs.deb").stderr
+    assert server.output("systemctl show -P MainPID p2pnfs-mds") == process
+    error = refusal(server, f"p2pnfs init {point} --clients ::1 --force")
+    assert "p2pnfs init filer:/data " in error
+    # After a reboot, nothing mounts it any more.
+    assert lines in server.output(f"umount {point}; p2pnfs config check {CONFIGURATION}")
+    server.run(f"cp /root/new.yml {CONFIGURATION}; cp /root/fstab /etc")
+
+
+def test_a_filer_with_only_nfsv3_gets_statd_for_its_locks(hosts):
     server, filer, node, _ = hosts
     node.run("umount /mnt/data")
-    server.run(f"systemctl stop p2pnfs-mds; umount {POINT}; sed -i /filer/d /etc/fstab")
     filer.run("""echo vers4=n >>/etc/nfs.conf; sed -i s/rw/rw,no_root_squash/ /etc/exports
         systemctl restart nfs-server""")
-    output = server.output(f"{INIT} --force")
-    assert "vers=3" in output and "does not squash root" in output
+    assert "filer_version" in refusal(server, f"{INIT} --force")
+    output = server.output(f"sed -i /filer_version/d {CONFIGURATION}; {INIT} --force")
+    print(output)
+    assert "NFSv3" in output and "does not squash root" in output
+    assert "Locks are taken at the filer" in output
     server.reboot()
-    node.run("mount /mnt/data; echo new >/mnt/data/out/new; umount /mnt/data")
+    node.run("mount /mnt/data; echo new >/mnt/data/out/new")
+    node.run("systemd-run -u holder flock /mnt/data/out/new sh -c 'touch /run/held; sleep 600'")
+    wait_until(lambda: node.succeeds("test -e /run/held"), "the lock")
+    lock = """python3 -c 'import fcntl; fcntl.lockf(open("/data/out/new", "a"), 6)'"""
+    assert "BlockingIOError" in filer.run(lock, check=False).stderr
+    node.run("systemctl stop holder; umount /mnt/data")
+    wait_until(lambda: filer.succeeds(lock), "the release")
     assert filer.output("cat /data/out/new") == "new"
     assert status(server)["filers"][0]["filer_written_bytes"] == 4
-    assert "export_mount_options" not in problems(server)
-    assert "Failed unmounting" not in server.console.read_text()
     filer.run("systemctl stop nfs-server")
     server.run("systemctl restart p2pnfs-mds")
     assert "export_waiting" in problems(server)
@@ -118,16 +157,8 @@ def test_init_mounts_a_filer_with_only_nfsv3(hosts):
     wait_until(lambda: status(server)["filers"], "the export")
 
 
-def test_unsuitable_mount_options_are_a_problem(hosts):
-    server = hosts[0]
-    server.run(f"""systemctl stop p2pnfs-mds; umount {POINT}
-        sed -i s/hard,actimeo=1/soft,nocto,nolock/ /etc/fstab; systemctl start p2pnfs-mds""")
-    detail = wait_until(lambda: problems(server).get("export_mount_options"), "the problem")
-    assert all(word in detail for word in ("60 s", "soft", "nocto", "nolock"))
-
-
-def test_going_back_leaves_the_files_and_no_mount(hosts):
+def test_going_back_leaves_the_files(hosts):
     server, filer, *_ = hosts
     server.run(commands("Go back", "filer.md"))
-    assert not server.succeeds("grep filer /etc/fstab /proc/mounts")
+    assert not server.succeeds("pgrep p2pnfsd")
     assert filer.output("ls /data").split() == ["group", "out", "sample"]
