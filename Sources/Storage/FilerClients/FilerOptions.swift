@@ -1,6 +1,8 @@
 import Exports
+import Glibc
 import Logging
 import NIOCore
+import NIOPosix
 import RPC
 import Support
 import Telemetry
@@ -72,5 +74,15 @@ package struct FilerOptions: Sendable {
     if other.facts.delegatesTimestamps { return other }
     other.shutDown(keepsLocks: false)
     return nil
+  }
+}
+
+extension Error {
+  /// The reason why a connection has failed, for an operator.
+  var connectionReason: String {
+    let cause = (self as? NIOConnectionError)?.connectionErrors.first?.error ?? self
+    if cause is NIOConnectionError { return "unknown host name" }
+    if case ChannelError.connectTimeout = cause { return "Connection timed out" }
+    return (cause as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(cause)"
   }
 }

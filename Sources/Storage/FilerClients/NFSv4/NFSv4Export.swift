@@ -70,7 +70,8 @@ struct NFSv4Export {
         throw StorageError("TLS to \(filer) has failed: \(error); check both certificates")
       default:
         throw StorageError(
-          "\(filer) does not reply (\(error)); check its address, its NFS service and any firewall",
+          "\(filer) does not reply (\(error.connectionReason)); check its address, its NFS "
+            + "service and any firewall",
           .outage)
       }
     }
