@@ -67,7 +67,7 @@ final class ExportLoader: Sendable {
 
   private func apply(_ state: inout State, in service: MetadataService) throws(StorageError) {
     let tree = service.operations.fileSystem
-    tree.disk.accounts.invalidate()
+    tree.invalidateRights()
     named.names.invalidate()
     tree.disk.monitor.retireReplacedMounts()
     let current = state.current

@@ -137,6 +137,12 @@ public final class ExportTree: VirtualFileSystem, Sendable {
     filers.expire(mayReclaim: mayReclaim)
   }
 
+  /// Forgets what the name service and the filers have said about users.
+  public func invalidateRights() {
+    disk.accounts.invalidate()
+    for export in filers.served { export.invalidateRights() }
+  }
+
   /// Ends the calls that wait for filers, and leaves the locks there for the next run.
   public func disconnect() { filers.stop() }
 

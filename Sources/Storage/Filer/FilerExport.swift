@@ -210,8 +210,11 @@ package final class FilerExport: Sendable {
   /// Applies new rules, and ends all that the filer has decided under the old ones.
   func adopt(_ definition: ExportDefinition) {
     rules.withLock { $0 = definition }
-    verdicts.removeAll()
+    invalidateRights()
   }
+
+  /// Asks the filer again for each user's rights.
+  package func invalidateRights() { verdicts.removeAll() }
 
   /// Makes the export's objects stale, and stops it.
   func withdraw(keepsLocks: Bool) {
