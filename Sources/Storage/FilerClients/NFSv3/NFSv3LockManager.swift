@@ -67,6 +67,8 @@ final class NFSv3LockManager: Sendable {
     var filerStateEpoch = 0
     /// The owners that the background queue has to attend to.
     var due: Set<NFSv3LockRecord.Key> = []
+    /// The owners whose locks are being released in the background.
+    var leaving: Set<NFSv3LockRecord.Key> = []
     var isWorking = false
     var hasEnded = false
   }
@@ -180,7 +182,16 @@ final class NFSv3LockManager: Sendable {
       guard state.entries[key]?.users == 0 else { return }
       owner.state.withLock { $0.needsRelease = true }
       state.due.insert(key)
+      state.leaving.insert(key)
     }
+  }
+
+  /// Waits until the filer has released a file's locks that the MDS's clients no longer hold.
+  private func finishReleases(on file: NfsFh4, _ effort: NFSv3Link.Effort) throws(Nfsstat4) {
+    let owners = state.withLock { state in
+      state.leaving.filter { $0.file == file }.compactMap { state.entries[$0]?.owner }
+    }
+    for owner in owners { try perform(for: owner, effort) { _ in } }
   }
 
   func releaseInherited() {
@@ -198,7 +209,8 @@ final class NFSv3LockManager: Sendable {
   func change(_ lock: LockedRange, isUnlock: Bool, for owner: Owner, as user: AuthsysParms)
     throws(Nfsstat4) -> RangeConflict?
   {
-    try perform(for: owner, .forever) { deadline in
+    if !isUnlock { try finishReleases(on: owner.now.record.key.file, .forever) }
+    return try perform(for: owner, .forever) { deadline in
       let old = owner.now
       if isUnlock, old.record.locks.isEmpty, !old.isUncertain { return nil }
       guard !old.isLost else { throw Nfsstat4.NFS4ERR_IO }
@@ -252,7 +264,8 @@ final class NFSv3LockManager: Sendable {
   func conflict(with lock: LockedRange, for record: NFSv3LockRecord) throws(Nfsstat4)
     -> RangeConflict?
   {
-    try repeating(link.reading) { deadline in
+    try finishReleases(on: record.key.file, link.reading)
+    return try repeating(link.reading) { deadline in
       switch try call(record.test(lock, client: client), deadline) {
       case .granted: return nil
       case .grace: throw Retry()
@@ -560,6 +573,7 @@ final class NFSv3LockManager: Sendable {
     // If this fails, the next run finds out from the filer that the ranges are gone.
     if !old.record.locks.isEmpty { try? journal?.save(record, durably: false) }
     journal?.remove(record.key)
+    state.withLock { _ = $0.leaving.remove(record.key) }
     owner.state.withLock { $0 = Owner.State(record: record, epoch: 0) }
   }
 }
