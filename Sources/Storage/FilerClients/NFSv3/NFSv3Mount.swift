@@ -33,6 +33,7 @@ struct NFSv3Mount: Sendable {
       let host = NFSv3Host(filer: remote?.ipAddress ?? "", options, environment)
       service = .mount
       let (root, sharesPort) = try Self.mount(at: host, nfsPort: remote?.port, until: deadline)
+      if sharesPort { try Self.checkPath(of: root, at: host, port: remote?.port, until: deadline) }
       service = .nfs
       facts = FilerFacts(version: .v3, root: root, hasACLs: false)
       let requests = Self.limitRequests(root, as: Self.superuser)
@@ -76,6 +77,24 @@ struct NFSv3Mount: Sendable {
       }
     }
     throw failure
+  }
+
+  /// Refuses a server that mounts its root for every path, as rclone 1.73 does. The export would
+  /// show more than the administrator has named.
+  private static func checkPath(
+    of root: NfsFh4, at host: NFSv3Host, port: Int?, until deadline: DispatchTime
+  ) throws(StorageError) {
+    let filer = host.options.address
+    guard filer.path != "/" else { return }
+    let request = NFSv3Request(.mount, 1, as: superuser) { $0.opaque("/".utf8) }
+    let top = try? host.call(request, port: port, until: deadline) { reply in
+      try reply.nfsstat3()
+      return try reply.nfsFh3()
+    }
+    guard top == root else { return }
+    throw StorageError(
+      "the filer mounts its root in place of \(filer); let it serve only that directory, and "
+        + "use the path /")
   }
 
   static func limitRequests(_ object: NfsFh4, as user: AuthsysParms) -> [NFSv3Request] {
