@@ -140,6 +140,8 @@ let package = Package(
     .library("Tests/Support/TestReports", ["AdminAPI"], .testable + .unoptimized),
     .library("Tests/Support/RawNFS", ["ClusterWire", "NFSClient"]),
     .library("Tests/Support/TestTree", ["LocalDisk", "TestSupport"], .testable + .unoptimized),
+    .library(
+      "Tests/Support/ScriptedFilers", ["FilerClients", "TestSupport"], .testable + .unoptimized),
     .library("Tests/Support/TestPKI", ["NodeIdentity"]),
     .library("Tests/Support/TestSessions", ["NFSClient", "NFSSessions"], .testable + .unoptimized),
     .library(
@@ -174,7 +176,7 @@ let package = Package(
     .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
     .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
     .tests("Tests/Storage/ExportsTests", ["Exports"]),
-    .tests("Tests/Storage/FilerClientsTests", ["FilerClients", "TestSupport"]),
+    .tests("Tests/Storage/FilerClientsTests", ["ScriptedFilers"]),
     .tests("Tests/Storage/LinuxTests", ["Linux"]),
     .tests("Tests/Storage/LocalDiskTests", ["LocalDisk", "TestTree"]),
     .tests("Tests/Cluster/AvailabilityTests", ["Availability"]),

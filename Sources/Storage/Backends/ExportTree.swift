@@ -31,11 +31,16 @@ public final class ExportTree: VirtualFileSystem, Sendable {
 
   /// Starts the exports of filers among the tree's definitions. It waits for up to three seconds,
   /// and leaves the rest to `startWaitingExports`.
-  public init(_ disk: PosixTree) {
-    self.disk = disk
-    filers = FilerExports(
+  public convenience init(_ disk: PosixTree) {
+    let filers = FilerExports(
       key: disk.key, store: disk.store, accounts: disk.accounts, problems: disk.problems
     ) { [events = disk.events] in events.observer }
+    self.init(disk, filers)
+  }
+
+  init(_ disk: PosixTree, _ filers: FilerExports) {
+    self.disk = disk
+    self.filers = filers
     _ = filers.reload(disk.registry.definitions)
   }
 

@@ -65,9 +65,10 @@ package final class FilerExport: Sendable {
   {
     let suffix = String(definition.exportID, radix: 16)
     let (store, problems) = (context.store, context.problems)
-    let options = FilerOptions(
+    var options = FilerOptions(
       address: address, clientName: "p2pnfs \(context.serverName) \(suffix)", store: store,
       documentSuffix: suffix, group: context.group, problems: problems)
+    options.environment = context.environment
     let rule = definition.clients.first ?? ClientOptions()
     let anonymous = AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID)
     let client = try options.connect()

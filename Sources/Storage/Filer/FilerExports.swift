@@ -17,6 +17,7 @@ struct FilerContext: Sendable {
   let store: any StateStore
   let accounts: NameService
   let problems: ProblemTracker
+  let environment: NFSv3Environment
   let observer: @Sendable () -> (any TreeObserver)?
   let inodes = InodeTable()
   var group: any EventLoopGroup { MultiThreadedEventLoopGroup.singleton }
@@ -48,10 +49,12 @@ package final class FilerExports: Sendable {
   /// - Parameter observer: returns the receiver of changes that affect who may read a file.
   package init(
     key: SymmetricKey, store: any StateStore, accounts: NameService, problems: ProblemTracker,
+    environment: NFSv3Environment = .standard,
     observer: @escaping @Sendable () -> (any TreeObserver)?
   ) {
     context = FilerContext(
-      key: key, store: store, accounts: accounts, problems: problems, observer: observer)
+      key: key, store: store, accounts: accounts, problems: problems, environment: environment,
+      observer: observer)
   }
 
   /// The exports in service.

@@ -24,6 +24,7 @@ package struct FilerOptions: Sendable {
   package var readTimeout: Duration
   package var problems: ProblemTracker
   package var counters = FilerCounters()
+  package var environment = NFSv3Environment.standard
 
   var logger: Logger { problems.logger }
 

@@ -39,11 +39,8 @@ final class NFSv3Client: FilerClient {
 
   /// Connects, and finds the exported directory and its limits. It blocks for about five seconds
   /// at most.
-  convenience init(_ options: FilerOptions) throws(StorageError) {
-    try self.init(options, NFSv3Environment())
-  }
-
-  init(_ options: FilerOptions, _ environment: NFSv3Environment) throws(StorageError) {
+  init(_ options: FilerOptions) throws(StorageError) {
+    let environment = options.environment
     let link = NFSv3Link(.nfs, at: .named(options.address.host), options, environment) {
       options.address.port ?? (try? NFSv3Host(filer: $0, options, environment).port(of: .nfs))
         ?? 2049

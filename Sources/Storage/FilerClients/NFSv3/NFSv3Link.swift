@@ -11,7 +11,7 @@ import Telemetry
 import XDR
 
 /// The ports, time limits and name service, which only tests change.
-struct NFSv3Environment: Sendable {
+package struct NFSv3Environment: Sendable {
   var filerRpcbindPort = 111
   var hostRpcbindPort = 111
   /// The time limit for all calls that set a client up.
@@ -23,6 +23,10 @@ struct NFSv3Environment: Sendable {
   /// but interrupts more of the calls that a busy filer is still working on.
   var retransmissionDelay = Duration.seconds(15)
   var resolve: @Sendable (String) -> Set<String> = { SystemHosts.lookUp(.addresses(of: $0)) ?? [] }
+}
+
+extension NFSv3Environment {
+  package static let standard = Self()
 }
 
 /// A TCP connection to one RPC program, which is established again when it is needed.

@@ -7,9 +7,10 @@ import VFS
 
 @testable import Exports
 @testable import FilerClients
+@testable import ScriptedFilers
 
 private let ann = AuthsysParms(uid: 1000, gid: 1000)
-private let bob = AuthsysParms(uid: 1001, gid: 1001)
+private let bob = AuthsysParms(uid: 1001, gid: 1000)
 private let both: FileAccess = [.read, .write]
 private let data = ByteBuffer(bytes: (0..<20000).map { UInt8($0 % 251) })
 
@@ -24,13 +25,10 @@ private func status<Value>(_ body: () throws -> Value) -> Nfsstat4? {
   return .NFS4_OK
 }
 
-/// Records a failure. Unlike `#expect`, it works on a thread that does not belong to the test.
-private struct Mismatch: Error {
-  var detail: String
-}
-
-private func check<Value: Equatable>(_ found: Value, _ wanted: Value, line: Int = #line) throws {
-  guard found == wanted else { throw Mismatch(detail: "line \(line): \(found) is not \(wanted)") }
+private func check<Value: Equatable>(
+  _ found: Value, _ wanted: Value, at location: SourceLocation = #_sourceLocation
+) throws {
+  try #require(found == wanted, sourceLocation: location)
 }
 
 extension NFSv4Client {
@@ -58,7 +56,7 @@ extension NFSv4Client {
           try check(error.cause, cause)
           return try check(error.description.contains(text) ? text : error.description, text)
         }
-        throw Mismatch(detail: "no refusal with '\(text)'")
+        Issue.record("no refusal with '\(text)'")
       }
       try refuses("/a/x", .missingDirectory, "does not exist")
       filer.with { $0.errors[.OP_LOOKUP] = [.NFS4ERR_WRONGSEC] }
@@ -83,6 +81,7 @@ extension NFSv4Client {
         $0.shortBytes = 3000
         $0.refusesAnonymous = true
         $0.forcesDelegations = true
+        $0.owners = [1000: .name(name("ann@example.org"))]
       }
       let client = try filer.client()
       let root = client.facts.root
@@ -127,7 +126,7 @@ extension NFSv4Client {
       let before = filer.with { $0.requestCount }
       try check(client.attributes(of: files, as: ann).map { try $0.get().fileid }, Array(7..<77))
       try check(filer.with { $0.requestCount } - before, 10)
-      let acls = client.acls(of: odd + [ScriptedNFSv4Server.handle(999), files[0]], as: ann)
+      let acls = client.acls(of: odd + [ScriptedTree().handle(999), files[0]], as: ann)
       try check(
         acls.map { $0.map { $0.acl?.count } },
         [
@@ -199,7 +198,7 @@ extension NFSv4Client {
       }
       try locks.unlock(bytes(30, 10))
       // The file can no longer be opened, so this owner shares the plain open.
-      filer.with { $0.nodes[4].mode = 0 }
+      filer.with { $0.tree.nodes[4].mode = 0 }
       var other: (any FilerLocks)? = try client.locks(of: 2, through: open)
       try check(other?.lock(bytes(55, 1), isExclusive: true)?.range, bytes(50, 10))
       try check(other?.lock(bytes(70, 1), isExclusive: true), nil)
@@ -320,7 +319,7 @@ extension NFSv4Client {
         _ = try? client.readDelegation(of: file, as: ann)
         _ = try? client.contents(of: file)
         guard let open = try? client.open(file, access: both, as: ann) else { continue }
-        try? client.put(through: open)
+        _ = try? client.write(data, at: 0, stability: .UNSTABLE4, through: open)
         _ = try? client.locks(of: 1, through: open).lock(bytes(0, 1), isExclusive: true)
       }
       filer.with { $0.fuzzer = nil }

@@ -3,20 +3,8 @@ import NIOCore
 import Support
 import XDR
 
-/// The state and the operations of a ``ScriptedNFSv4Filer``. The exported directory is /a/b/c.
+/// The state and the operations of a ``ScriptedNFSv4Filer``.
 struct ScriptedNFSv4Server {
-  struct Node {
-    var type = NfsFtype4.NF4DIR
-    var data: [UInt8] = []
-    var entries: [[UInt8]: Int] = [:]
-    var mode: UInt32 = 0o755
-    var change: UInt64 = 1
-    var verifier: Verifier4?
-    /// The error for reading the ACL, or NFS4ERR_MOVED for a referral.
-    var refusal: Nfsstat4?
-    var aclCount = 1
-  }
-
   struct Session {
     var client: Clientid4
     var connection: ConnectionID
@@ -43,6 +31,9 @@ struct ScriptedNFSv4Server {
   var refusesAnonymous = false
   var cachesReplies = true
   var forcesDelegations = false
+  var hasACLs = true
+  /// The names of users and groups. If there are any, it refuses numbers.
+  var owners: [UInt32: OwnerName] = [:]
   var expireType: UInt32 = 0
   var leaseSeconds: UInt32 = 600
   /// Errors for the next executions of an operation.
@@ -53,9 +44,7 @@ struct ScriptedNFSv4Server {
   /// Corrupts a quarter of the replies.
   var fuzzer: SplitMix64?
 
-  var nodes = [
-    Node(entries: [[97]: 1]), Node(entries: [[98]: 2]), Node(entries: [[99]: 3]), Node(),
-  ]
+  var tree = ScriptedTree()
   var states: [StateidOther: State] = [:]
   var sessions: [Sessionid4: Session] = [:]
   private(set) var clients: [[UInt8]: (id: Clientid4, verifier: Verifier4, isConfirmed: Bool)] = [:]
@@ -74,18 +63,11 @@ struct ScriptedNFSv4Server {
     states.values.flatMap(\.ranges).sorted { $0.lowerBound < $1.lowerBound }
   }
 
-  static func handle(_ node: Int) -> NfsFh4 {
-    var bytes = ByteBuffer(integer: node)
-    bytes.writeRepeatingByte(7, count: NFS4.FHSIZE - 8)
-    return NfsFh4(bytes)
-  }
-
   /// Adds an object to the exported directory.
   @discardableResult
-  mutating func add(_ name: String, _ node: Node = Node(type: .NF4REG)) -> NfsFh4 {
-    nodes[3].entries[Array(name.utf8)] = nodes.count
-    nodes.append(node)
-    return Self.handle(nodes.count - 1)
+  mutating func add(_ name: String, _ node: ScriptedTree.Node = .init()) -> NfsFh4 {
+    let index = tree.add(name, node)
+    return tree.handle(index)
   }
 
   mutating func restart(hasGrace: Bool) {
@@ -189,21 +171,26 @@ struct ScriptedNFSv4Server {
   }
 
   private func attributes(of index: Int, _ mask: Bitmap4) throws(Nfsstat4) -> Fattr4 {
-    let node = nodes[index]
+    let node = tree.nodes[index]
     if let error = node.refusal, error == .NFS4ERR_MOVED || mask.contains(bit: FATTR4.ACL) {
       throw error
     }
     var all = FileAttributes()
     all.type = node.type
-    all.change = node.change
+    all.change = tree.changeAttribute(index)
     all.size = UInt64(node.data.count)
-    all.fsid = Fsid4(major: 1, minor: 1)
-    all.fileid = UInt64(index)
-    all.filehandle = Self.handle(index)
+    all.fsid = Fsid4(major: node.fsid, minor: 1)
+    all.fileid = tree.fileid(index)
+    all.filehandle = tree.handle(index)
     all.mode = node.mode
-    all.owner = .name(Array("ann@example.org".utf8))
-    all.acl = Array(
-      repeating: .init(type: 0, flag: 0, accessMask: 1, who: [65]), count: node.aclCount)
+    all.numlinks = node.linkCount
+    all.owner = owners[node.uid] ?? .id(node.uid)
+    all.ownerGroup = owners[node.gid] ?? .id(node.gid)
+    all.timeAccess = node.accessed
+    all.timeMetadata = node.changed
+    all.timeModify = node.modified
+    all.caseInsensitive = false
+    if hasACLs { all.acl = acl(of: node) }
     all.fhExpireType = expireType
     all.leaseTime = leaseSeconds
     all.maxread = UInt64(transferBytes)
@@ -211,6 +198,28 @@ struct ScriptedNFSv4Server {
     all.suppattrExclcreat = Bitmap4()
     all.supportedAttrs = all.present
     return Fattr4(all, mask: mask)
+  }
+
+  private func acl(of node: ScriptedTree.Node) -> [Nfsace4] {
+    let mask = (node.mode & 4 != 0 ? ACE4.READ_DATA : 0) | (node.mode & 1 != 0 ? ACE4.EXECUTE : 0)
+    let others = Nfsace4(type: 0, flag: 0, accessMask: mask, who: Array("EVERYONE@".utf8))
+    let denial = node.deniedUser.map {
+      [Nfsace4(type: 1, flag: 0, accessMask: 0x1f_01ff, who: Array("\($0)".utf8))]
+    }
+    return (denial ?? []) + Array(repeating: others, count: node.aclCount)
+  }
+
+  /// Decodes the attributes that a call sets, and makes their owners numeric.
+  private func decode(_ values: Fattr4) throws -> FileAttributes {
+    func number(_ name: OwnerName) throws(Nfsstat4) -> OwnerName {
+      guard !owners.isEmpty else { return name }
+      guard let id = owners.first(where: { $0.value == name })?.key else { throw .NFS4ERR_BADOWNER }
+      return .id(id)
+    }
+    var new = try FileAttributes(decoding: values)
+    new.owner = try new.owner.map(number)
+    new.ownerGroup = try new.ownerGroup.map(number)
+    return new
   }
 
   private func check(_ stateid: Stateid4) throws(Nfsstat4) {
@@ -251,43 +260,37 @@ struct ScriptedNFSv4Server {
     throw Nfsstat4.NFS4ERR_DENIED
   }
 
-  private mutating func set(_ name: [UInt8], to node: Int?, in directory: Int) -> ChangeInfo4 {
-    nodes[directory].entries[name] = node
-    nodes[directory].change += 1
-    let change = nodes[directory].change
-    return ChangeInfo4(atomic: true, before: change - 1, after: change)
-  }
-
-  private func find(_ name: [UInt8], in directory: Int) throws(Nfsstat4) -> Int {
-    guard let node = nodes[directory].entries[name] else { throw .NFS4ERR_NOENT }
-    return node
-  }
-
-  private mutating func create(_ name: [UInt8], _ node: Node) throws(Nfsstat4) -> ChangeInfo4 {
-    guard nodes[current.node].entries[name] == nil else { throw .NFS4ERR_EXIST }
-    nodes.append(node)
-    defer { current.node = nodes.count - 1 }
-    return set(name, to: nodes.count - 1, in: current.node)
+  /// Runs a change of the current directory.
+  private mutating func changing(_ body: (inout ScriptedTree, _ directory: Int) throws -> Int)
+    rethrows -> ChangeInfo4
+  {
+    let (directory, before) = (current.node, tree.changeAttribute(current.node))
+    current.node = try body(&tree, directory)
+    return ChangeInfo4(atomic: true, before: before, after: tree.changeAttribute(directory))
   }
 
   private mutating func open(_ arguments: OPEN4args) throws -> OPEN4resok {
     try checkGrace(reclaims: arguments.claim == .previous(.OPEN_DELEGATE_NONE))
     var info = ChangeInfo4(atomic: false, before: 0, after: 0)
+    var new = FileAttributes()
     if case .null(let name) = arguments.claim {
       var verifier: Verifier4?
+      if case .create(.guarded(let values)) = arguments.openhow { new = try decode(values) }
       if case .create(.exclusive41(let how)) = arguments.openhow {
         guard how.attrs.attrmask.isEmpty else { throw Nfsstat4.NFS4ERR_INVAL }
         verifier = how.verf
       }
-      if let old = try? find(name, in: current.node), verifier != nil,
-        nodes[old].verifier == verifier
+      if let old = try? tree.lookup(name, in: current.node), verifier != nil,
+        tree.nodes[old].verifier == verifier
       {
         current.node = old
       } else {
-        info = try create(name, Node(type: .NF4REG, verifier: verifier))
+        info = try changing { try $0.create(name, .NF4REG, new, in: $1) }
+        tree.nodes[current.node].verifier = verifier
       }
-    } else if arguments.claim == .fh, nodes[current.node].mode == 0 {
-      throw Nfsstat4.NFS4ERR_ACCESS
+    } else if arguments.claim == .fh {
+      let access = arguments.shareAccess
+      try tree.require((access & 1) << 2 | access & 2, to: current.node)
     }
     var state = State(client: current.client, node: current.node, owner: arguments.owner.owner)
     current.stateid = stateid(for: state)
@@ -299,7 +302,8 @@ struct ScriptedNFSv4Server {
       delegation = .read(.init(stateid: stateid(for: state), recall: false, permissions: ace))
     }
     return OPEN4resok(
-      stateid: current.stateid, cinfo: info, rflags: 0, attrset: Bitmap4(), delegation: delegation)
+      stateid: current.stateid, cinfo: info, rflags: 0, attrset: new.present, delegation: delegation
+    )
   }
 
   private mutating func perform(
@@ -349,56 +353,67 @@ struct ScriptedNFSv4Server {
       _ = try input.bool()
       awaited = awaited.filter { clients[$0]?.id != current.client }
     case .OP_PUTROOTFH: current.node = 0
-    case .OP_PUTFH:
-      let handle = try NfsFh4(from: &input)
-      let node: Int = handle.bytes.getInteger(at: 0) ?? -1
-      guard nodes.indices.contains(node) else { throw Nfsstat4.NFS4ERR_STALE }
-      current.node = node
+    case .OP_PUTFH: current.node = try tree.index(of: NfsFh4(from: &input))
     case .OP_SAVEFH: current.saved = current.node
     case .OP_GETFH:
       _ = try attributes(of: current.node, Bitmap4())
-      return Self.handle(current.node)
-    case .OP_LOOKUP: current.node = try find(input.bytes(limit: 255), in: current.node)
+      return tree.handle(current.node)
+    case .OP_LOOKUP: current.node = try tree.lookup(input.bytes(limit: 255), in: current.node)
+    case .OP_LOOKUPP: current.node = try tree.lookup(Array("..".utf8), in: current.node)
+    case .OP_READLINK: return READLINK4resok(link: tree.nodes[current.node].data)
     case .OP_GETATTR: return try attributes(of: current.node, Bitmap4(from: &input))
     case .OP_ACCESS:
       let asked = try ACCESS4args(from: &input).access
-      return ACCESS4resok(supported: asked, access: asked)
+      return ACCESS4resok(
+        supported: asked, access: asked.intersection(tree.access(to: current.node)))
     case .OP_SETATTR:
       let arguments = try SETATTR4args(from: &input)
-      let new = try FileAttributes(decoding: arguments.objAttributes)
-      if let size = new.size {
-        try check(arguments.stateid)
-        nodes[current.node].data = Array(nodes[current.node].data.prefix(Int(size)))
-      }
-      nodes[current.node].mode = new.mode ?? nodes[current.node].mode
+      let new = try decode(arguments.objAttributes)
+      if new.size != nil { try check(arguments.stateid) }
+      try tree.set(new, of: current.node)
       return new.present
     case .OP_READDIR:
       let arguments = try READDIR4args(from: &input)
-      let all = nodes[current.node].entries.sorted { $0.value < $1.value }
-        .filter { $0.value > arguments.cookie }
-      let entries = all.prefix(8).map { name, node in
+      let all = try tree.list(current.node).filter { $0.cookie > arguments.cookie }
+      let entries = all.prefix(8).map { name, node, cookie in
         var failed = FileAttributes()
         var values: Fattr4?
         do throws(Nfsstat4) { values = try attributes(of: node, arguments.attrRequest) } catch {
           failed.rdattrError = error
         }
-        return Entry4(cookie: UInt64(node), name: name, attrs: values ?? Fattr4(failed))
+        return Entry4(cookie: cookie, name: name, attrs: values ?? Fattr4(failed))
       }
       return READDIR4resok(cookieverf: 5, entries: entries, eof: all.count <= 8)
     case .OP_CREATE:
-      let info = try create(CREATE4args(from: &input).objname, Node())
-      return CREATE4resok(cinfo: info, attrset: Bitmap4())
+      let arguments = try CREATE4args(from: &input)
+      let new = try decode(arguments.createattrs)
+      let info = try changing {
+        guard case .lnk(let text) = arguments.objtype else {
+          return try $0.create(arguments.objname, .NF4DIR, new, in: $1)
+        }
+        return try $0.create(arguments.objname, .NF4LNK, new, data: text, in: $1)
+      }
+      return CREATE4resok(cinfo: info, attrset: new.present)
     case .OP_REMOVE:
-      let name = try input.bytes(limit: 255)
-      _ = try find(name, in: current.node)
-      return set(name, to: nil, in: current.node)
-    case .OP_LINK: return try set(input.bytes(limit: 255), to: current.saved, in: current.node)
+      return try changing {
+        try $0.remove(input.bytes(limit: 255), in: $1)
+        return $1
+      }
+    case .OP_LINK:
+      return try changing { [saved = current.saved] in
+        try $0.link(saved, as: input.bytes(limit: 255), in: $1)
+        return $1
+      }
     case .OP_RENAME:
       let arguments = try RENAME4args(from: &input)
-      let node = try find(arguments.oldname, in: current.saved)
+      let (source, before) = (current.saved, tree.changeAttribute(current.saved))
+      let target = try changing {
+        try $0.rename(arguments.oldname, in: source, to: arguments.newname, in: $1)
+        return $1
+      }
       return RENAME4resok(
-        sourceCinfo: set(arguments.oldname, to: nil, in: current.saved),
-        targetCinfo: set(arguments.newname, to: node, in: current.node))
+        sourceCinfo: .init(atomic: true, before: before, after: tree.changeAttribute(source)),
+        targetCinfo: target)
     case .OP_OPEN: return try open(OPEN4args(from: &input))
     case .OP_CLOSE:
       var stateid = try CLOSE4args(from: &input).openStateid
@@ -420,19 +435,15 @@ struct ScriptedNFSv4Server {
       let arguments = try READ4args(from: &input)
       try check(arguments.stateid)
       guard arguments.count <= transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
-      let rest = nodes[current.node].data.dropFirst(Int(arguments.offset))
-      let data = rest.prefix(min(Int(arguments.count), shortBytes))
-      return READ4resok(eof: data.count == rest.count, data: [ByteBuffer(bytes: data)])
+      let (data, isEnd) = try tree.read(
+        current.node, at: arguments.offset, count: min(Int(arguments.count), shortBytes))
+      return READ4resok(eof: isEnd, data: [ByteBuffer(bytes: data)])
     case .OP_WRITE:
       let arguments = try WRITE4args(from: &input)
       try check(arguments.stateid)
       guard arguments.data.readableBytes <= transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
       let data = Array(Array(buffer: arguments.data).prefix(shortBytes))
-      let range = Int(arguments.offset)..<Int(arguments.offset) + data.count
-      let missing = max(0, range.upperBound - nodes[current.node].data.count)
-      nodes[current.node].data += Array(repeating: 0, count: missing)
-      nodes[current.node].data.replaceSubrange(range, with: data)
-      nodes[current.node].change += 1
+      try tree.write(data, to: current.node, at: Int(arguments.offset))
       return WRITE4resok(count: UInt32(data.count), committed: arguments.stable, writeverf: boot)
     case .OP_COMMIT:
       _ = try COMMIT4args(from: &input)

@@ -7,6 +7,7 @@ import Testing
 import VFS
 
 @testable import FilerClients
+@testable import ScriptedFilers
 
 private let user = AuthsysParms(uid: 1000, gid: 100)
 private let sample = ByteBuffer(bytes: (0..<5000).map { UInt8($0 % 251) })
@@ -63,6 +64,7 @@ extension NFSv3Client {
         ({ $0.flavors = [390_003] }, "only with Kerberos", .other),
         ({ $0.faults = [("FSINFO", .jukebox)] }, "busy", .outage),
         ({ $0.faults = [("NULL", .loseReply)] }, "cannot reach", .outage),
+        ({ $0.ignoresPaths = true }, "mounts its root", .other),
         ({ $0.missingPrograms = [100_005] }, "no MOUNT", .outage),
       ]
       for (quirk, text, cause) in cases {
@@ -99,7 +101,7 @@ extension NFSv3Client {
     arguments: [false, true])
   func operations(isPlain: Bool) async throws {
     try await ScriptedNFSv3Filer.run { filer in
-      filer.with { ($0.omitsOptionalResults, $0.hasShortTransfers) = (isPlain, isPlain) }
+      filer.with { ($0.omitsOptionalResults, $0.shortBytes) = (isPlain, isPlain ? 700 : .max) }
       let client = try filer.client()
       let root = client.facts.root
       let before = try client.attributes(of: [root], as: user)[0].get().change
@@ -121,8 +123,8 @@ extension NFSv3Client {
         status { try client.rename([104], in: root, to: [100], in: root, as: user) }
           == .NFS4ERR_EXIST)
       let entries = try client.listing()
-      #expect(entries.map(\.name) == [[100], [104], [108]])
-      #expect(entries[1].attributes.filehandle == (isPlain ? nil : open.file))
+      #expect(entries.map(\.name) == [[100], [108], [104]])
+      #expect(entries[2].attributes.filehandle == (isPlain ? nil : open.file))
       let space = try client.fileSystem(of: open.file, as: user)
       #expect(space.maxname == 143 && space.spaceAvail == 4 && space.filesAvail == 1)
       #expect(try client.access(to: root, as: user).0.rawValue == 0x3f)
@@ -160,7 +162,7 @@ extension NFSv3Client {
 
   @Test("calls and locks follow a name to its new address")
   func movingAddress() async throws {
-    try await ScriptedNFSv3Filer.run(on: "0.0.0.0") { filer in
+    try await ScriptedNFSv3Filer.run(on: ["127.0.0.1", "127.0.0.2"]) { filer in
       let client = try filer.client()
       let locks = try client.locks(of: 1, through: client.newFile())
       _ = try locks.lock(first, isExclusive: true)
@@ -198,7 +200,7 @@ extension NFSv3Client {
       let written = try client.write(sample, at: 0, stability: .UNSTABLE4, through: open)
       #expect(written.committed == .FILE_SYNC4 && client.dataLossCount > 0)
       let count = client.dataLossCount
-      filer.restart(withGrace: false)
+      filer.restart(hasGrace: false)
       try client.commit(through: open)
       #expect(client.dataLossCount == count + 1)
       filer.with { $0.fileLimitBytes = 2048 }
@@ -223,7 +225,7 @@ extension NFSv3Client {
         _ = try? client.newFile(round % 8 + 65, verifier: 1)
         _ = try? client.remove([round % 8 + 65], in: root, isDirectory: false, as: user)
         _ = try? client.write(small, at: 0, stability: .UNSTABLE4, through: open)
-        _ = client.read([FilerRange(file: open.file, offset: 0, count: 2000)], as: user)
+        _ = client.read([FilerRange(file: open.file, open: nil, offset: 0, count: 2000)], as: user)
         _ = try? client.listing()
         _ = client.acls(of: [root], as: user)
         _ = try? client.fileSystem(of: open.file, as: user)
@@ -285,7 +287,7 @@ extension NFSv3Client {
       _ = try (locks.lock(first, isExclusive: true), locks.lock(rest, isExclusive: false))
       try client.commit(through: locks)
       let held = filer.with { $0.locks }
-      filer.restart(withGrace: withGrace, keepsConnections: hint != "connection")
+      filer.restart(hasGrace: withGrace, keepsConnections: hint != "connection")
       if hint == "notification" { try filer.notify() }
       if hint == "verifier" { _ = try? client.commit(through: locks) }
       #expect(filer.reaches { withGrace ? $0.locks == held : $0.calls.last == "UNLOCK" })
@@ -332,7 +334,7 @@ extension NFSv3Client {
       _ = try owners.map { try $0.lock(rest, isExclusive: false) }
       old.shutDown(keepsLocks: true)
       let held = filer.with { $0.locks }
-      if restarted == "filer" { filer.restart(withGrace: false) }
+      if restarted == "filer" { filer.restart(hasGrace: false) }
       if restarted == "host" { filer.with { $0.hostState += 2 } }
       let client = try filer.client()
       let locks = try client.locks(of: 2, through: open)

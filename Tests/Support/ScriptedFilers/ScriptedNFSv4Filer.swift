@@ -13,8 +13,8 @@ import XDR
 
 @testable import FilerClients
 
-/// An NFSv4.1 and NFSv4.2 server on loopback, with a tree in memory and switches for its faults.
-final class ScriptedNFSv4Filer: RPCService, @unchecked Sendable {
+/// An NFSv4.1 and NFSv4.2 server.
+final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
   /// Holds the documents of the MDS in memory.
   final class Store: StateStore {
     let location = "memory"
@@ -32,21 +32,7 @@ final class ScriptedNFSv4Filer: RPCService, @unchecked Sendable {
   private let condition = NSCondition()
   private var server = ScriptedNFSv4Server()
   private var connections: [ConnectionID: RPCConnection] = [:]
-  private var port = 0
-
-  /// Runs a test against a new filer, on a thread that may block.
-  static func run(_ body: @escaping @Sendable (ScriptedNFSv4Filer) throws -> Void) async throws {
-    let filer = ScriptedNFSv4Filer()
-    let listener = try await RPCListener.bind(
-      host: "127.0.0.1", port: 0, group: MultiThreadedEventLoopGroup.singleton, service: filer,
-      limits: RPCConnectionLimits(), connectionLimit: 64, logger: filer.problems.logger)
-    filer.port = listener.localAddress?.port ?? 0
-    let result = await withCheckedContinuation { continuation in
-      Thread { continuation.resume(returning: Result { try body(filer) }) }.start()
-    }
-    await listener.close()
-    try result.get()
-  }
+  var port = 0
 
   func client(
     _ name: String = "mds", path: String = "/a/b/c", readTimeout: Duration = .seconds(120)
@@ -62,6 +48,10 @@ final class ScriptedNFSv4Filer: RPCService, @unchecked Sendable {
   @discardableResult
   func with<Value>(_ body: (inout ScriptedNFSv4Server) -> Value) -> Value {
     condition.withLock { body(&server) }
+  }
+
+  func withTree<Value>(_ body: (inout ScriptedTree) throws -> Value) rethrows -> Value {
+    try condition.withLock { try body(&server.tree) }
   }
 
   /// Returns whether calls make something true within two minutes.
@@ -115,6 +105,7 @@ final class ScriptedNFSv4Filer: RPCService, @unchecked Sendable {
   func received(_ call: RPCCall, on connection: RPCConnection) {
     let reply = condition.withLock {
       defer { condition.broadcast() }
+      server.tree.user = (try? AuthsysParms(xdr: call.cred.body)) ?? server.tree.user
       return server.reply(to: call.arguments, on: connection.id)
     }
     if reply == nil { connection.close() }

@@ -1,4 +1,3 @@
-import Dispatch
 import Exports
 import Foundation
 import NFSv4
@@ -13,23 +12,12 @@ import XDR
 
 @testable import FilerClients
 
-/// An NFSv3 server with a small tree in memory. It serves rpcbind, MOUNT, NFS_ACL, NLM and the
-/// statd of both hosts on the same port.
-final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
+/// An NFSv3 server. It serves rpcbind, MOUNT, NFS_ACL, NLM and the statd of both hosts on the same
+/// port.
+final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
   /// What happens to the next call of a procedure of NFS or NLM.
   enum Fault {
     case jukebox, dropCall, loseReply, restart
-  }
-
-  struct Node {
-    var type: UInt32
-    var mode: UInt32 = 0
-    var times: [UInt64] = [0, 0]
-    var ctime: UInt64 = 0
-    var data: [UInt8] = []
-    var entries: [[UInt8]: UInt64] = [:]
-    /// The two lists of SETACL.
-    var acl: ByteBuffer?
   }
 
   struct Lock: Hashable {
@@ -46,8 +34,11 @@ final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
     /// The address of its name. No other one serves NFS.
     var address = "127.0.0.1"
     var omitsOptionalResults = false
-    var hasShortTransfers = false
+    var transferBytes = 1024
+    /// The most that one READ or WRITE really transfers.
+    var shortBytes = Int.max
     var missingPrograms: Set<UInt32> = []
+    var ignoresPaths = false
     var mountStatus: UInt32 = 0
     var flavors: [UInt32] = [1]
     var hasEmptyACLs = false
@@ -56,7 +47,7 @@ final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
     var faults: [(procedure: String, fault: Fault)] = []
     var mutator: SplitMix64?
 
-    var nodes: [UInt64: Node] = [1: Node(type: 2)]
+    var tree = ScriptedTree()
     /// Those of all files together. An UNLOCK removes every lock that it touches.
     var locks: [Lock] = []
     var isInGrace = false
@@ -74,46 +65,27 @@ final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
   private let directory = TemporaryDirectory()
   private let condition = NSCondition()
   private var state = State()
-  private var port = 0
+  var port = 0
 
-  /// Runs a blocking test on a thread outside Swift's cooperative pool.
-  static func run(
-    on host: String = "127.0.0.1", _ body: @Sendable (ScriptedNFSv3Filer) throws -> Void
-  ) async throws {
-    try await withTaskExecutorPreference(OwnThread()) {
-      let filer = ScriptedNFSv3Filer()
-      let listener = try await RPCListener.bind(
-        host: host, port: 0, group: MultiThreadedEventLoopGroup.singleton, service: filer,
-        limits: RPCConnectionLimits(), connectionLimit: 256, logger: quiet)
-      filer.with { _ in filer.port = listener.localAddress?.port ?? 0 }
-      let result = Result { try body(filer) }
-      await listener.close()
-      try result.get()
-    }
-  }
-
-  private final class OwnThread: TaskExecutor {
-    private let queue = DispatchQueue(label: "test")
-
-    func enqueue(_ job: consuming ExecutorJob) {
-      let job = UnownedJob(job)
-      queue.async { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
-    }
+  /// Directs a client to this filer's rpcbind and statd, and keeps it from timing out.
+  var environment: NFSv3Environment {
+    NFSv3Environment(
+      filerRpcbindPort: port, hostRpcbindPort: port, setupLimit: .seconds(600),
+      probeLimit: .seconds(600), retransmissionDelay: .seconds(600),
+      resolve: { _ in [self.with { $0.address }] })
   }
 
   func client(
     _ name: String = "a", readTimeout: Duration = .seconds(600),
     retransmissionDelay: Duration = .seconds(600)
   ) throws(StorageError) -> NFSv3Client {
-    let options = FilerOptions(
-      address: FilerAddress(host: "filer", path: "/export"), clientName: name,
+    var options = FilerOptions(
+      address: FilerAddress(host: "filer", path: "/export", port: port), clientName: name,
       store: DirectoryStateStore(directory: directory.path), documentSuffix: name,
       group: MultiThreadedEventLoopGroup.singleton, readTimeout: readTimeout, problems: problems)
-    let environment = NFSv3Environment(
-      filerRpcbindPort: port, hostRpcbindPort: port, setupLimit: .seconds(600),
-      probeLimit: .seconds(600), retransmissionDelay: retransmissionDelay,
-      resolve: { _ in [self.with { $0.address }] })
-    return try NFSv3Client(options, environment)
+    options.environment = environment
+    options.environment.retransmissionDelay = retransmissionDelay
+    return try NFSv3Client(options)
   }
 
   @discardableResult
@@ -122,6 +94,10 @@ final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
       defer { condition.broadcast() }
       return try body(&state)
     }
+  }
+
+  func withTree<Value>(_ body: (inout ScriptedTree) throws -> Value) rethrows -> Value {
+    try with { try body(&$0.tree) }
   }
 
   /// Waits for what the client does in the background.
@@ -143,10 +119,12 @@ final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
   }
 
   /// Forgets the locks and the cached replies, and changes the verifier and the state number.
-  func restart(withGrace: Bool, keepsConnections: Bool = false) {
+  func restart(hasGrace: Bool) { restart(hasGrace: hasGrace, keepsConnections: false) }
+
+  func restart(hasGrace: Bool, keepsConnections: Bool) {
     with { state in
       state.restart()
-      state.isInGrace = withGrace
+      state.isInGrace = hasGrace
       if !keepsConnections { for connection in state.connections.values { connection.close() } }
     }
   }
@@ -198,6 +176,7 @@ final class ScriptedNFSv3Filer: RPCService, @unchecked Sendable {
       if fault == .restart { state.restart() }
       // This is the key of Linux's duplicate request cache.
       let key = [connection.remoteAddress?.port ?? 0, Int(call.xid)]
+      state.tree.user = (try? AuthsysParms(xdr: call.cred.body)) ?? state.tree.user
       var script = Script(state: state, arguments: XDRDecoder(call.arguments))
       do {
         if let cached = state.replies[key] {
@@ -245,7 +224,7 @@ extension ScriptedNFSv3Filer.State {
 
 /// Runs one call.
 private struct Script {
-  typealias Node = ScriptedNFSv3Filer.Node
+  typealias Node = ScriptedTree.Node
 
   var state: ScriptedNFSv3Filer.State
   var arguments: XDRDecoder
@@ -262,7 +241,7 @@ private struct Script {
       words(1)
     case (100_005, _):
       words(state.mountStatus)
-      handle(1)
+      handle(try name() == [47] && !state.ignoresPaths ? 0 : ScriptedTree.root)
       results.array(state.flavors) { $1.uint32($0) }
     case (100_024, 1): words(0, state.boots)
     case (100_024, _):
@@ -273,108 +252,113 @@ private struct Script {
     case (100_227, _):
       let id = try object()
       _ = try arguments.uint32()
-      if call.proc == 2 { change(id) { [lists = arguments.remainder] in $0.acl = lists } }
+      if call.proc == 2 {
+        state.tree.change(id) { [lists = arguments.remainder] in $0.aclLists = lists }
+      }
       words(0)
       optionalAttributes(id)
       guard call.proc == 1 else { return }
       words(15)
-      if let acl = state.nodes[id]?.acl { return results.encoded(acl) }
+      let node = state.tree.nodes[id]
+      if let lists = node.aclLists { return results.encoded(lists) }
       if state.hasEmptyACLs { return words(0, 0, 0, 0) }
-      words(4, 4, 1, 0, 7, 4, 0, 5, 16, 0, 5, 32, 0, 5, 0, 0)
+      let (count, group) = (node.deniedUser == nil ? 4 : 5 as UInt32, node.mode >> 3 & 7)
+      words(count, count, 1, 0, node.mode >> 6 & 7)
+      if let user = node.deniedUser { words(2, user, 0) }
+      words(4, 0, group, 16, 0, group, 32, 0, node.mode & 7, 0, 0)
     default:
       words(0)
       try nfs(NFSv3Procedure(rawValue: call.proc) ?? .NULL, try object())
     }
   }
 
-  private mutating func nfs(_ procedure: NFSv3Procedure, _ id: UInt64) throws {
-    guard let node = state.nodes[id] else { throw Nfsstat4.NFS4ERR_STALE }
-    let transferBytes = state.hasShortTransfers ? 700 : 1024
+  private mutating func nfs(_ procedure: NFSv3Procedure, _ id: Int) throws {
+    let node = state.tree.nodes[id]
     switch procedure {
     case .GETATTR: attributes(id)
     case .SETATTR:
-      try set(id)
+      let new = try newAttributes()
+      try state.tree.set(new, of: id)
       wcc(id, node)
     case .LOOKUP:
-      guard let child = node.entries[try name()] else { throw Nfsstat4.NFS4ERR_NOENT }
+      let name = try name()
+      let child = try state.tree.lookup(name, in: id)
       handle(child)
       optionalAttributes(child)
       optionalAttributes(id)
     case .ACCESS:
       optionalAttributes(id)
-      words(.max)
+      words(state.tree.access(to: id).rawValue | ~0x3f)
     case .READLINK:
       optionalAttributes(id)
       results.opaque(node.data)
     case .READ:
-      let (offset, count) = try (Int(arguments.uint64()), Int(arguments.uint32()))
-      guard count <= 1024 else { throw Nfsstat4.NFS4ERR_INVAL }
-      let bytes = node.data.dropFirst(offset).prefix(min(count, transferBytes))
+      let (offset, count) = try (arguments.uint64(), Int(arguments.uint32()))
+      guard count <= state.transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
+      let (bytes, isEnd) = try state.tree.read(id, at: offset, count: min(count, state.shortBytes))
       optionalAttributes(id)
-      words(UInt32(bytes.count), offset + bytes.count >= node.data.count ? 1 : 0)
+      words(UInt32(bytes.count), isEnd ? 1 : 0)
       results.opaque(bytes)
     case .WRITE:
-      let (offset, (count, how)) = try (Int(arguments.uint64()), arguments.uint32s())
-      guard count <= 1024, offset < state.fileLimitBytes else { throw Nfsstat4.NFS4ERR_NOSPC }
-      let bytes = try arguments.bytes(limit: 1024).prefix(transferBytes)
-      change(id) {
-        $0.data += repeatElement(0, count: max(0, offset + bytes.count - $0.data.count))
-        $0.data.replaceSubrange(offset..<offset + bytes.count, with: bytes)
-      }
+      let (offset, (_, how)) = try (Int(arguments.uint64()), arguments.uint32s())
+      guard offset < state.fileLimitBytes else { throw Nfsstat4.NFS4ERR_NOSPC }
+      let bytes = try Array(arguments.bytes(limit: state.transferBytes).prefix(state.shortBytes))
+      try state.tree.write(bytes, to: id, at: offset)
       wcc(id, node)
       words(UInt32(bytes.count), how, 0, state.boots)
     case .COMMIT:
       wcc(id, node)
       words(0, state.boots)
     case .CREATE, .MKDIR, .SYMLINK, .MKNOD:
-      let (name, child) = (try name(), UInt64(state.nodes.count + 1))
-      guard node.entries[name] == nil else { throw Nfsstat4.NFS4ERR_EXIST }
+      let name = try name()
       // The mode GUARDED has the same number as a regular file.
-      let type = try [.MKDIR: 2, .SYMLINK: 5][procedure] ?? arguments.uint32()
-      state.nodes[child] = Node(type: type)
-      try set(child)
-      let target = type == 5 ? try self.name() : []
-      state.nodes[child]?.data = target
-      change(id) { $0.entries[name] = child }
+      let type = try [.MKDIR: .NF4DIR, .SYMLINK: .NF4LNK][procedure] ?? NfsFtype4(from: &arguments)
+      let (new, text) = try (newAttributes(), type == .NF4LNK ? self.name() : [])
+      let child = try state.tree.create(name, type, new, data: text, in: id)
       optionalHandle(child)
       optionalAttributes(child)
       wcc(id, node)
-    case .REMOVE, .RMDIR, .RENAME:
+    case .REMOVE, .RMDIR:
       let name = try name()
-      guard let child = node.entries[name] else { throw Nfsstat4.NFS4ERR_NOENT }
-      if procedure == .RENAME {
-        let (target, newName) = try (object(), self.name())
-        guard state.nodes[target]?.entries[newName] == nil else { throw Nfsstat4.NFS4ERR_NOTEMPTY }
-        change(target) { $0.entries[newName] = child }
-        wcc(target, node)
-      }
-      change(id) { $0.entries[name] = nil }
+      try state.tree.remove(name, in: id)
       wcc(id, node)
+    case .RENAME:
+      let (name, target, newName) = try (name(), object(), name())
+      let before = state.tree.nodes[target]
+      try state.tree.rename(name, in: id, to: newName, in: target)
+      wcc(id, node)
+      wcc(target, before)
     case .LINK:
       let (target, name) = try (object(), name())
-      change(target) { $0.entries[name] = id }
+      try state.tree.link(id, as: name, in: target)
       words(0, 0)
       optionalAttributes(target)
     case .READDIR, .READDIRPLUS:
       if procedure == .READDIRPLUS, state.omitsOptionalResults { throw Nfsstat4.NFS4ERR_NOTSUPP }
-      let all = [([46], id), ([46, 46], 1)] + node.entries.sorted { $0.value < $1.value }
-      let start = Int(clamping: try arguments.uint64())
+      let dots: [(name: [UInt8], node: Int, cookie: UInt64)] = [
+        ([46], id, 1), ([46, 46], node.parent, 2),
+      ]
+      let start = try arguments.uint64()
+      let rest = try (dots + state.tree.list(id)).filter { $0.cookie > start }
       optionalAttributes(id)
       words(0, 9)
-      for (index, (name, child)) in all.enumerated().dropFirst(start).prefix(2) {
-        words(1, 0, UInt32(child))
+      for (name, child, cookie) in rest.prefix(2) {
+        words(1)
+        results.uint64(state.tree.fileid(child))
         results.opaque(name)
-        words(0, UInt32(index + 1))
+        results.uint64(cookie)
         guard procedure == .READDIRPLUS else { continue }
-        if index == 0 { words(0) } else { optionalAttributes(child) }
+        if cookie == 1 { words(0) } else { optionalAttributes(child) }
         optionalHandle(child)
       }
-      words(0, start >= all.count - 2 ? 1 : 0)
+      words(0, rest.count <= 2 ? 1 : 0)
     case .FSSTAT, .FSINFO, .PATHCONF:
       optionalAttributes(id)
       switch procedure {
       case .FSSTAT: words(0, 6, 0, 5, 0, 4, 0, 3, 0, 2, 0, 1, 0)
-      case .FSINFO: words(1024, 512, 1, 1024, 512, 1, 512, 1, 0, 1, 0, 3)
+      case .FSINFO:
+        let limit = UInt32(state.transferBytes)
+        words(limit, 512, 1, limit, 512, 1, 512, 1, 0, 1, 0, 3)
       default: words(8, 143, 1, 1, 0, 1)
       }
     case .NULL: break
@@ -409,51 +393,49 @@ private struct Script {
 
   private mutating func words(_ values: UInt32...) { for value in values { results.uint32(value) } }
   private mutating func name() throws -> [UInt8] { try arguments.bytes(limit: 1024) }
-  private mutating func object() throws -> UInt64 { UInt64(try name().last ?? 0) }
+  private mutating func object() throws -> Int { try state.tree.index(of: arguments.nfsFh3()) }
 
-  private mutating func handle(_ id: UInt64) {
-    results.opaque([UInt8](repeating: UInt8(truncatingIfNeeded: id), count: 64))
+  private mutating func handle(_ id: Int) {
+    state.tree.handle(id, limitBytes: 64).encode(to: &results)
   }
 
-  private mutating func optionalHandle(_ id: UInt64) {
+  private mutating func optionalHandle(_ id: Int) {
     results.bool(!state.omitsOptionalResults)
     if !state.omitsOptionalResults { handle(id) }
   }
 
-  private mutating func attributes(_ id: UInt64) {
-    let node = state.nodes[id] ?? Node(type: 1)
-    words(node.type, node.mode, 1, 1000, 100, 0, UInt32(node.data.count), 0, 0, 0, 0, 0, 77)
-    for value in [id] + node.times + [node.ctime] { results.uint64(value) }
+  private mutating func times(_ values: Nfstime4...) {
+    for time in values { words(UInt32(time.seconds), time.nseconds) }
   }
 
-  private mutating func optionalAttributes(_ id: UInt64) {
+  private mutating func attributes(_ id: Int) {
+    let node = state.tree.nodes[id]
+    words(node.type.rawValue, node.mode, node.linkCount, node.uid, node.gid)
+    for value in [UInt64(node.data.count), 0, 0, node.fsid, state.tree.fileid(id)] {
+      results.uint64(value)
+    }
+    times(node.accessed, node.modified, node.changed)
+  }
+
+  private mutating func optionalAttributes(_ id: Int) {
     results.bool(!state.omitsOptionalResults)
     if !state.omitsOptionalResults { attributes(id) }
   }
 
-  private mutating func wcc(_ id: UInt64, _ before: Node) {
+  private mutating func wcc(_ id: Int, _ before: Node) {
     words(1, 0, UInt32(before.data.count))
-    results.uint64(before.times[1])
-    results.uint64(before.ctime)
+    times(before.modified, before.changed)
     optionalAttributes(id)
   }
 
-  private mutating func change(_ id: UInt64, _ body: (inout Node) -> Void) {
-    guard var node = state.nodes[id] else { return }
-    body(&node)
-    node.ctime += 1
-    state.nodes[id] = node
-  }
-
-  private mutating func set(_ id: UInt64) throws {
-    let mode = try arguments.bool() ? arguments.uint32() : nil
-    for _ in 0..<2 where try arguments.bool() { _ = try arguments.uint32() }
-    let size = try arguments.bool() ? Int(arguments.uint64()) : nil
-    let times = try (0..<2).map { _ in try arguments.uint32() == 2 ? arguments.uint64() : nil }
-    change(id) {
-      $0.mode = mode ?? $0.mode
-      $0.data = Array($0.data.prefix(size ?? .max))
-      $0.times = zip(times, $0.times).map { $0 ?? $1 }
-    }
+  private mutating func newAttributes() throws -> FileAttributes {
+    var new = FileAttributes()
+    new.mode = try arguments.bool() ? arguments.uint32() : nil
+    new.owner = try arguments.bool() ? .id(arguments.uint32()) : nil
+    new.ownerGroup = try arguments.bool() ? .id(arguments.uint32()) : nil
+    new.size = try arguments.bool() ? arguments.uint64() : nil
+    new.timeAccessSet = try arguments.uint32() == 2 ? .clientTime(arguments.nfstime3()) : nil
+    new.timeModifySet = try arguments.uint32() == 2 ? .clientTime(arguments.nfstime3()) : nil
+    return new
   }
 }

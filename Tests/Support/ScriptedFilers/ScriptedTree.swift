@@ -1,0 +1,257 @@
+import Glibc
+import NFSv4
+import NIOCore
+import ONCRPC
+
+/// The file system of a scripted filer, in memory. The exported directory is /a/b/c.
+///
+/// It checks permissions, squashes no user, and drops a file with its last name even if it is open.
+struct ScriptedTree {
+  struct Node {
+    var type = NfsFtype4.NF4REG
+    var data: [UInt8] = []
+    var mode: UInt32 = 0o755
+    var uid: UInt32 = 1000
+    var gid: UInt32 = 1000
+    /// A user to whom its ACL denies everything.
+    var deniedUser: UInt32?
+    /// The error for reading the ACL with NFSv4, or NFS4ERR_MOVED for a referral.
+    var refusal: Nfsstat4?
+    /// How often NFSv4 repeats the ACL's last entry.
+    var aclCount = 1
+    /// The two lists of NFSv3's SETACL, which are stored but not enforced.
+    var aclLists: ByteBuffer?
+    var fsid: UInt64 = 77
+    /// The index of the original, if it belongs to a snapshot.
+    var original: Int?
+    var entries: [[UInt8]: (node: Int, cookie: UInt64)] = [:]
+    var parent = 0
+    var linkCount: UInt32 = 1
+    var verifier: Verifier4?
+    var accessed = ScriptedTree.longAgo
+    var modified = ScriptedTree.longAgo
+    var changed = ScriptedTree.longAgo
+  }
+
+  /// What the timestamps of changes are. NFSv4's change attribute is the ctime.
+  enum Clock {
+    case nanoseconds, wholeSeconds
+    /// No change alters a timestamp.
+    case stopped
+  }
+
+  static let root = 3
+  static let longAgo = Nfstime4(seconds: 1_600_000_000, nseconds: 1)
+
+  var clock = Clock.nanoseconds
+  /// The length of handles, as far as the version of NFS allows.
+  var handleBytes = NFS4.FHSIZE
+  /// The caller of the current request.
+  var user = AuthsysParms(uid: 0, gid: 0)
+  var nodes = [Node(type: .NF4DIR)]
+  /// The number of entries that calls have added or removed.
+  private(set) var entryChangeCount = 0
+  private var lastCookie: UInt64 = 2
+
+  init() {
+    for (parent, name) in ["a", "b", "c"].enumerated() {
+      add(name, Node(type: .NF4DIR, mode: 0o777), in: parent)
+    }
+  }
+
+  // MARK: Changes at the filer itself
+
+  /// Adds an object without changing any timestamp.
+  @discardableResult
+  mutating func add(_ name: String, _ node: Node = Node(), in directory: Int = root) -> Int {
+    nodes.append(node)
+    enter(nodes.count - 1, as: Array(name.utf8), in: directory)
+    return nodes.count - 1
+  }
+
+  /// Returns the object at a path below the exported directory.
+  func index(of path: String) -> Int? {
+    path.split(separator: "/").reduce(Self.root) { directory, name in
+      directory.flatMap { nodes[$0].entries[Array(name.utf8)]?.node }
+    }
+  }
+
+  /// Changes an object and its ctime.
+  mutating func change(_ index: Int, modifies: Bool = true, _ body: (inout Node) -> Void) {
+    body(&nodes[index])
+    var now = timespec()
+    clock_gettime(CLOCK_REALTIME, &now)
+    guard clock != .stopped else { return }
+    nodes[index].changed = Nfstime4(
+      seconds: Int64(now.tv_sec), nseconds: clock == .nanoseconds ? UInt32(now.tv_nsec) | 1 : 0)
+    if modifies { nodes[index].modified = nodes[index].changed }
+  }
+
+  /// Copies the exported directory to `.snapshot`, which no listing shows. The copies are
+  /// read-only, and have the fsid and the fileids of the originals.
+  mutating func takeSnapshot() {
+    func copy(_ index: Int, named name: [UInt8], in directory: Int) {
+      var node = nodes[index]
+      node.original = index
+      let (new, entries) = (nodes.count, exchange(&node.entries, with: [:]))
+      nodes.append(node)
+      enter(new, as: name, in: directory)
+      for (name, entry) in entries { copy(entry.node, named: name, in: new) }
+    }
+    copy(Self.root, named: Array(".snapshot".utf8), in: Self.root)
+  }
+
+  private mutating func enter(_ index: Int, as name: [UInt8], in directory: Int) {
+    lastCookie += 1
+    nodes[directory].entries[name] = (index, lastCookie)
+    nodes[index].parent = directory
+  }
+
+  // MARK: Queries
+
+  func handle(_ index: Int, limitBytes: Int = NFS4.FHSIZE) -> NfsFh4 {
+    var bytes = ByteBuffer(repeating: 7, count: min(handleBytes, limitBytes) - 8)
+    bytes.writeInteger(index)
+    return NfsFh4(bytes)
+  }
+
+  func index(of handle: NfsFh4) throws(Nfsstat4) -> Int {
+    let index: Int = handle.bytes.getInteger(at: handle.bytes.writerIndex - 8) ?? -1
+    guard nodes.indices.contains(index), nodes[index].linkCount > 0 else { throw .NFS4ERR_STALE }
+    return index
+  }
+
+  func fileid(_ index: Int) -> UInt64 { UInt64(nodes[index].original ?? index) }
+
+  func changeAttribute(_ index: Int) -> Changeid4 {
+    UInt64(nodes[index].changed.seconds) << 30 | UInt64(nodes[index].changed.nseconds)
+  }
+
+  /// Returns the caller's rights as the bits of a mode.
+  private func rights(to index: Int) -> UInt32 {
+    let node = nodes[index]
+    guard user.uid != 0 else { return 7 }
+    guard user.uid != node.deniedUser else { return 0 }
+    let isMember = (user.gids + [user.gid]).contains(node.gid)
+    return node.mode >> (user.uid == node.uid ? 6 : isMember ? 3 : 0) & 7
+  }
+
+  func access(to index: Int) -> Access4 {
+    let bits: [(UInt32, Access4)] = [
+      (4, .READ), (2, [.MODIFY, .EXTEND, .DELETE]), (1, [.LOOKUP, .EXECUTE]),
+    ]
+    return bits.reduce([]) { rights(to: index) & $1.0 != 0 ? $0.union($1.1) : $0 }
+  }
+
+  /// - Parameter ownerOverride: whether the owner needs no rights, as for READ and WRITE.
+  func require(_ wanted: UInt32, to index: Int, ownerOverride: Bool = false) throws(Nfsstat4) {
+    guard wanted & 2 == 0 || nodes[index].original == nil else { throw .NFS4ERR_ROFS }
+    guard rights(to: index) & wanted == wanted || ownerOverride && user.uid == nodes[index].uid
+    else { throw .NFS4ERR_ACCESS }
+  }
+
+  func lookup(_ name: [UInt8], in directory: Int) throws(Nfsstat4) -> Int {
+    guard nodes[directory].type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
+    try require(1, to: directory)
+    if name == Array("..".utf8) { return nodes[directory].parent }
+    guard let entry = nodes[directory].entries[name] else { throw .NFS4ERR_NOENT }
+    return entry.node
+  }
+
+  func list(_ directory: Int) throws(Nfsstat4) -> [(name: [UInt8], node: Int, cookie: UInt64)] {
+    try require(4, to: directory)
+    return nodes[directory].entries.filter { $0.key != Array(".snapshot".utf8) }
+      .map { (name: $0.key, node: $0.value.node, cookie: $0.value.cookie) }
+      .sorted { $0.cookie < $1.cookie }
+  }
+
+  func read(_ index: Int, at offset: UInt64, count: Int) throws(Nfsstat4) -> (
+    data: ArraySlice<UInt8>, isEnd: Bool
+  ) {
+    try require(4, to: index, ownerOverride: true)
+    let rest = nodes[index].data.dropFirst(Int(clamping: offset))
+    return (rest.prefix(count), rest.count <= count)
+  }
+
+  // MARK: Changes by callers
+
+  mutating func write(_ bytes: [UInt8], to index: Int, at offset: Int) throws(Nfsstat4) {
+    try require(2, to: index, ownerOverride: true)
+    change(index) {
+      $0.data += repeatElement(0, count: max(0, offset + bytes.count - $0.data.count))
+      $0.data.replaceSubrange(offset..<offset + bytes.count, with: bytes)
+    }
+  }
+
+  /// - Parameter new: has numeric owners.
+  mutating func set(_ new: FileAttributes, of index: Int) throws(Nfsstat4) {
+    if new.size != nil { try require(2, to: index, ownerOverride: true) }
+    let isOwner = user.uid == 0 || user.uid == nodes[index].uid
+    guard isOwner || new.mode == nil && new.ownerGroup == nil, user.uid == 0 || new.owner == nil
+    else { throw .NFS4ERR_PERM }
+    change(index, modifies: new.size != nil) { node in
+      node.mode = new.mode ?? node.mode
+      if case .id(let id)? = new.owner { node.uid = id }
+      if case .id(let id)? = new.ownerGroup { node.gid = id }
+      guard let size = new.size.map(Int.init) else { return }
+      node.data = Array((node.data + repeatElement(0, count: size)).prefix(size))
+    }
+    if case .clientTime(let time)? = new.timeAccessSet { nodes[index].accessed = time }
+    if case .clientTime(let time)? = new.timeModifySet { nodes[index].modified = time }
+  }
+
+  mutating func create(
+    _ name: [UInt8], _ type: NfsFtype4, _ new: FileAttributes, data: [UInt8] = [], in directory: Int
+  ) throws(Nfsstat4) -> Int {
+    try require(3, to: directory)
+    guard nodes[directory].entries[name] == nil else { throw .NFS4ERR_EXIST }
+    let index = nodes.count
+    nodes.append(
+      Node(type: type, data: data, uid: user.uid, gid: user.gid, fsid: nodes[directory].fsid))
+    change(index) { _ in }
+    nodes[index].accessed = nodes[index].modified
+    try set(new, of: index)
+    setEntry(name, to: index, in: directory)
+    return index
+  }
+
+  mutating func link(_ index: Int, as name: [UInt8], in directory: Int) throws(Nfsstat4) {
+    try require(3, to: directory)
+    guard nodes[index].fsid == nodes[directory].fsid else { throw .NFS4ERR_XDEV }
+    guard nodes[directory].entries[name] == nil else { throw .NFS4ERR_EXIST }
+    change(index, modifies: false) { $0.linkCount += 1 }
+    setEntry(name, to: index, in: directory)
+  }
+
+  mutating func remove(_ name: [UInt8], in directory: Int) throws(Nfsstat4) {
+    let index = try lookup(name, in: directory)
+    try require(3, to: directory)
+    guard nodes[index].entries.isEmpty else { throw .NFS4ERR_NOTEMPTY }
+    change(index, modifies: false) { $0.linkCount -= 1 }
+    setEntry(name, to: nil, in: directory)
+  }
+
+  mutating func rename(_ name: [UInt8], in from: Int, to newName: [UInt8], in to: Int)
+    throws(Nfsstat4)
+  {
+    let index = try lookup(name, in: from)
+    for directory in [from, to] { try require(3, to: directory) }
+    guard nodes[from].fsid == nodes[to].fsid else { throw .NFS4ERR_XDEV }
+    if let target = nodes[to].entries[newName]?.node {
+      guard target != index else { return }
+      guard (nodes[target].type == .NF4DIR) == (nodes[index].type == .NF4DIR) else {
+        throw nodes[target].type == .NF4DIR ? .NFS4ERR_ISDIR : .NFS4ERR_NOTDIR
+      }
+      try remove(newName, in: to)
+    }
+    change(index, modifies: false) { _ in }
+    setEntry(name, to: nil, in: from)
+    setEntry(newName, to: index, in: to)
+  }
+
+  private mutating func setEntry(_ name: [UInt8], to index: Int?, in directory: Int) {
+    entryChangeCount += 1
+    change(directory) { $0.entries[name] = nil }
+    if let index { enter(index, as: name, in: directory) }
+  }
+}
