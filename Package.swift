@@ -142,6 +142,9 @@ let package = Package(
     .library("Tests/Support/TestTree", ["LocalDisk", "TestSupport"], .testable + .unoptimized),
     .library(
       "Tests/Support/ScriptedFilers", ["FilerClients", "TestSupport"], .testable + .unoptimized),
+    .library(
+      "Tests/Support/TestBackends", ["Backends", "ScriptedFilers", "TestTree"],
+      .testable + .unoptimized),
     .library("Tests/Support/TestPKI", ["NodeIdentity"]),
     .library("Tests/Support/TestSessions", ["NFSClient", "NFSSessions"], .testable + .unoptimized),
     .library(
@@ -175,8 +178,10 @@ let package = Package(
     .tests("Tests/NFS/RPCTests", ["RPC", "TestPKI", "TestSupport", .nioEmbedded]),
     .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
     .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
+    .tests("Tests/Storage/BackendsTests", ["TestBackends"]),
     .tests("Tests/Storage/ExportsTests", ["Exports"]),
     .tests("Tests/Storage/FilerClientsTests", ["ScriptedFilers"]),
+    .tests("Tests/Storage/FilerTests", ["TestBackends"]),
     .tests("Tests/Storage/LinuxTests", ["Linux"]),
     .tests("Tests/Storage/LocalDiskTests", ["LocalDisk", "TestTree"]),
     .tests("Tests/Cluster/AvailabilityTests", ["Availability"]),
