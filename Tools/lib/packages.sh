@@ -10,6 +10,7 @@ script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(strace tshark)
 failover_packages=(etcd-client etcd-server keepalived)
 filer_packages=(attr cachefilesd e2fsprogs nfs-kernel-server python3)
+other_filer_packages=(nfs-ganesha nfs-ganesha-vfs)
 kerberos_packages=(krb5-admin-server krb5-kdc krb5-user nfs-common)
 browser_packages=(chromium)
 

@@ -18,7 +18,7 @@ STAGES = {
     "Unit tests": r"",
 }
 # Tests that run only with --long, or if --filter selects them.
-LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|LongFilerTests/|StockClients/("
+LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|(Long|Other)FilerTests/|StockClients/("
         r"FilerLockTests/|MountHistoryTests/filer|FilerRightsTests/exportOptions"
         r"|FilerFailoverTests/version3))")
 # The main read, write and failure tests.
@@ -53,6 +53,7 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter 'MountHistoryTests|LongWritingTests'",
     "the load on a filer, and a reboot of the MDS's host":
         "Tools/test --all --long --filter LongFilerTests",
+    "nfs-ganesha and rclone as filers": "Tools/test --all --long --filter OtherFilerTests",
     "ten more exports files and 500 random changes, compared with the kernel's server":
         "Tools/test --all --long --filter ExportsComparisonTests",
     "lost locks and further changes of rights at a filer":
