@@ -63,7 +63,7 @@ let package = Package(
     .library("Sources/Storage/Accounts", ["Kerberos", "Linux", "VFS", .deque, .nioPosix]),
     .library("Sources/Storage/Exports", ["Linux", "VFS", .crypto]),
     .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", "NFSClient", .grdb]),
-    .library("Sources/Storage/FilerClients", ["Accounts", "Exports", "NFSClient"]),
+    .library("Sources/Storage/FilerClients", ["Accounts", "Exports", "NFSClient", .x509]),
     .library("Sources/Storage/Filer", ["FilerClients"]),
     .library("Sources/Storage/Backends", ["Filer", "LocalDisk"]),
 
@@ -180,7 +180,7 @@ let package = Package(
     .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
     .tests("Tests/Storage/BackendsTests", ["TestBackends"]),
     .tests("Tests/Storage/ExportsTests", ["Exports"]),
-    .tests("Tests/Storage/FilerClientsTests", ["ScriptedFilers"]),
+    .tests("Tests/Storage/FilerClientsTests", ["ScriptedFilers", "TestPKI"]),
     .tests("Tests/Storage/FilerTests", ["TestBackends"]),
     .tests("Tests/Storage/LinuxTests", ["Linux"]),
     .tests("Tests/Storage/LocalDiskTests", ["LocalDisk", "TestTree"]),

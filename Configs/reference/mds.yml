@@ -42,6 +42,13 @@ exports:
     # filer_version: "4.2"
     # Its port. Default: 2049, or with NFSv3 the one that its rpcbind reports.
     # filer_port: 2049
+    # A PEM file with the CAs of its certificate, which must name HOST. This turns on RPC-with-TLS.
+    # MOUNT and NLM of NFSv3 stay unencrypted. Default: none.
+    # filer_ca_file: /etc/p2pnfs/filer-ca.crt
+    # A PEM file with this server's certificate, if the filer requires mutual TLS. Default: none.
+    # filer_cert_file: /etc/p2pnfs/filer-client.crt
+    # A PEM file with its unencrypted key. Each connection reads all three files. Default: none.
+    # filer_key_file: /etc/p2pnfs/filer-client.key
     # Whether it may grant write delegations. Set false only if they are switched off there, which
     # saves reading files again at a Linux 7.2 filer. Default true.
     # filer_delegates: true

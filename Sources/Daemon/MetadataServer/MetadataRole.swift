@@ -380,6 +380,9 @@ extension ExportDefinition {
         host: $0.host, path: $0.path,
         version: $0.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) }, port: $0.port)
     }
+    filer?.tls = export.filer?.caFile.map {
+      .init(ca: $0, certificate: export.filer?.certificateFile, key: export.filer?.keyFile)
+    }
     hasLocalLocks = export.filer?.hasLocalLocks == true
     filerMayDelegate = export.filer?.mayDelegate != false
     servesMetadata = serve.metadata && !requiresKerberos

@@ -19,9 +19,17 @@ public struct FilerSettings: Hashable, Sendable {
   public var mayDelegate = true
   /// Whether locks exclude only the clients of this MDS (key `local_locks`); false by default.
   public var hasLocalLocks = false
+  /// The key `filer_ca_file`; nil for plain TCP.
+  public var caFile: String?
+  /// The keys `filer_cert_file` and `filer_key_file`; nil unless TLS is mutual.
+  public var certificateFile: String?
+  public var keyFile: String?
 
   /// The keys of an export that need `filer`.
-  static let keys = ["filer_version", "filer_port", "filer_delegates", "local_locks"]
+  static let keys = [
+    "filer_version", "filer_port", "filer_delegates", "local_locks", "filer_ca_file",
+    "filer_cert_file", "filer_key_file",
+  ]
 
   /// The directory as mount(8) takes it: `HOST:/PATH`.
   public var source: String { (host.contains(":") ? "[\(host)]" : host) + ":" + path }
@@ -59,5 +67,12 @@ public struct FilerSettings: Hashable, Sendable {
     port = section.optional("filer_port", .number("a port", 1...65_535))
     mayDelegate = section.optional("filer_delegates", .boolean) ?? true
     hasLocalLocks = section.optional("local_locks", .boolean) ?? false
+    let file = Kind.absolutePath("the absolute path of a PEM file")
+    let isMutual = section.has("filer_cert_file") || section.has("filer_key_file")
+    caFile =
+      isMutual ? section.required("filer_ca_file", file) : section.optional("filer_ca_file", file)
+    guard isMutual else { return }
+    certificateFile = section.required("filer_cert_file", file)
+    keyFile = section.required("filer_key_file", file)
   }
 }

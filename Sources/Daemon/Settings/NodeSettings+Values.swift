@@ -51,6 +51,9 @@ extension MetadataServerSettings {
         values["\(key).filer_version"] = filer.version?.rawValue
         values["\(key).filer_port"] = filer.port.map(String.init)
         values["\(key).filer_delegates"] = "\(filer.mayDelegate)"
+        values["\(key).filer_ca_file"] = filer.caFile
+        values["\(key).filer_cert_file"] = filer.certificateFile
+        values["\(key).filer_key_file"] = filer.keyFile
         values["\(key).local_locks"] = "\(filer.hasLocalLocks)"
       }
       values["\(key).crossmnt"] = "\(export.crossesMounts)"

@@ -124,7 +124,8 @@ package final class FilerExport: Sendable {
       return (status, (try? client.fileSystem(of: root, as: user)) ?? FileAttributes())
     } catch {
       throw StorageError(
-        "the filer does not show the directory (\(error)); check its path and its export there",
+        "the filer does not show the directory (\(error)); check its path and its export there"
+          + (error == .NFS4ERR_ACCESS ? "; \(FilerOptions.securityAdvice)" : ""),
         error == .NFS4ERR_DELAY ? .outage : .other)
     }
   }

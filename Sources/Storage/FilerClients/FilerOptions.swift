@@ -3,7 +3,6 @@ import Glibc
 import Logging
 import NIOCore
 import NIOPosix
-import RPC
 import Support
 import Telemetry
 
@@ -18,20 +17,23 @@ package struct FilerOptions: Sendable {
   package var documentSuffix: String
   /// Runs the connections. No thread of it may call the client.
   package var group: any EventLoopGroup
-  /// Nil for plain TCP.
-  package var security: (any ConnectionSecurity)?
   /// For how long a call that changes nothing is repeated.
   package var readTimeout: Duration
   package var problems: ProblemTracker
   package var counters = FilerCounters()
   package var environment = NFSv3Environment.standard
 
+  /// The remedy for a filer that refuses the MDS although it exports the directory to it.
+  package static let securityAdvice =
+    "it needs sec=sys, because Kerberos to a filer is not supported; if it requires TLS, set "
+    + "'filer_ca_file', and for mutual TLS 'filer_cert_file' and 'filer_key_file'"
+
   var logger: Logger { problems.logger }
 
   package init(
     address: FilerAddress, clientName: String, store: (any StateStore)? = nil,
     documentSuffix: String = "", group: any EventLoopGroup,
-    security: (any ConnectionSecurity)? = nil, readTimeout: Duration = .seconds(20),
+    readTimeout: Duration = .seconds(20),
     problems: ProblemTracker
   ) {
     self.address = address
@@ -39,7 +41,6 @@ package struct FilerOptions: Sendable {
     self.store = store
     self.documentSuffix = documentSuffix
     self.group = group
-    self.security = security
     self.readTimeout = readTimeout
     self.problems = problems
   }
@@ -69,6 +70,7 @@ package struct FilerOptions: Sendable {
     }
     var options = self
     options.address = FilerAddress(host: address.host, path: "/", version: .v42)
+    options.address.tls = address.tls
     options.clientName += " delegations"
     options.store = nil
     guard let other = try? NFSv4Client(options) else { return nil }

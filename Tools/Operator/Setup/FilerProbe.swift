@@ -25,12 +25,16 @@ final class FilerProbe {
   /// - Throws: why the directory cannot be served, with the remedy.
   init(_ filer: FilerSettings) throws(StorageError) {
     self.filer = filer
+    var address = FilerAddress(
+      host: filer.host, path: filer.path,
+      version: filer.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) },
+      port: filer.port)
+    address.tls = filer.caFile.map {
+      .init(ca: $0, certificate: filer.certificateFile, key: filer.keyFile)
+    }
     // Under the name of a running MDS, the probe would end that server's opens and locks.
     options = FilerOptions(
-      address: FilerAddress(
-        host: filer.host, path: filer.path,
-        version: filer.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) },
-        port: filer.port),
+      address: address,
       clientName: "p2pnfs init \(UInt64.random(in: 0...(.max)))",
       group: MultiThreadedEventLoopGroup.singleton, readTimeout: .seconds(5),
       problems: ProblemTracker(logger: Logger(label: "init") { _ in SwiftLogNoOpLogHandler() }))

@@ -326,7 +326,7 @@ final class NFSv3Link: Sendable {
     let service = Service(closed: { [weak self] in self?.state.withLock { $0.observer }?.closed() })
     let timeout = TimeAmount(environment.probeLimit)
     // MOUNT, NLM and the other programs have no TLS (RFC 9289 §4.1).
-    let security = program == .nfs ? options.security : nil
+    let security = program == .nfs ? try FilerTLS(options) : nil
     var reused: RPCConnection?
     if let source = previous?.localAddress, previous?.remoteAddress?.ipAddress == address {
       do {

@@ -192,7 +192,8 @@ struct NFSv3Mount: Sendable {
     case NFSv3Link.Failure.refused(.authError), Nfsstat4.NFS4ERR_ACCESS, Nfsstat4.NFS4ERR_PERM:
       StorageError(
         "the filer does not export \(filer) to this host; "
-          + (ReservedPort.explanation ?? "check the path, and add the MDS's address to the export"))
+          + (ReservedPort.explanation ?? "check the path, and add the MDS's address to the export")
+          + "; \(FilerOptions.securityAdvice)")
     default:
       StorageError(
         "the \(service.name) service of \(filer) has failed (\(error)); check the filer's log, or "

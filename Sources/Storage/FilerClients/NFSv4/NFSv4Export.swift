@@ -67,7 +67,7 @@ struct NFSv4Export {
           "\(filer) cannot be used with NFSv4.\(minorversion): \(error); set another "
             + "'filer_version'")
       case is HandshakeFailure:
-        throw StorageError("TLS to \(filer) has failed: \(error); check both certificates")
+        throw StorageError("TLS to \(filer) has failed: \(error); check both certificates", .outage)
       default:
         throw StorageError(
           "\(filer) does not reply (\(error.connectionReason)); check its address, its NFS "
@@ -78,8 +78,8 @@ struct NFSv4Export {
   }
 
   private static var admission: String {
-    "export the directory to the MDS's address with sec=sys, because Kerberos to a filer is not "
-      + "supported" + (ReservedPort.explanation.map { "; \($0)" } ?? "")
+    "export the directory to the MDS's address; \(FilerOptions.securityAdvice)"
+      + (ReservedPort.explanation.map { "; \($0)" } ?? "")
   }
 
   private struct Failure: Error {

@@ -177,7 +177,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
       try await RPCConnector.connectFromReservedPort(
         host: options.address.host, port: options.address.port ?? 2049, group: options.group,
         service: self, limits: RPCConnectionLimits(), timeout: .seconds(4),
-        security: options.security, use: .callServer, logger: options.logger)
+        security: FilerTLS(options), use: .callServer, logger: options.logger)
     }
     do {
       try state.withLock { state in
