@@ -269,7 +269,8 @@ extension NFSv3Client {
       let start = random.next() % 16
       let bytes = start..<start + 1 + random.next() % (16 - start)
       let kind = [true, false, nil][Int(random.next() % 3)]
-      record.apply(LockedRange(bytes: bytes, isExclusive: kind == true), isUnlock: kind == nil)
+      record.locks.apply(
+        LockedRange(bytes: bytes, isExclusive: kind == true), isUnlock: kind == nil)
       for byte in bytes { model[Int(byte)] = kind }
       let found = (0..<16).map { byte in record.locks.first { $0.bytes ~= byte }?.isExclusive }
       let runs = zip([nil] + model, model).count { $0 != $1 && $1 != nil }
