@@ -2,8 +2,8 @@ import Foundation
 import Lab
 import Testing
 
-/// Filers that share no code with the kernel's server. A direct mount does the same work as the
-/// control. These tests run only with `Tools/test --long` or a filter, which install the servers.
+/// Filers that share no code with the kernel's server, beside a direct mount as the control, and
+/// filers with TLS or Kerberos. Only `Tools/test --long` or a filter runs these tests.
 @Suite(.serialized, .needsGuests, .explainsFailures, .timeLimit(.minutes(10)))
 struct OtherFilerTests {
   /// Makes /tmp/tree.tar, with the kinds of entry that all these servers can store.
@@ -26,6 +26,9 @@ struct OtherFilerTests {
     arguments: ["4.2", "4.1", "3"])
   func ganesha(version: String) async throws {
     let server = """
+      for share in /mnt/fine/v*; do
+        cd $share; seq 100000 | tee open > private; chown 4201 *; chmod 600 private
+      done
       mkdir /var/lib/nfs/ganesha
       echo 'NFS_CORE_PARAM { Enable_RQUOTA = false; }
         NFSV4 { Graceless = true; Only_Numeric_Owners = true; }
@@ -42,14 +45,7 @@ struct OtherFilerTests {
         print([os.lseek(file, at, how) for how in (os.SEEK_DATA, os.SEEK_HOLE) for at in (0, 9)])'
         """
       #expect(try await bed.seen(seek, in: share) == "[0, 9, 2688895, 2688895]\n")
-      try await bed.run("cd \(folder); umask 77; echo secret > private", on: bed.login, in: share)
-      try await converge("cd \(folder); ls private", to: "private\n", on: bed.clients, bed, share)
-      #expect(try await bed.seen("cat \(folder)/private", in: share) == "secret\n")
-      for guest in [bed.login, bed.clients[0]] {
-        let other = try await guest.run(
-          "cat \(share.path)/\(folder)/private", as: Guest.User(uid: 4300, gid: 4300))
-        #expect(other.error.contains("Permission denied"))
-      }
+      try await compareRights(bed, share)
     }
   }
 
@@ -68,6 +64,77 @@ struct OtherFilerTests {
     }
   }
 
+  @Test(
+    "the MDS reaches Linux with mutual TLS",
+    .enabled(if: Guest.supportsTLS, "needs Tools/test --kernel newest"))
+  func mutualTLS() async throws {
+    try await Network.temporary { network in
+      let cluster = try await Cluster(on: network, nodeCount: 0)
+      let filer = try await Filer(on: network.node("site"), modules: Guest.tlsModules)
+      let (guest, folder) = (filer.guest, network.directory + "/tls")
+      let script = """
+        mkdir $0; cd $0
+        make() {
+          name=$1; shift
+          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name \
+            -keyout $name.key -out $name.crt "$@"
+        }
+        make ca
+        leaf='-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:false'
+        make filer $leaf -addext subjectAltName=IP:\(guest.address)
+        make mds $leaf
+        """
+      try await guest.node.run(["sh", "-ec", script, folder])
+      let copy = try guest.put(copyOf: folder, as: "tls")
+      try await guest.startTLSDaemon(
+        configuration: """
+          [authenticate.server]
+          x509.truststore=\(copy)/ca.crt
+          x509.certificate=\(copy)/filer.crt
+          x509.private_key=\(copy)/filer.key
+          """)
+      let files = """
+        {filer_ca_file: \(folder)/ca.crt, filer_cert_file: \(folder)/mds.crt,
+          filer_key_file: \(folder)/mds.key}
+        """
+      cluster.mds.configuration.exports = exports(of: filer, "", files)
+      try await cluster.mds.start()
+      for version in Filer.Version.allCases {
+        try await cluster.mount(on: guest, path: "/\(version)", at: "/tmp/\(version)")
+        try await guest.check(
+          """
+          set -e; seq 400000 > /tmp/\(version)/\(version); echo 3 > /proc/sys/vm/drop_caches
+          for copy in /mnt /tmp/\(version); do seq 400000 | cmp - $copy/\(version); done
+          """)
+      }
+      try await guest.check("grep -E 'TlsCurrRxSw\\s+[2-9]' /proc/net/tls_stat")
+    }
+  }
+
+  @Test("an export of Linux that requires Kerberos is refused with the reason")
+  func kerberos() async throws {
+    try await Network.temporary { network in
+      let cluster = try await Cluster(on: network, nodeCount: 0)
+      let filer = try await Filer(on: network.node("site"))
+      try await filer.addDisk("fine")
+      try await filer.export("fine", options: "rw,sec=krb5")
+      cluster.mds.configuration.exports = exports(of: filer, "fine", "{}")
+      try await cluster.mds.start()
+      try await eventually("both exports have a problem that names Kerberos") {
+        try await cluster.mds.status().problems.count { $0.detail.contains("Kerberos") } == 2
+      }
+    }
+  }
+
+  /// Returns an export of a directory below /mnt for each version of NFS.
+  private func exports(of filer: Filer, _ name: String, _ keys: String) -> [Export] {
+    Filer.Version.allCases.map {
+      Export(
+        path: "\(filer.guest.address):\($0 == .v3 ? "/mnt" : "")/\(name)", pseudo: "/\($0)",
+        isWritable: true, squash: .none, overrides: ["filer_version: '\($0.rawValue)'", keys])
+    }
+  }
+
   /// Starts a server in place of the kernel's, and compares the work through a peer's mount and
   /// through layouts with a direct mount.
   /// - Parameters:
@@ -82,6 +149,7 @@ struct OtherFilerTests {
         FilerTestBed.Share(version ?? "3" == "3" ? .v3 : .v4, mountsPeers: $0)
       }
       let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: 2)
+      bed.cluster.mds.configuration.leaseSeconds = 20
       let (filer, isRclone) = (bed.filer.guest, version == nil)
       let keys =
         version.map { "filer_version: '\($0)'" }
@@ -159,14 +227,32 @@ struct OtherFilerTests {
     }
   }
 
-  /// Expects that a lock through the MDS excludes a direct mount and another node, and the reverse.
+  /// Expects that another user gets the results of a direct mount for files in the peer's cache.
+  private func compareRights(_ bed: FilerTestBed, _ share: FilerTestBed.Share) async throws {
+    for name in ["open", "private"] {
+      try await bed.readFromPeer("cat \(name)", in: share)
+      var results: [String] = []
+      for guest in [bed.login, bed.clients[0]] {
+        let result = try await guest.run(
+          "cd \(share.path); wc -l \(name)", as: Guest.User(uid: 4300, gid: 4300))
+        results.append(result.output + result.error)
+      }
+      #expect(results[0] == results[1])
+      #expect(results[0].contains("Permission denied") == (name == "private"))
+    }
+  }
+
+  /// Expects that a lock through the MDS excludes a direct mount and another node, also after a
+  /// restart of the MDS, and the reverse.
   private func compareLocks(_ bed: FilerTestBed, _ share: FilerTestBed.Share, _ folder: String)
     async throws
   {
     let attempt = "cd \(folder); \(Self.lock)"
-    let release = try await bed.hold(attempt, then: "exec 8>&-", in: share)
+    let release = try await bed.hold(attempt, then: "echo data >&8; sync lock; echo $?", in: share)
     try await converge(attempt, to: "9\n", on: [bed.login, bed.clients[1]], bed, share)
-    #expect(try await release() == "0\n")
+    try await bed.restartMDS(signal: share.mountsPeers ? SIGKILL : SIGTERM) {}
+    try await converge(attempt, to: "9\n", on: [bed.login, bed.clients[1]], bed, share)
+    #expect(try await release() == "0\n0\n")
     try await converge(attempt, to: "0\n", on: [bed.login], bed, share)
     let direct = try bed.login.start(
       "cd \(share.path); \(attempt); touch /tmp/\(folder); /run/wait-for /tmp/\(folder).end",

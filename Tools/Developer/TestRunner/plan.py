@@ -26,7 +26,7 @@ MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTes
 # For each further kernel of a complete run: the tests that run only there, and those that run there too.
 KERNELS = {
     "6.12": (r"StockClientTests\.FailoverTests/", r"StockClientTests\." + MAIN_CLIENT_TESTS),
-    "newest": (r".*/(TLSMountTests/|KerberosMountTests/withTLS)",
+    "newest": (r".*[./](TLSMountTests/|KerberosMountTests/withTLS|OtherFilerTests/mutualTLS)",
                r".*/(KerberosMountTests/|CachedNameTests/requests)"),
 }
 # Tests that run on a further kernel too only with --long.
@@ -53,7 +53,8 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter 'MountHistoryTests|LongWritingTests'",
     "the load on a filer, and a reboot of the MDS's host":
         "Tools/test --all --long --filter LongFilerTests",
-    "nfs-ganesha and rclone as filers": "Tools/test --all --long --filter OtherFilerTests",
+    "nfs-ganesha and rclone as filers, and TLS to a filer":
+        "Tools/test --all --kernel newest --filter OtherFilerTests",
     "ten more exports files and 500 random changes, compared with the kernel's server":
         "Tools/test --all --long --filter ExportsComparisonTests",
     "lost locks and further changes of rights at a filer":
