@@ -65,12 +65,15 @@ final class NFSv3Client: FilerClient {
   // MARK: Calls
 
   /// Sends calls together.
-  /// - Parameter decode: gets a call's index, and what follows the status of a successful reply.
+  /// - Parameters:
+  ///   - open: if it has locks, no call is sent again after a restart that has lost them.
+  ///   - decode: gets a call's index, and what follows the status of a successful reply.
   private func call<Value>(
-    all requests: [NFSv3Request], _ effort: NFSv3Link.Effort,
+    all requests: [NFSv3Request], _ effort: NFSv3Link.Effort, through open: (any FilerOpen)? = nil,
     _ decode: (Int, inout XDRDecoder) throws -> Value
   ) -> [Result<Value, Nfsstat4>] {
-    link.send(requests, effort).enumerated().map { index, result in
+    let replies = link.send(requests, effort) { () throws(Nfsstat4) in try confirm(open, effort) }
+    return replies.enumerated().map { index, result in
       do {
         var reply = XDRDecoder(try result.get())
         try reply.nfsstat3()
@@ -190,7 +193,9 @@ final class NFSv3Client: FilerClient {
           new.encode(to: &$0)
           $0.bool(false)
         }
-        result = try change(request) { try $0.wccData().attributes }
+        result = try call(all: [request], .forever, through: open) { try $1.wccData().attributes }[
+          0
+        ].get()
         set = new.present
       }
       if let setACL {
@@ -454,7 +459,6 @@ final class NFSv3Client: FilerClient {
     _ data: ByteBuffer, at offset: UInt64, stability: StableHow4, through open: any FilerOpen
   ) throws(Nfsstat4) -> (count: Int, committed: StableHow4, attributes: FileAttributes?) {
     guard offset <= UInt64(Int64.max) - UInt64(data.readableBytes) else { throw .NFS4ERR_FBIG }
-    try confirm(open, .forever)
     var write = NFSv3Transfer(at: offset, count: data.readableBytes)
     var committed = StableHow4.FILE_SYNC4
     var verifiers: Set<Verifier4> = []
@@ -471,7 +475,7 @@ final class NFSv3Client: FilerClient {
           $0.opaqueSlices([bytes(range)])
         }
       }
-      let replies = call(all: requests, .forever) { number, reply in
+      let replies = call(all: requests, .forever, through: open) { number, reply in
         let (range, attributes) = (parts[number], try reply.wccData().attributes)
         let (count, how) = try (Int(reply.uint32()), StableHow4(from: &reply))
         let verifier = try reply.uint64()

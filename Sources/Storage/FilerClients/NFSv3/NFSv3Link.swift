@@ -43,6 +43,8 @@ final class NFSv3Link: Sendable {
   enum Failure: Error {
     case unreachable(String)
     case refused(RPCReplyStatus)
+    /// The caller has withdrawn the call.
+    case withdrawn(Nfsstat4)
   }
 
   /// How long a call is pursued.
@@ -128,7 +130,10 @@ final class NFSv3Link: Sendable {
   }
 
   /// Sends calls together, and waits for all of their results.
-  func send(_ requests: [NFSv3Request], _ effort: Effort) -> [Result<ByteBuffer, Failure>] {
+  /// - Parameter check: runs before each transmission, when a lost connection is already known.
+  func send(_ requests: [NFSv3Request], _ effort: Effort, check: () throws(Nfsstat4) -> Void = {})
+    -> [Result<ByteBuffer, Failure>]
+  {
     let deadline = effort.deadline
     var results = [Result<ByteBuffer, Failure>](
       repeating: .failure(.unreachable("no reply")), count: requests.count)
@@ -138,6 +143,10 @@ final class NFSv3Link: Sendable {
     while !pending.isEmpty {
       do throws(Failure) {
         let connection = try connection(&wait)
+        do throws(Nfsstat4) { try check() } catch {
+          for (index, _) in pending { results[index] = .failure(.withdrawn(error)) }
+          return results
+        }
         var replies: [Outcome<ByteBuffer>] = []
         for (index, xid) in pending {
           try self.wait(&wait, for: slots.wait)
@@ -156,7 +165,7 @@ final class NFSv3Link: Sendable {
             // The program is still starting, or has restarted on another port.
             connection.close()
             again.append((index, xid))
-          case .failure(.refused): break
+          case .failure(.refused), .failure(.withdrawn): break
           case .failure(.unreachable): again.append((index, xid))
           }
         }
@@ -408,6 +417,7 @@ extension NFSv3Link {
   func status(for error: any Error, of request: NFSv3Request) -> Nfsstat4 {
     switch error {
     case let status as Nfsstat4: return status
+    case Failure.withdrawn(let status): return status
     case Failure.unreachable: return .NFS4ERR_DELAY
     case Failure.refused(.authError): return .NFS4ERR_ACCESS
     case Failure.refused(.procUnavail): return .NFS4ERR_NOTSUPP
