@@ -125,7 +125,8 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
     with { state in
       state.restart()
       state.isInGrace = hasGrace
-      if !keepsConnections { for connection in state.connections.values { connection.close() } }
+      guard !keepsConnections else { return }
+      for connection in exchange(&state.connections, with: [:]).values { connection.close() }
     }
   }
 
@@ -155,6 +156,8 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
     with { state in
+      // The connection is from before a restart, and about to close.
+      guard state.connections[connection.id] != nil else { return }
       guard !state.missingPrograms.contains(call.prog) else {
         return connection.reply(to: call, .progUnavail)
       }

@@ -90,7 +90,7 @@ final class BackendFixture {
     guard let filer else { return try local.file("export/" + name, content, mode: mode) }
     filer.withTree { tree in
       guard let index = tree.index(of: name) else {
-        tree.add(name, .init(data: bytes(content), mode: mode, uid: 0, gid: 0))
+        tree.add(name, .init(data: bytes(content), mode: mode, uid: geteuid(), gid: getegid()))
         return tree.change(ScriptedTree.root) { _ in }
       }
       tree.change(index) { ($0.data, $0.mode) = (bytes(content), mode) }
