@@ -501,8 +501,18 @@ import Testing
         "node.yml:3: exports: found an empty list, expected a list of 1 to 1000 mappings "
           + "with 'path', 'pseudo', 'mountpoint', 'access', 'clients', 'secure', 'squash', "
           + "'anonuid', 'anongid', 'manage_gids', 'atime', 'xprtsec', 'sec', "
-          + "'async', 'revalidate_seconds', 'serve', 'crossmnt', 'nesting'"
+          + "'async', 'revalidate_seconds', 'serve', 'crossmnt', 'nesting', 'filer', "
+          + "'filer_version', 'filer_port', 'filer_delegates', 'local_locks', 'filer_ca_file', "
+          + "'filer_cert_file', 'filer_key_file'"
       ])
+  }
+
+  @Test("a certificate for a filer needs its key and a CA, so that TLS cannot stay off")
+  func filerCertificate() {
+    let export = "{filer: 'f:/d', clients: [127.0.0.1], filer_cert_file: /c}"
+    let found = problems("role: mds\nstate_dir: /s\nexports: [\(export)]\n").joined()
+    #expect(found.contains("filer_ca_file is required"))
+    #expect(found.contains("filer_key_file is required"))
   }
 
   @Test("a file without a role is validated for the role that its keys suggest")
