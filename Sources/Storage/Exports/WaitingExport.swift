@@ -114,8 +114,8 @@ extension ExportDefinition {
 extension Problem.Kind {
   package static let exportWaiting = Problem.Kind(
     "export_waiting", summary: "an export has not started, so its clients wait",
-    remedy: "check its filer or disk, and its mount (journalctl -u 'p2pnfs-mount@*'); the export "
-      + "starts by itself when its file system is available")
+    remedy: "check its filer or disk; the export starts by itself when that is available. For an "
+      + "NFS server, write 'filer: HOST:/PATH' instead of 'path' and 'mountpoint'")
   package static let exportUnavailable = Problem.Kind(
     "export_unavailable", summary: "an export cannot be served, but the others are",
     remedy: "create its directory, or correct or remove its entry in 'exports' and reload")

@@ -252,7 +252,7 @@ extension PosixTree {
     let paths = Set(admitting.map { $0.pseudo.split(separator: "/")[...] })
     return admitting.filter { export in
       let names = export.pseudo.split(separator: "/")
-      return export.nesting != .outerFirst
+      return export.nesting != .outerFirst || export.filer != nil
         || registry.export(id: export.exportID)?.isMountPoint == true
         || !names.indices.contains { paths.contains(names[..<$0]) }
     }

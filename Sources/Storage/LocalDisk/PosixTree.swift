@@ -20,7 +20,8 @@ import VFS
 /// `AccessCache`).
 ///
 /// File systems mounted below an export are served with their own fsid, except kernel pseudo file
-/// systems (proc, sysfs, …), which fail with NFS4ERR_ACCESS. A cached object keeps its mount busy.
+/// systems (proc, sysfs, …) and NFS mounts, which fail with NFS4ERR_ACCESS. A cached object keeps
+/// its mount busy.
 ///
 /// Modifications use the caller's identity (`CallerMode`), an open directory and a single name that
 /// is not followed. No path is walked, so no component can be swapped in a race.

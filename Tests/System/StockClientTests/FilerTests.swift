@@ -4,11 +4,11 @@ import Lab
 import Testing
 
 extension StockClients {
-  /// Re-exports a mount of another NFS server that squashes root, as filers do.
+  /// Serves another NFS server that squashes root, as filers do.
   ///
   /// ```
-  ///   cluster's MDS ──mount──▶ first client: runs a second MDS ──mount──▶ second client
-  ///   (the filer)              /filer (the mount), /local (a disk)
+  ///   cluster's MDS ◀──────── first client: runs a second MDS ◀──mount── second client
+  ///   (the filer)              /filer, /local (a disk)
   /// ```
   @Suite(
     "Filer", .serialized, .timeLimit(.minutes(4)),
@@ -16,12 +16,13 @@ extension StockClients {
   struct FilerTests {
     private static let mount = "/tmp/relay"
 
-    /// Starts the re-exporting MDS and mounts it on the second client.
+    /// Starts the second MDS and mounts it on the second client.
     private func relay(_ cluster: StockCluster) async throws -> (server: Guest.Job, client: Guest) {
       let (relay, client) = (try await cluster.client(0), try await cluster.client(1))
       try await relay.check("mkdir -p /tmp/local/below /tmp/below")
       let server = try await relay.startMDS(exporting: [
-        "/filer": mountPoint, "/local": "/tmp/local", "/local/below": "/tmp/below",
+        "/filer": try await relay.source(of: mountPoint), "/local": "/tmp/local",
+        "/local/below": "/tmp/below",
       ])
       try await client.mount(relay.address, at: Self.mount)
       return (server, client)
@@ -62,6 +63,36 @@ extension StockClients {
       let counts = try await client.operationCounts(at: Self.mount + "/filer")
       for operation in ["LOCK", "LOCKT", "COMMIT"] { #expect(counts[operation, default: 0] > 0) }
       try await end(server, client)
+    }
+
+    @Test("an NFS mount is refused with the lines that replace it, and the other exports run")
+    func mounted() async throws {
+      let cluster = try SharedCluster.get()
+      let (relay, client) = (try await cluster.client(0), try await cluster.client(1))
+      _ = try cluster.makeFolder("old/sub")
+      try await relay.check(
+        """
+        mkdir -p /tmp/bound /tmp/outer/below
+        echo text > /tmp/outer/file
+        busybox mount -o bind \(mountPoint)/old /tmp/bound
+        busybox mount -o bind \(mountPoint)/old /tmp/outer/below
+        """)
+      let server = try await relay.startMDS(exporting: [
+        "/whole": mountPoint, "/part": "/tmp/bound/sub", "/outer": "/tmp/outer",
+      ])
+      try await client.mount(relay.address, path: "/outer", at: Self.mount)
+      #expect(try await client.check("cat \(Self.mount)/file") == "text\n")
+      #expect(try await client.run("ls \(Self.mount)/below").error.contains("Permission denied"))
+      try await client.unmount(Self.mount)
+      try await relay.check("busybox umount /tmp/outer/below")
+      let status = try await relay.run("\(relay.install("p2pnfs")) status --json").output
+        .replacing("\\/", with: "/")
+      let source = try await relay.source(of: mountPoint)
+      for (below, pseudo) in [("", "/whole"), ("/old/sub", "/part"), ("/old", "/outer/below")] {
+        let lines = "'filer: \(source)\(below)', 'filer_version: 4.2', 'pseudo: \(pseudo)'"
+        #expect(status.contains(lines), "\(status)")
+      }
+      server.kill()
     }
 
     @Test("removing or renaming the directory at which another export begins fails with EBUSY")

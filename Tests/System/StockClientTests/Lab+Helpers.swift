@@ -51,8 +51,13 @@ extension Guest {
     try put(copyOf: Daemon.program(program), as: "program\(UInt64.random(in: 0...(.max)))")
   }
 
+  /// Returns the `HOST:/PATH` that is mounted on a directory.
+  func source(of directory: String) async throws -> String {
+    String(try await check("grep ' \(directory) ' /proc/mounts").prefix { $0 != " " })
+  }
+
   /// Starts an MDS in the guest, and waits until it responds.
-  /// - Parameter directories: the directories to export read-write, by pseudo path.
+  /// - Parameter directories: what to export read-write, by pseudo path. See `Export.path`.
   func startMDS(exporting directories: KeyValuePairs<String, String>) async throws -> Job {
     let exports = directories.map {
       Export(path: $0.value, pseudo: $0.key, isWritable: true, squash: .none)

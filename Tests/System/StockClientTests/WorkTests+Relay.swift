@@ -2,12 +2,12 @@ import Lab
 import Testing
 
 extension StockClients.WorkTests {
-  /// A second MDS re-exports a mount of the cluster's MDS, which stands in for an existing filer.
-  @Test("an export that is itself an NFS mount is read and written like any other")
+  /// A second MDS stands in front of the cluster's MDS, which plays an existing filer.
+  @Test("an export of a filer is read and written like any other")
   func relay() async throws {
     let cluster = try SharedCluster.get()
     let (relay, client) = (try await cluster.client(0), try await cluster.client(1))
-    let daemon = try await relay.startMDS(exporting: ["/": mountPoint])
+    let daemon = try await relay.startMDS(exporting: ["/": try await relay.source(of: mountPoint)])
     #expect(!daemon.isDone)
 
     try await client.mount(relay.address, at: "/tmp/relay")

@@ -63,6 +63,7 @@ public final class Export: Sendable {
   ) throws(StorageError) {
     rules = Mutex(Rules(definition))
     id = definition.exportID
+    var entry: FilerEntry?
     do throws(Errno) {
       guard definition.path.hasPrefix("/") else {
         throw Errno(EINVAL)
@@ -75,8 +76,17 @@ public final class Export: Sendable {
       if KernelFileSystem.contains(try Linux.fileSystemStatus(of: root).type) {
         throw Errno(EXDEV)
       }
+      let descriptors = try Linux.open(path: "/proc/self/fd", flags: Linux.pathFlag | O_CLOEXEC)
+      let path = try? Linux.linkText("\(root.number)", in: descriptors.number)
+      let probe = MountProbe(root: root, status: status, hasOtherServer: options.isTrial)
+      if probe.traits.isFiler {
+        entry = FilerEntry(
+          probe.info, directory: path ?? [], pseudo: definition.pseudo,
+          hasLocalLocks: options.hasLocalLocks)
+        throw Errno(EREMOTE)
+      }
       rootMount = FileSystemMount(
-        id: 0, path: [], root: root, status: status, coveredFileid: nil, options: options,
+        id: 0, path: [], probe: probe, coveredFileid: nil, options: options,
         isWritable: definition.isWritable, export: definition, generations: generations)
       rootIdentity = rootMount.rootIdentity
       lineage = sequence(first: root) {
@@ -84,10 +94,14 @@ public final class Export: Sendable {
       }
       .prefix(definition.pseudo.count { $0 == "/" } + 1)
       .compactMap { try? ExportTable.Place(Linux.status(of: $0, asLastSeen: true)) }
-      let descriptors = try Linux.open(path: "/proc/self/fd", flags: Linux.pathFlag | O_CLOEXEC)
-      let path = try? Linux.linkText("\(root.number)", in: descriptors.number)
       isMountPoint = rootMount.info.map { $0.point == path && $0.effective.point == path } == true
     } catch {
+      if let entry {
+        let keys = definition.mountPoint == nil ? "'path'" : "'path' and 'mountpoint'"
+        throw StorageError(
+          "it is on an NFS mount; remove \(keys), write \(entry), and mount it again on the clients"
+        )
+      }
       let hint =
         switch error.code {
         case ENOENT: "does not exist"

@@ -171,9 +171,8 @@ package struct PseudoNode: Sendable {
     if let caller, !outer.admits(caller), !outer.definition.hasLookup(.pending, for: caller) {
       return false
     }
-    guard let definition, definition.nesting != .outerFirst || export?.isMountPoint == true else {
-      return true
-    }
+    let isMountPoint = entry?.isForeign == true || export?.isMountPoint == true
+    guard let definition, definition.nesting != .outerFirst || isMountPoint else { return true }
     return caller.map(definition.claims) == false
   }
 

@@ -41,6 +41,13 @@ struct ExportPortability: Sendable {
         if isMissing, served?.hasSameWay(to: export, options: options) == true { continue }
         throw PortableRoot.refusal(export, "it cannot be opened: \(error.text)")
       }
+      // An export of an NFS mount is refused by itself. Only an older leader can have served one.
+      if served?.fileSystem.hasPrefix("nfs") != false,
+        let magic = try? Linux.fileSystemStatus(of: root).type,
+        FileSystemTraits(magic: magic, mount: nil).isFiler
+      {
+        continue
+      }
       let local = try PortableRoot(root, of: export, options: options)
       guard let served else { continue }
       if let difference = local.difference(from: served) {

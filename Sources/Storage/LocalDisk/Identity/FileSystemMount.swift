@@ -65,17 +65,18 @@ package final class FileSystemMount: Sendable {
   /// handles cannot be used.
   let handleMount: Descriptor?
 
-  /// - Parameter root: its root, opened with `O_PATH`. While it is open, umount fails with EBUSY.
+  /// - Parameter probe: of its root. While that is open, umount fails with EBUSY.
   init(
-    id: UInt32, path: [ArraySlice<UInt8>], root: Descriptor, status: FileStatus,
+    id: UInt32, path: [ArraySlice<UInt8>], probe: MountProbe,
     coveredFileid: UInt64?, options: PosixTree.Options, isWritable: Bool, export: ExportDefinition,
     generations: FileSystemGenerations
   ) {
     self.id = id
     self.path = Mutex(path)
+    let root = probe.root
+    let status = probe.status
     self.root = root
     linkLimit = Linux.linkLimit(root)
-    let probe = MountProbe(root: root, status: status, hasOtherServer: options.isTrial)
     let traits = probe.traits
     self.traits = traits
     info = probe.info

@@ -62,8 +62,8 @@ struct MountEvidence: Codable, Hashable, Sendable {
 struct MountProbe {
   let traits: FileSystemTraits
   let info: MountInfo?
-  private let root: Descriptor
-  private let status: FileStatus
+  let root: Descriptor
+  let status: FileStatus
   /// The name of the block device, such as `loop0`. For btrfs it is the first device.
   private let blockDevice: String?
   private let btrfsUUID: UUID?

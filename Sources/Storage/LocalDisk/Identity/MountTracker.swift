@@ -118,10 +118,7 @@ public final class MountTracker: Sendable {
   private func mount(
     _ export: Export, where isWanted: (MountInfo) -> Bool
   ) throws(Nfsstat4) -> FileSystemMount {
-    if hasFailover, let info = MountInfo.all().last(where: isWanted) {
-      let point = String(decoding: info.point, as: UTF8.self)
-      problems.report(Problem(.nestedMountRefused, subject: point))
-    }
+    if let info = MountInfo.all().last(where: isWanted) { reportRefusal(of: info, in: export) }
     let (mount, replaced) = export.add(
       try find(export, isWritable: export.isWritable, where: isWanted))
     if let replaced { retire(replaced) }
@@ -133,6 +130,26 @@ public final class MountTracker: Sendable {
     }
     removedFiles.prepare(on: mount, of: export)
     return mount
+  }
+
+  /// Reports a mount that a request has reached, if `find` refuses it and the operator can help.
+  private func reportRefusal(of listed: MountInfo, in export: Export) {
+    let info = MountInfo.all(detailed: listed.kernelID).last { $0.kernelID == listed.kernelID }
+    let detail: String
+    if FileSystemTraits(magic: nil, mount: info).isFiler {
+      let below = String(decoding: relativePath(of: listed, export) ?? [], as: UTF8.self)
+      let above = export.definition.pseudo
+      let entry = FilerEntry(
+        info, directory: listed.point, pseudo: (above == "/" ? "" : above) + "/" + below,
+        hasLocalLocks: options.hasLocalLocks)
+      detail = "it is an NFS mount, so its export needs \(entry)"
+    } else if hasFailover {
+      detail = "it cannot fail over unless every MDS mounts and exports it"
+    } else {
+      return
+    }
+    let point = String(decoding: listed.point, as: UTF8.self)
+    problems.report(Problem(.nestedMountRefused, subject: point, detail: detail))
   }
 
   private func find(
@@ -156,6 +173,8 @@ public final class MountTracker: Sendable {
       throw Nfsstat4(error)
     }
     guard status.mnt_id == info.kernelID else { throw .NFS4ERR_STALE }
+    let probe = MountProbe(root: root, status: status, hasOtherServer: options.isTrial)
+    guard !probe.traits.isFiler else { throw .NFS4ERR_ACCESS }
     let covered = coveredFileid(path, export)
     let point = effectivePath(of: info, among: table, export)
     let isSelfBound = status.device == export.rootMount.device && status.ino == covered
@@ -164,7 +183,7 @@ public final class MountTracker: Sendable {
       throw .NFS4ERR_ACCESS
     }
     return FileSystemMount(
-      id: id, path: point, root: root, status: status, coveredFileid: covered, options: options,
+      id: id, path: point, probe: probe, coveredFileid: covered, options: options,
       isWritable: isWritable, export: export.definition,
       generations: fileSystemGenerations)
   }
@@ -310,6 +329,6 @@ public final class MountTracker: Sendable {
 extension Problem.Kind {
   public static let nestedMountRefused = Problem.Kind(
     "nested_mount_refused",
-    summary: "a file system mounted below an export is not served, because it cannot fail over",
-    remedy: "mount it on every MDS and list it under exports, or unmount it")
+    summary: "a file system that is mounted below an export is not served",
+    remedy: "give it an entry of its own in 'exports' and reload, or unmount it")
 }

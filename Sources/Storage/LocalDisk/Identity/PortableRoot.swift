@@ -37,7 +37,7 @@ struct PortableRoot: Codable, Hashable, Sendable {
     let isShared = probe.traits.isSharedBetweenHosts
     guard isShared || probe.traits.hasPortableHandles else {
       throw Self.refusal(
-        export, "filehandles on \(name) are valid for one mount only; export an NFS mount instead")
+        export, "filehandles on \(name) are valid for one mount only; export a filer instead")
     }
     guard !options.forcesIndex, let directory = FileSystemMount.probeHandles(root),
       let local = try? Linux.handle(of: root, limitBytes: Filehandle.kernelLimitBytes),
