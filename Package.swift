@@ -62,7 +62,7 @@ let package = Package(
     .library("Sources/Storage/Linux", ["NFSv4", "Telemetry"]),
     .library("Sources/Storage/Accounts", ["Kerberos", "Linux", "VFS", .deque, .nioPosix]),
     .library("Sources/Storage/Exports", ["Linux", "VFS", .crypto]),
-    .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", "NFSClient", .grdb]),
+    .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", .grdb]),
     .library("Sources/Storage/FilerClients", ["Accounts", "Exports", "NFSClient", .x509]),
     .library("Sources/Storage/Filer", ["FilerClients"]),
     .library("Sources/Storage/Backends", ["Filer", "LocalDisk"]),

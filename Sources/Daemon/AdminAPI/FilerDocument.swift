@@ -1,4 +1,4 @@
-/// The traffic of an export on an NFS mount since the export started.
+/// The traffic of an export of a filer since the export started.
 public struct FilerDocument: Codable, Hashable, Sendable {
   /// The export's ID, as in metrics.
   public var id: UInt32
@@ -10,7 +10,7 @@ public struct FilerDocument: Codable, Hashable, Sendable {
   public var servedRequests = 0
   /// The bytes that clients have read from the MDS and the peers.
   public var servedReadBytes = 0
-  /// The number of RPCs to the filer. Like the bytes, it includes other users of the same mount.
+  /// The number of RPCs to the filer.
   public var filerRequests = 0
   /// The bytes read from the filer.
   public var filerReadBytes = 0

@@ -104,7 +104,7 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var failover: Failover?
   /// What peers could not take, for each export that was used recently; nil except on the MDS.
   public var sharing: [SharingDocument]?
-  /// The traffic of each export on an NFS mount; nil except on the MDS.
+  /// The traffic of each export of a filer; nil except on the MDS.
   public var filers: [FilerDocument]?
   /// What peers have spared the server; nil except on the MDS.
   public var spared: Savings?

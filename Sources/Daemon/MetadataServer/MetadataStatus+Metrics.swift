@@ -64,10 +64,10 @@ extension MetadataStatus {
     }
     return [
       .family(
-        "filer_read_bytes_total", "Bytes read from the filer through an export's mount.",
+        "filer_read_bytes_total", "Bytes read from the filer for an export.",
         .counter, "export_id", samples(\.filerReadBytes)),
       .family(
-        "filer_requests_total", "Requests sent to the filer through an export's mount.",
+        "filer_requests_total", "Requests sent to the filer for an export.",
         .counter, "export_id", samples(\.filerRequests)),
       .family(
         "filer_served_bytes_total", "Bytes of a filer's export that the MDS and peers served.",
@@ -77,7 +77,7 @@ extension MetadataStatus {
         "Calls for a filer's export that the MDS and peers answered.", .counter, "export_id",
         samples(\.servedRequests)),
       .family(
-        "filer_written_bytes_total", "Bytes written to the filer through an export's mount.",
+        "filer_written_bytes_total", "Bytes written to the filer for an export.",
         .counter, "export_id", samples(\.filerWrittenBytes)),
     ]
   }

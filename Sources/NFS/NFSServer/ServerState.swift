@@ -161,9 +161,8 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   /// locks.
   ///
   /// An existing open is preferred to a new one. The kernel reports a writeback error once to each
-  /// existing open, but to a later open only if it has not been reported yet. Also, if the export
-  /// is itself an NFS mount, its server may refuse an open with this process's credentials
-  /// (`root_squash`).
+  /// existing open, but to a later open only if it has not been reported yet. Also, a remote file
+  /// system may refuse an open with this process's credentials (`root_squash`).
   func anyOpenFile(
     of object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> FileSystem.OpenFile {

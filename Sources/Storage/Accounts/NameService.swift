@@ -55,7 +55,6 @@ public final class NameService: Sendable {
     groups.invalidate()
     users.invalidate()
     owners.invalidate()
-    CredentialSalt.renew()
     problems.resolve(.kerberosUserUnknown)
   }
 

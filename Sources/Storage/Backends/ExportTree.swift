@@ -69,7 +69,7 @@ public final class ExportTree: VirtualFileSystem, Sendable {
     if let export = disk.registry.export(id: id) {
       return Served(
         id: id, definition: export.definition, isResponsive: export.isResponsive,
-        filerTraffic: export.filerTraffic)
+        filerTraffic: nil)
     }
     return (try? filers.export(id: id)).map {
       Served(
@@ -502,16 +502,10 @@ extension ExportTree: LocalWriterDetection, DescriptorManagement {
   public func openToRead(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
     -> (ExportedObject, ExportedFile)?
   {
-    switch directory.kind {
-    case .disk(let directory):
-      disk.openToRead(name, in: directory, for: caller).map {
-        (ExportedObject($0), ExportedFile($1))
-      }
-    case .filer(let directory):
-      (try? directory.export.contents.openToRead(name, in: directory, for: caller)).map {
-        (ExportedObject($0.object), ExportedFile($0))
-      }
-    }
+    guard case .filer(let directory) = directory.kind,
+      let file = try? directory.export.contents.openToRead(name, in: directory, for: caller)
+    else { return nil }
+    return (ExportedObject(file.object), ExportedFile(file))
   }
 
   public func closesWithoutBlocking(_ file: ExportedFile) -> Bool {

@@ -72,10 +72,7 @@ public struct ExportedObject: FileObject {
 
   /// The traffic of its export, if that is of a filer.
   public var filerTraffic: FilerTraffic? {
-    switch kind {
-    case .disk(let object): object.filerTraffic
-    case .filer(let object): object.export.traffic
-    }
+    if case .filer(let object) = kind { object.export.traffic } else { nil }
   }
 
   /// Whether it is in an export with `serve.metadata`.

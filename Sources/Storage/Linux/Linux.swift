@@ -63,8 +63,8 @@ package enum Linux {
   package static let pathFlag = Int32(CLINUX_O_PATH)
   package static let noAccessTimeFlag = Int32(CLINUX_O_NOATIME)
   package static let pathFlags = pathFlag | O_NOFOLLOW | O_CLOEXEC
-  /// It omits STATX_ATIME, which every file system reports anyway. NFS would ask its server for it
-  /// after each read.
+  /// It omits STATX_ATIME, which every file system reports anyway. A network file system could ask
+  /// its server for it after each read.
   static let statusMask =
     UInt32(CLINUX_STATX_BASIC_STATS) & ~0x20 | UInt32(CLINUX_STATX_BTIME)
     | UInt32(CLINUX_STATX_MNT_ID)
@@ -72,22 +72,7 @@ package enum Linux {
   private static let emptyPath = Int32(CLINUX_AT_EMPTY_PATH)
   /// `AT_STATX_FORCE_SYNC`
   private static let forceSyncFlag: Int32 = 0x2000
-  private static var statusFlags: Int32 {
-    Int32(CLINUX_AT_SYMLINK_NOFOLLOW) | Int32(CLINUX_AT_NO_AUTOMOUNT) | syncFlag
-  }
-  /// The last second of `HostClock.uptime` in which cached attributes are bypassed; 0 if none.
-  private static let bypassEnd = Atomic<Int64>(0)
-  /// `AT_STATX_FORCE_SYNC` while cached attributes are bypassed.
-  private static var syncFlag: Int32 {
-    let end = bypassEnd.load(ordering: .relaxed)
-    return end != 0 && HostClock.uptime <= end ? forceSyncFlag : 0
-  }
-
-  /// Makes all status calls of this process contact the server of a network file system for a
-  /// while. If an object has changed, the kernel then also drops its cached pages and names.
-  package static func bypassAttributeCache(forSeconds seconds: Int64) {
-    bypassEnd.max(HostClock.uptime + seconds + 1, ordering: .relaxed)
-  }
+  private static let statusFlags = Int32(CLINUX_AT_SYMLINK_NOFOLLOW) | Int32(CLINUX_AT_NO_AUTOMOUNT)
 
   /// Opens a single name, or a path, below a directory. Never creates.
   package static func open(
@@ -126,7 +111,7 @@ package enum Linux {
     of descriptor: borrowing Descriptor, asLastSeen: Bool = false
   ) throws(Errno) -> FileStatus {
     var status = FileStatus()
-    let flags = emptyPath | (asLastSeen ? Int32(CLINUX_AT_STATX_DONT_SYNC) : syncFlag)
+    let flags = emptyPath | (asLastSeen ? Int32(CLINUX_AT_STATX_DONT_SYNC) : 0)
     let result = clinux_statx(descriptor.number, "", flags, statusMask, &status)
     // Linux 6.1 refuses even an empty path to an open file that another NFS client has removed.
     if result == -ESTALE, clinux_fstat(descriptor.number, &status) == 0, status.nlink == 0 {
@@ -150,7 +135,7 @@ package enum Linux {
     return status
   }
 
-  /// Drops the clean pages of a file, or the cached listing of a directory on NFS.
+  /// Drops the clean pages of a file.
   package static func dropPages(of descriptor: borrowing Descriptor) {
     _ = posix_fadvise(descriptor.number, 0, 0, POSIX_FADV_DONTNEED)
   }

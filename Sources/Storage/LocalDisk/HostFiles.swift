@@ -26,23 +26,9 @@ package final class HostFiles: Sendable {
   /// The status as clients see it: the hidden link of a removed file is not counted.
   package func status(of descriptor: Descriptor) throws(Nfsstat4) -> FileStatus {
     do throws(Errno) {
-      return removedFiles.asClientsSee(
-        try retryingRefusal(descriptor) { () throws(Errno) in try Linux.status(of: descriptor) })
+      return removedFiles.asClientsSee(try Linux.status(of: descriptor))
     } catch {
       throw Nfsstat4(error)
-    }
-  }
-
-  /// Reads attributes. With directory delegations, Linux 7.2 sometimes fails that with EACCES for a
-  /// directory that squashed root may not read.
-  private func retryingRefusal<R>(_ descriptor: Descriptor, _ read: () throws(Errno) -> R)
-    throws(Errno) -> R
-  {
-    do throws(Errno) {
-      return try read()
-    } catch {
-      guard error.code == EACCES else { throw error }
-      return try asReader(of: descriptor, read)
     }
   }
 
@@ -94,9 +80,7 @@ package final class HostFiles: Sendable {
       return
     }
     do throws(Errno) {
-      _ = try retryingRefusal(file.descriptor) { () throws(Errno) in
-        try Linux.revalidate(file.descriptor)
-      }
+      try Linux.revalidate(file.descriptor)
     } catch {
       // A removed file may still be open.
       guard error.code == ESTALE, try status(of: file.descriptor).nlink == 0 else {
@@ -107,10 +91,10 @@ package final class HostFiles: Sendable {
   }
 
   /// Asks the kernel whether a user has all of `mode` (`R_OK`, `W_OK`, `X_OK`).
-  func isAccessible(
-    _ object: Descriptor, on mount: FileSystemMount?, mode: Int32, to user: CallerIdentity
-  ) throws(Nfsstat4) -> Bool {
-    try callers.run(as: user.salted(for: object, on: mount)) { () throws(Errno) in
+  func isAccessible(_ object: Descriptor, mode: Int32, to user: CallerIdentity) throws(Nfsstat4)
+    -> Bool
+  {
+    try callers.run(as: user) { () throws(Errno) in
       try Linux.isAccessible(object, mode: mode)
     }
   }
@@ -124,12 +108,9 @@ package final class HostFiles: Sendable {
   }
 
   /// Runs `body` as the server and, while it is refused, as each of the object's `KnownReaders`.
-  /// - Parameters:
-  ///   - mount: needed if the kernel checks `body` against its cached rights to the object.
-  ///   - serverFirst: false to try the server last.
+  /// - Parameter serverFirst: false to try the server last.
   func asReader<R>(
-    of descriptor: Descriptor, on mount: FileSystemMount? = nil, serverFirst: Bool = true,
-    _ body: () throws(Errno) -> R
+    of descriptor: Descriptor, serverFirst: Bool = true, _ body: () throws(Errno) -> R
   ) throws(Errno) -> R {
     func attempt(as identity: CallerIdentity?) throws(Errno) -> R? {
       do throws(Errno) {
@@ -142,7 +123,7 @@ package final class HostFiles: Sendable {
     if serverFirst, let result = try attempt(as: nil) { return result }
     let status = try Linux.status(of: descriptor, asLastSeen: true)
     for user in readers.withLock({ $0.users(for: status) }) {
-      if let result = try attempt(as: user.salted(for: descriptor, on: mount)) { return result }
+      if let result = try attempt(as: user) { return result }
     }
     if serverFirst { throw Errno(EACCES) }
     return try body()
@@ -152,8 +133,7 @@ package final class HostFiles: Sendable {
   func open(
     _ name: [UInt8], _ file: PosixObject.File, as identity: CallerIdentity?, flags: Int32 = 0
   ) throws(Nfsstat4) -> Descriptor {
-    let user = identity?.salted(for: file.descriptor, on: file.mount)
-    let opened = try open(for: file.descriptor, as: user) { () throws(Errno) in
+    let opened = try open(for: file.descriptor, as: identity) { () throws(Errno) in
       try Linux.open(name, in: file.descriptor, flags: Linux.pathFlags | flags)
     }
     if let identity { recordReader(identity, of: file.descriptor, on: file.mount) }
@@ -197,57 +177,22 @@ package final class HostFiles: Sendable {
 
   /// Returns an object's extended attributes, with the values of those that can affect its
   /// permissions.
-  /// - Parameter isForAllUsers: whether the result replaces the check of each user.
-  func securityAttributes(
-    of file: Descriptor, _ status: FileStatus, in export: Export, isForAllUsers: Bool = false
-  ) throws(Nfsstat4) -> SecurityAttributes {
-    let mount = export.mount(kernelID: status.mnt_id)
-    // With `check_each_file`, files share no access decisions, so an outdated ACL is harmless.
-    let filer = export.definition.checksEachFile && !isForAllUsers ? nil : mount?.filerACLs
+  func securityAttributes(of file: Descriptor) throws(Nfsstat4) -> SecurityAttributes {
     do throws(Errno) {
-      return try asReader(of: file) { () throws(Errno) in
-        try SecurityAttributes(of: file, on: mount, acls: filer?.values(of: file, status))
-      }
+      return try asReader(of: file) { () throws(Errno) in try SecurityAttributes(of: file) }
     } catch {
       throw Nfsstat4(error)
     }
-  }
-
-  /// Reopens a regular file with a caller's identity, or with the server's if it is nil.
-  func reopen(_ file: PosixObject.File, flags: Int32, as identity: CallerIdentity?)
-    throws(Nfsstat4) -> Descriptor
-  {
-    revalidateName(of: file, as: identity)
-    return try reopen(
-      file.descriptor, flags: flags, as: identity?.salted(for: file.descriptor, on: file.mount))
   }
 
   /// Reopens a regular file with `asReader`.
   func reopenAsReader(_ file: PosixObject.File, flags: Int32) throws(Nfsstat4) -> Descriptor {
     let isPrivate =
       file.mount.remote != nil ? try lastSeenStatus(of: file.descriptor).mode & 0o004 == 0 : false
-    revalidateName(of: file, as: nil)
     return try cache.withDescriptors { () throws(Errno) in
-      try asReader(of: file.descriptor, on: file.mount, serverFirst: !isPrivate) {
-        () throws(Errno) in
+      try asReader(of: file.descriptor, serverFirst: !isPrivate) { () throws(Errno) in
         try Linux.open(Array("\(file.descriptor.number)".utf8), in: procFD, flags: flags)
       }
-    }
-  }
-
-  /// Makes the kernel drop the name of a file that was renamed at a filer. On NFSv4, Linux 6.12 and
-  /// 7.2 would take the reopening of the file as proof that its name is current.
-  private func revalidateName(of file: PosixObject.File, as identity: CallerIdentity?) {
-    guard file.mount.traits.isFiler, !file.mount.isNFSv3,
-      let path = file.export.relativePath(of: file.descriptor, procFD)
-    else { return }
-    let root = file.export.root
-    if let identity {
-      _ = try? callers.attempt(as: identity) { () throws(Errno) in
-        try Linux.openBeneath(path, in: root)
-      }
-    } else {
-      _ = try? open(path: path, below: root)
     }
   }
 

@@ -1,6 +1,4 @@
-import CLinux
 import Exports
-import Glibc
 import Linux
 import NFSv4
 import Support
@@ -25,8 +23,6 @@ public final class PosixObject: FileObject {
     let identity: FileIdentity
     /// When the last uncached read of its attributes began, if the mount is remote.
     let revalidatedAt = Mutex<Instant?>(nil)
-    /// Held while one of its descriptors is switched to `O_DIRECT`.
-    private let directIO = Mutex(())
     /// The version to which its cached pages belong. See `FileOpener.dropOutdatedPages`.
     let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
     /// The version for which `SilentChanges.protect` has last dropped its cached pages.
@@ -39,20 +35,6 @@ public final class PosixObject: FileObject {
       self.export = export
       self.mount = mount
       self.identity = identity
-    }
-
-    /// Runs `body` while one of its descriptors is switched to `O_DIRECT`.
-    func bypassingCache(of descriptor: Descriptor, _ body: () throws(Errno) -> Int) throws(Errno)
-      -> Int
-    {
-      try directIO.withLock { _ throws(Errno) in
-        let flags = fcntl(descriptor.number, F_GETFL)
-        guard fcntl(descriptor.number, F_SETFL, flags | Int32(CLINUX_O_DIRECT)) == 0 else {
-          throw Errno(errno)
-        }
-        defer { _ = fcntl(descriptor.number, F_SETFL, flags) }
-        return try body()
-      }
     }
 
     /// Identifies a file independently of the export through which it is reached.
@@ -182,8 +164,8 @@ public final class PosixFile: Sendable {
   let isUncommitted = Atomic<Bool>(false)
   /// The uptime in seconds at which a read last tried to update the atime.
   let accessRecordedAt = Atomic<Int64>(-1)
-  /// Set while it holds a lock-owner's locks at a filer.
-  let lockCheck = Mutex<RemoteLocks.Fate?>(nil)
+  /// Whether it holds a lock that another host may have taken during a restart. See `RemoteLocks`.
+  let isLockLost = Atomic<Bool>(false)
   /// The identity used for writes; nil for the server's own.
   let writer: CallerIdentity?
   /// Whether it was opened while its last link was being removed, so that it will not survive a
@@ -193,9 +175,6 @@ public final class PosixFile: Sendable {
   let lease: WriterWatch.Lease?
   private let onRelease: (@Sendable () -> Void)?
   private let opener: FileOpener
-
-  /// Whether `reading` is only an `O_PATH` descriptor, so that ``ProgramReader`` must read it.
-  var isExecuteOnly: Bool { reading === backing.descriptor }
 
   /// - Parameters:
   ///   - descriptor: open for all of `access`.

@@ -70,21 +70,12 @@ extension PosixTree: FileReading {
     guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))
-    // Linux would return cached pages, which another reader may have fetched after the loss.
-    if remoteLocks.check(file) == .lost { throw .NFS4ERR_IO }
+    if file.isLockLost.load(ordering: .acquiring) { throw .NFS4ERR_IO }
     if file.traits.hasOtherServer { _ = silentChanges.watch(forClient: file, mayBlock: true) }
     opener.dropOutdatedPages(of: file)
     let part = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
-    if file.isExecuteOnly, let programs = file.backing.mount.programs, let user = file.writer {
-      return try programs.read(reading, at: offset, into: part, as: user)
-    }
     do throws(Errno) {
-      if opener.mayReadCachedPages(of: file) {
-        return try Linux.read(reading, at: start, into: part)
-      }
-      return try file.backing.bypassingCache(of: reading) { () throws(Errno) in
-        try Linux.read(reading, at: start, into: part)
-      }
+      return try Linux.read(reading, at: start, into: part)
     } catch {
       throw error.code == EINVAL ? .NFS4ERR_IO : Nfsstat4(error)
     }
@@ -96,7 +87,6 @@ extension PosixTree: FileReading {
   public func readCached(
     _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
-    if file.isExecuteOnly { return nil }
     if file.traits.hasOtherServer, !silentChanges.watch(forClient: file, mayBlock: false) {
       return nil
     }
@@ -127,19 +117,14 @@ extension PosixTree: FileReading {
   ) throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64) {
     let size = try host.status(of: file.descriptor).size
     guard offset < size, let start = Int64(exactly: offset) else { throw .NFS4ERR_NXIO }
-    // Linux sends SEEK to a filer with the thread's credentials instead of the opener's.
-    let user = file.traits.isFiler ? file.writer : nil
     do throws(Errno) {
-      let found = try host.callers.attempt(as: user) { () throws(Errno) in
-        try Linux.seek(file.descriptor, toHole: what == .NFS4_CONTENT_HOLE, from: start)
-      }
+      let found = try Linux.seek(file.descriptor, toHole: what == .NFS4_CONTENT_HOLE, from: start)
       return (UInt64(found) >= size, UInt64(found))
     } catch {
       switch error.code {
       // No data follows the offset.
       case ENXIO: return (true, size)
-      // Everything counts as data if the file system has no holes or does not reveal them, as in an
-      // execute-only file.
+      // Everything counts as data if the file system has no holes or does not reveal them.
       case EINVAL, EOPNOTSUPP, EBADF, EACCES:
         return what == .NFS4_CONTENT_HOLE ? (true, size) : (false, offset)
       default: throw Nfsstat4(error)
@@ -170,11 +155,13 @@ extension PosixTree: FileReading {
   public func updateAccessTime(of file: PosixFile) {
     let backing = file.backing
     file.accessRecordedAt.store(HostClock.uptime, ordering: .relaxed)
-    // An NFS server behind the export may refuse this server's own identity.
+    // A remote file system may refuse this server's own identity.
     let identity = backing.mount.traits.isLocal ? nil : file.writer
     let flags = O_RDONLY | FileOpener.openFlags
     // A failure here must not fail the client's read.
-    guard let reader = try? host.reopen(backing, flags: flags, as: identity) else { return }
+    guard let reader = try? host.reopen(backing.descriptor, flags: flags, as: identity) else {
+      return
+    }
     var byte: UInt8 = 0
     withExtendedLifetime(reader) { _ = clinux_pread(reader.number, &byte, 1, 0) }
   }
@@ -188,25 +175,14 @@ extension PosixTree: LocalWriterDetection {
 
   public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
     guard case .file(let file) = object.backing else { return }
-    // NFS grants a lease only under a delegation, which keeps the cached attributes current.
-    if file.mount.traits.isFiler, maxAge < RemoteMount.cacheTime, !file.mount.traits.hasOtherServer,
-      let reader = cache.objects.withLock({ $0.reader(of: object) }),
-      WriterWatch.hasNoWriter(reader)
-    {
-      return
-    }
     try host.revalidate(file, maxAge: maxAge)
-  }
-
-  public func openToRead(_ name: [UInt8], in directory: PosixObject, for caller: Caller)
-    -> (PosixObject, PosixFile)?
-  {
-    (try? opener.openToRead(name, in: directory, for: caller, names: names)).map { ($0.object, $0) }
   }
 
   public func isBeingWritten(_ file: PosixFile) -> Bool {
     // Peers do not check locks, so reads must come here while a client relies on a lost one.
-    if file.object.isRemote, remoteLocks.check(file.object.handle) == .lost { return true }
+    if file.object.isRemote, remoteLocks.areLocksLost(on: file.object.handle) == true {
+      return true
+    }
     // A remote file system reveals its writers only through its own delegations, if at all.
     guard file.backing.mount.showsWriters, let reading = file.reading else { return false }
     return !file.traits.hasOtherServer && WriterWatch.isBeingWritten(reading)

@@ -235,8 +235,6 @@ extension PosixTree {
       file, status,
       at: object.handle == directory.handle ? above : Visibility.path(ofEntryIn: above),
       for: permissions.identity(of: caller, on: file))
-    // The ACL must not be newer than the attributes, or the verdict could be for another class.
-    if let age = file.mount.filerACLs?.age(of: status) { try host.revalidate(file, maxAge: age) }
     guard try host.status(of: file.descriptor).changed == status.changed else {
       throw .NFS4ERR_DELAY
     }

@@ -92,7 +92,7 @@ extension PosixTree {
       }
       contents.append(bytes)
     }
-    // A READ's own attributes would not do: a filer may send pages after it has taken them.
+    // A READ's own attributes would not do: a server may send pages after it has taken them.
     try revalidate(object, maxAge: .zero)
     // A remote file counts as being written while a client relies on a lock that it has lost.
     guard try self.version(of: file) == version, !object.isRemote || !isBeingWritten(file) else {

@@ -77,7 +77,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public let localWriters = LocalWriters()
   /// The defences against changes that move no ctime.
   public let silentChanges: SilentChanges
-  /// The files that are locked at filers.
+  /// The files that are locked on remote file systems.
   public let remoteLocks: RemoteLocks
   /// The cached users and groups of this host.
   public let accounts: NameService
@@ -177,12 +177,6 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     }
     try portability.publish(table.exports)
     generations.record(table.exports)
-    // This host's cached attributes of an NFS mount may predate changes made by the previous
-    // leader.
-    for export in table.exports where store.isShared && export.rootMount.traits.isFiler {
-      let mount = export.rootMount
-      Linux.bypassAttributeCache(forSeconds: mount.info?.attributeCacheSeconds(mount.traits) ?? 0)
-    }
     // `isBeingWritten` briefly takes a lease, and the kernel sends SIGIO if that lease is broken.
     signal(SIGIO, SIG_IGN)
     let index = PathIndex(path: stateDirectory + "/filehandles.sqlite", logger: logger)
@@ -239,8 +233,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       host: host, cache: cache, removedFiles: removedFiles, permissions: permissions,
       events: events, storage: storage)
     writer = FileWriter(
-      host: host, permissions: permissions, changes: changes, storage: storage, opener: opener,
-      silentChanges: silentChanges)
+      host: host, permissions: permissions, changes: changes, storage: storage, opener: opener)
     mutator = NamespaceMutator(
       host: host, cache: cache, removedFiles: removedFiles, index: index, codec: codec,
       mountTracker: mountTracker, registry: registry, resolver: resolver, permissions: permissions,
@@ -303,11 +296,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
     host.readers.withLock { $0.expire(now: now) }
-    for mount in registry.exports.flatMap(\.knownMounts) {
-      mount.filerACLs?.expire()
-      mount.programs?.expire()
-      mount.remote?.expire(now: now)
-    }
+    for mount in registry.exports.flatMap(\.knownMounts) { mount.remote?.expire(now: now) }
     names.expire(now: now)
     visibility.expire(now: now)
   }
@@ -317,7 +306,6 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let mounts = registry.exports.flatMap(\.knownMounts)
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
-      TableSize("filer_acls", mounts.compactMap(\.filerACLs).reduce(0) { $0 + $1.count }),
       TableSize("remote_ctimes", mounts.compactMap(\.remote).reduce(0) { $0 + $1.sightingCount }),
       TableSize("kernel_leases", WriterWatch.leaseCount),
       TableSize("known_readers", host.readers.withLock { $0.count }),

@@ -16,12 +16,19 @@ import Testing
   @Test(
     "files change elsewhere on network file systems, and under FUSE unless it serves an image",
     arguments: [
-      (0x6969, "nfs4", true), (1, "lustre", true), (1, "virtiofs", true),
+      (0x00c3_6400, "ceph", true), (1, "lustre", true), (1, "virtiofs", true),
       (fuse, "fuse.sshfs", true),
       (fuse, "fuse.squashfuse", false), (0xef53, "ext4", false), (1, "bcachefs", false),
     ])
   func changedElsewhere(magic: UInt64, driver: String, expected: Bool) throws {
     #expect(try traits(magic, driver).isChangedElsewhere == expected)
+  }
+
+  @Test("an NFS mount is recognized by its number or its driver, and an overlay of it is not")
+  func filer() throws {
+    #expect(FileSystemTraits(magic: 0x6969, mount: nil).isFiler)
+    #expect(try traits(1, "nfs").isFiler && traits(1, "nfs4").isFiler)
+    #expect(try !traits(0x794c_7630, "overlay", options: "ro,lowerdir=/nfs").isFiler)
   }
 
   @Test("without a line in mountinfo, only the known local types are trusted")

@@ -182,9 +182,9 @@ import VFS
   }
 
   @Test(
-    "after a restart, an unchanged file at a filer stays locked, and its I/O fails if it is empty",
+    "after a restart, an unchanged remote file stays locked, and its I/O fails if it is empty",
     arguments: ["", "data"])
-  func reclaimAtFiler(content: String) throws {
+  func remoteReclaim(content: String) throws {
     let tree = try fixture.writable()
     let file = try #require(try tree.make("f", content).file)
     try fixture.directory("locks")
@@ -198,7 +198,7 @@ import VFS
     try #require(after.awaitsReclaims(file.object.handle))
     after.add(file)
     #expect(after.confirmReclaim(on: file, isLocked: true))
-    let isLost = after.check(file) == .lost
+    let isLost = after.areLocksLost(on: file.object.handle)
     #expect(isLost == content.isEmpty)
   }
 }

@@ -1,3 +1,4 @@
+import CLinux
 import Foundation
 import Glibc
 import Logging
@@ -302,5 +303,16 @@ extension TreeFixture {
 
       """
     guard try RunningProgram("sh", ["-ec", prelude + script]).succeeds() else { throw Errno(EIO) }
+  }
+}
+
+extension CallerMode {
+  /// The file system identity of the calling thread.
+  static func currentIdentity() -> CallerIdentity {
+    let count = max(0, clinux_getgroups(0, nil))
+    var groups = [UInt32](repeating: 0, count: Int(count))
+    _ = clinux_getgroups(count, &groups)
+    return CallerIdentity(
+      uid: clinux_setfsuid(.max), gid: clinux_setfsgid(.max), groups: groups)
   }
 }

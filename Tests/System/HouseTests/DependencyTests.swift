@@ -32,7 +32,7 @@ import Testing
     "Linux": [],
     "Accounts": ["Linux", "VFS"],
     "Exports": ["Linux", "VFS"],
-    "LocalDisk": ["Accounts", "Exports", "Linux", "NFSClient", "RPC", "VFS"],
+    "LocalDisk": ["Accounts", "Exports", "Linux", "VFS"],
     "FilerClients": ["Accounts", "Exports", "NFSClient", "RPC", "VFS"],
     "Filer": ["Accounts", "Exports", "FilerClients", "Linux", "VFS"],
     "Backends": ["Accounts", "Exports", "Filer", "LocalDisk", "VFS"],

@@ -135,7 +135,7 @@ package final class SharingMonitor: Sendable {
     }
   }
 
-  /// The traffic of the exports on NFS mounts.
+  /// The traffic of the exports of filers.
   package var filers: [FilerDocument] {
     let exports = operations.fileSystem.exports.filter { $0.filerTraffic != nil }
     return exports.compactMap { export in

@@ -54,8 +54,6 @@ package final class DirectoryExport: Sendable {
     let isBusy = Atomic(false)
     /// Whether it has ended because no peer uses it.
     let isUnused = Atomic(false)
-    /// Whether no peer has asked for its revalidation yet. Each does before it uses the object.
-    let isNew = Atomic(true)
     /// When its build or its last revalidation began. It is locked during a revalidation.
     let checkedAt: Mutex<Instant>
 
@@ -456,8 +454,7 @@ package final class DirectoryExport: Sendable {
       scanned = try scanner.scanPage(name.part, of: head)
     }
     if let path = scanner.remotePath {
-      let cacheable = scanned.object.entries.filter { $0.flags.contains(.cacheable) }
-      scanned.snapshot.remote = (path, Array(scanned.described), cacheable.map(\.handle))
+      scanned.snapshot.remote = (path, Array(scanned.described))
     }
     let body = scanned.object.xdr
     guard body.readableBytes <= DirectoryObject.limitBytes else { throw .unsuitable }
@@ -683,8 +680,7 @@ package final class DirectoryExport: Sendable {
     let checkedAt = known.checkedAt.withLock { checkedAt -> Instant? in
       let isDue = arrival - checkedAt > .milliseconds(arguments.maxAgeMilliseconds)
       let now = operations.currentTime
-      let isNew = known.isNew.exchange(false, ordering: .relaxed)
-      guard (isDue || isNew) && recallDelegations(in: known) || isDue else { return checkedAt }
+      guard isDue else { return checkedAt }
       guard validate(known, entries: true) else { return nil }
       checkedAt = now
       return now
@@ -696,19 +692,6 @@ package final class DirectoryExport: Sendable {
       of: known.packIDs, inodes: remote.fileids)
     let age = max(0, (arrival - checkedAt) / .milliseconds(1)).rounded(.up)
     return REVALIDATE1res(ageMilliseconds: UInt32(min(age, Double(arguments.maxAgeMilliseconds))))
-  }
-
-  /// Returns whether a filer has delegated a file to a writer while peers may have its contents.
-  /// The writers of other files keep their delegations.
-  private func recallDelegations(in known: Distribution) -> Bool {
-    FilerDelegations.recall(in: known.name.directory, of: operations.fileSystem.disk) {
-      let distributed = serveRules.distributed
-      let packs = zip(known.packIDs, known.snapshot.packs).filter { distributed.entry($0.0) != nil }
-      let packed = Set(packs.flatMap { $0.1.members ?? [] }.map(\.handle))
-      return (known.snapshot.remote?.cacheable ?? []).filter {
-        packed.contains($0) || distributed.entry(FileID(hashing: $0.bytes).high) != nil
-      }
-    }
   }
 
   /// Invalidates the objects of the remote directories above, at and below a path as clients see

@@ -49,8 +49,8 @@ package struct DirectorySnapshot: Sendable {
   /// The `DirectoryObject.fingerprint` of each stable entry.
   var stableNames: [UInt32] = []
   /// If the directory is remote, its path as clients see it and the files that the object
-  /// describes, and those of them that peers may cache.
-  var remote: (path: String, fileids: [UInt64], cacheable: [NfsFh4])?
+  /// describes.
+  var remote: (path: String, fileids: [UInt64])?
 
   /// Whether events with these names, from `InodeWatch.takeChanged`, can outdate the object.
   func isAffected(by names: Set<[UInt8]>) -> Bool {

@@ -19,8 +19,6 @@ extension MetadataOperations {
     let name = arguments.target
     let handle = victim.handle.detached()
     let caller = context.caller
-    // An exported NFS mount would otherwise move the file aside as if it were open.
-    _ = consume victim
     let change = try once(.removes(handle), name, in: directory, &context) { () throws(Nfsstat4) in
       try capabilities.namespace.remove(
         name, in: directory, expecting: .object(handle), for: caller)

@@ -14,7 +14,7 @@ extension MetadataOperations {
     try NFS4.checkName(arguments.oldname)
     try NFS4.checkName(arguments.newname)
     let moved = try fileSystem.lookup(arguments.oldname, in: source, for: context.caller)
-    var replaced = try existing(arguments.newname, in: target, context)
+    let replaced = try existing(arguments.newname, in: target, context)
     let changed = try barrier.beginChange(
       of: [moved] + (replaced.map { [$0] } ?? []), in: [source, target], &context
     ) {
@@ -25,8 +25,7 @@ extension MetadataOperations {
     }
     defer { barrier.endChange(of: changed) }
     if let replaced { try permissions.checkRemovable(replaced) }
-    // Release the object, or an exported NFS mount would move the file aside as if it were open.
-    let expected: ExpectedEntry = replaced.take().map { .object($0.handle) } ?? .nothing
+    let expected: ExpectedEntry = replaced.map { .object($0.handle) } ?? .nothing
     let caller = context.caller
     let change = try once(
       .links(moved.handle.detached()), arguments.newname, in: target,

@@ -9,8 +9,6 @@ package struct CallerIdentity: Hashable, Sendable {
   package var uid: UInt32
   package var gid: UInt32
   package var groups: [UInt32]
-  /// Set in an export that has an NFS mount. See ``CredentialSalt``.
-  package var salt: Int?
 
   /// - Parameter principal: mapped to the anonymous user if it is not AUTH_SYS or has the reserved
   ///   ID 2^32-1. Root's group is squashed together with root.
@@ -117,16 +115,13 @@ package enum CallerMode: Sendable {
   /// and reserved space.
   ///
   /// Supplementary groups are set only where they matter. A set-group-ID bit without group execute
-  /// permission is preserved when a group member writes. A filer checks ALLOCATE, DEALLOCATE, COPY
-  /// and CLONE again, and Linux sends them with the thread's credentials instead of the opener's.
+  /// permission is preserved when a group member writes.
   package func attemptContent<R>(
     of file: borrowing Descriptor, as identity: CallerIdentity?, _ body: () throws(Errno) -> R
   ) throws(Errno) -> R {
     guard case .switching(let process) = self, let identity, identity.uid != process.uid else {
       return try body()
     }
-    let mayBeAtFiler = identity.salt != nil
-    if mayBeAtFiler { return try attempt(as: identity, body) }
     if try Linux.status(of: file, asLastSeen: true).mode & 0o2010 == 0o2000 {
       return try attempt(as: identity, body)
     }
@@ -157,7 +152,6 @@ extension CallerIdentity {
   /// return.
   fileprivate func enter() -> Bool {
     clinux_forgo_reserves()
-    let groups = CredentialSalt.groups(of: self, now: MonotonicClock.now())
     guard clinux_setgroups(groups.count, groups) == 0 else { return false }
     _ = clinux_setfsgid(gid)
     _ = clinux_setfsuid(uid)
@@ -173,16 +167,5 @@ extension CallerIdentity {
       clinux_setgroups(groups.count, groups) == 0 && clinux_setfsuid(.max) == uid
       && clinux_setfsgid(.max) == gid
     precondition(isRestored, "file system identity of the thread not restored to uid \(uid)")
-  }
-}
-
-extension CallerMode {
-  /// The file system identity of the calling thread.
-  package static func currentIdentity() -> CallerIdentity {
-    let count = max(0, clinux_getgroups(0, nil))
-    var groups = [UInt32](repeating: 0, count: Int(count))
-    _ = clinux_getgroups(count, &groups)
-    return CallerIdentity(
-      uid: clinux_setfsuid(.max), gid: clinux_setfsgid(.max), groups: groups)
   }
 }

@@ -53,10 +53,8 @@ package struct FileSystemTraits: Hashable, Sendable {
   package private(set) var isLayered = false
   /// A daemon serves it from a source that may change while the MDS is stopped.
   package private(set) var hasHiddenSource = false
-  /// It is a mount of an NFS server, which checks permissions and stores changes by itself.
+  /// It is a mount of an NFS server. That is never exported, because the MDS calls a filer itself.
   package private(set) var isFiler = false
-  /// That server knows which files are open, as in NFSv4, and can delegate them.
-  package private(set) var hasOpenState = false
   /// Several machines can mount it at once, and get the same kernel handles.
   package private(set) var isSharedBetweenHosts = false
   /// Its files can change without this kernel's knowledge.
@@ -132,7 +130,7 @@ extension FileSystemTraits {
   private static let overlay = Self(
     name: "overlay", superblock: .workDirectory, isLayered: true, reportsAllNames: true,
     vouchesForImages: true)
-  private static let nfs = Self(name: "nfs", superblock: .backingDevice, isFiler: true)
+  private static let nfs = Self(name: "nfs", isFiler: true)
   /// Linux 6.1.176 has crashed on handles other than the two generic types.
   private static let ceph = Self(name: "ceph", superblock: .cephClient, handleTypeLimit: 2)
   private static let fuse = Self(
@@ -177,7 +175,7 @@ extension FileSystemTraits {
       hasMultigrainTimestamps = false
       return
     }
-    let shared = ["nfs", "nfs4", "ceph", "lustre", "gpfs", "gfs2", "ocfs2"]
+    let shared = ["ceph", "lustre", "gpfs", "gfs2", "ocfs2"]
     // Unknown types are taken to be local.
     let remote = [
       "9p", "afs", "beegfs", "cifs", "hostfs", "panfs", "pvfs2", "smb3", "virtiofs", "wekafs",
@@ -189,7 +187,6 @@ extension FileSystemTraits {
     if ([driver] + options).contains(where: caseless.contains) { caseFolding = .always }
     // ext3 and devtmpfs have the numbers of ext4 and tmpfs.
     if driver != name { hasMultigrainTimestamps = false }
-    hasOpenState = driver == "nfs4"
     switch driver {
     case "nfs", "nfs4": isFiler = true
     case "fuseblk": forgetsHandles = false

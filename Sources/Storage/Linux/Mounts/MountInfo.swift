@@ -1,4 +1,3 @@
-import NFSv4
 import Support
 
 /// One line of `/proc/self/mountinfo`.
@@ -49,65 +48,6 @@ package struct MountInfo: Hashable {
       inner = outer
     }
     return inner
-  }
-
-  /// The longest time for which the kernel trusts cached attributes of a network file system; nil
-  /// if it is not known. Cluster file systems keep their caches coherent.
-  package func attributeCacheSeconds(_ traits: FileSystemTraits) -> Int64? {
-    guard traits.isFiler else { return traits.isSharedBetweenHosts ? 0 : nil }
-    // mountinfo omits the options while they have their default.
-    func seconds(_ name: String) -> Int64 { superblockOption(name).flatMap { Int64($0) } ?? 60 }
-    return max(seconds("acregmax"), seconds("acdirmax"))
-  }
-
-  /// Whether an NFS mount uses Kerberos or TLS.
-  package var isProtected: Bool {
-    superblockOption("sec") != "sys" || superblockOption("xprtsec") ?? "none" != "none"
-  }
-
-  /// Whether the server of an NFS mount can delegate timestamps to it (RFC 9754 §5).
-  /// - Parameter statistics: the contents of `/proc/self/mountstats`. If they lack the mount, any
-  ///   server of NFSv4.2 is assumed to.
-  package func getsDelegatedTimestamps(statistics: [UInt8]) -> Bool {
-    guard superblockOption("vers") == "4.2" else { return false }
-    var isThisMount = false
-    var supported: UInt32?
-    for line in statistics.split(separator: UInt8(ascii: "\n")) {
-      if line.starts(with: "device ".utf8) {
-        // `device filer:/data mounted on /srv/data with fstype nfs4 statvers=1.1`
-        let fields = line.split(separator: UInt8(ascii: " "))
-        isThisMount = fields.count > 4 && fields[4].octalUnescaped == point
-      } else if isThisMount, line.starts(with: "\tnfsv4:".utf8) {
-        // The third word of the server's `supported_attrs`.
-        let fields = String(decoding: line, as: UTF8.self).split(separator: ",")
-        let word = fields.first { $0.hasPrefix("bm2=0x") }
-        supported = word.flatMap { UInt32($0.dropFirst("bm2=0x".count), radix: 16) }
-      }
-    }
-    guard let supported else { return true }
-    let bit: UInt32 = 1 << (FATTR4.TIME_DELEG_MODIFY - 64)
-    return supported & bit != 0
-  }
-
-  /// The options of an NFS mount that are unsafe or costly under an export, with their effects.
-  package func unsuitableNFSOptions(_ traits: FileSystemTraits) -> [String] {
-    let seconds = attributeCacheSeconds(traits) ?? 0
-    let caching = "attributes are cached for \(seconds) s, so changes are seen late"
-    let setting = "/sys/module/nfsv4/parameters/directory_delegations"
-    let delegates =
-      traits.hasOpenState && (try? WholeFile.read(setting))?.first == UInt8(ascii: "Y")
-    let delegating = "directory delegations can keep old names, so write N to \(setting)"
-    return (seconds > 1 ? [caching] : []) + (delegates ? [delegating] : [])
-      + superblockOptions.compactMap { option -> String? in
-        switch option {
-        case "nocto", "softreval": "\(option) can serve outdated files"
-        case "soft", "softerr": "\(option) can lose writes"
-        case "nolock", "local_lock=all", "local_lock=posix", "local_lock=flock":
-          "\(option) hides locks from the filer"
-        case "noac", "nordirplus", "lookupcache=none": "\(option) adds requests"
-        default: nil
-        }
-      }
   }
 
   /// Returns all mounts that a process sees, in the order in which they were mounted.

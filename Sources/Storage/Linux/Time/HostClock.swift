@@ -27,7 +27,7 @@ package enum HostClock {
   package static var bootChange: UInt64 { change(secondsAgo: secondsSinceBoot + 1) }
 
   /// Unlike `uptime`, it includes suspensions.
-  package static var secondsSinceBoot: Int64 {
+  private static var secondsSinceBoot: Int64 {
     var time = timespec()
     clock_gettime(CLOCK_BOOTTIME, &time)
     return Int64(time.tv_sec)

@@ -18,7 +18,7 @@ package enum TimeGrain: UInt8, AtomicRepresentable, Sendable {
   /// Measures the granularity with an unnamed file.
   /// - Parameter root: a writable directory.
   package static func probe(_ root: Descriptor) -> TimeGrain {
-    // NFS mounts have no O_TMPFILE. `ChangeTracker.changing` copes if this guess is wrong.
+    // Some file systems have no O_TMPFILE. `ChangeTracker.changing` copes if this guess is wrong.
     guard let file = try? Linux.createUnnamed(in: root, mode: 0o600),
       let first = try? Linux.status(of: file)
     else { return .coarse }

@@ -47,8 +47,6 @@ public final class Export: Sendable {
   let lineage: [ExportTable.Place]
   /// Whether a file system is mounted exactly at its path.
   let isMountPoint: Bool
-  /// The counters of an export on an NFS mount; nil for other exports.
-  public let filerTraffic: FilerTraffic?
   /// See ``ExportGenerations``. It is set before the export is published.
   let generation = Atomic<UInt32>(0)
   /// The filehandle of the export's root, once it is known.
@@ -56,7 +54,6 @@ public final class Export: Sendable {
   private let mounts: Mutex<[UInt32: FileSystemMount]>
   /// Whether a subdirectory may lead to another export.
   let hasDeepExports = Atomic<Bool>(false)
-  private let hasFilerBelow = Atomic<Bool>(false)
 
   init(
     definition: ExportDefinition, options: PosixTree.Options, generations: FileSystemGenerations
@@ -115,7 +112,6 @@ public final class Export: Sendable {
       let isMissing = error.code == ENOENT || error.code == ENOTDIR
       throw StorageError("\(definition.path): \(hint)", isMissing ? .missingDirectory : .other)
     }
-    filerTraffic = FilerTraffic(rootMount)
     mounts = Mutex([0: rootMount])
   }
 
@@ -178,15 +174,9 @@ public final class Export: Sendable {
   {
     let rules = rules(on: mount, for: caller)
     guard let rule = rules.definition.rule(for: caller) else { throw .NFS4ERR_ACCESS }
-    guard rule.squash != .all else { return identity(of: .none, rule) }
+    guard rule.squash != .all else { return CallerIdentity(.none, rule) }
     let user = try accounts.user(caller, managesGroups: rules.definition.managesGroups)
-    return identity(of: user, rule)
-  }
-
-  func identity(of user: RPCPrincipal, _ rule: ClientOptions) -> CallerIdentity {
-    var identity = CallerIdentity(user, rule)
-    if rootMount.traits.isFiler || hasFilerBelow.load(ordering: .relaxed) { identity.salt = 0 }
-    return identity
+    return CallerIdentity(user, rule)
   }
 
   /// Applies new rules.
@@ -269,8 +259,7 @@ public final class Export: Sendable {
   /// Adds a mount, replacing any previous one at the same mount point.
   /// - Returns: the mount now in use there, and the one that it replaced.
   func add(_ mount: FileSystemMount) -> (current: FileSystemMount, replaced: FileSystemMount?) {
-    if mount.traits.isFiler { hasFilerBelow.store(true, ordering: .relaxed) }
-    return mounts.withLock { mounts in
+    mounts.withLock { mounts in
       if let known = mounts[mount.id], known.kernelID == mount.kernelID { return (known, nil) }
       return (mount, mounts.updateValue(mount, forKey: mount.id))
     }

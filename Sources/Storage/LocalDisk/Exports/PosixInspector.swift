@@ -49,8 +49,6 @@ package struct PosixInspector {
   /// - Throws: I/O errors.
   package func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
     var stream = try tree.directoryReader.openStream(file, at: cookie, as: nil)
-    // One READDIR renews the attributes of many entries, each of which would need a GETATTR.
-    if file.mount.traits.isFiler { Linux.dropPages(of: stream.descriptor) }
     while true {
       while let continues = stream.buffer.next({ record in
         (true, record.isHidden || body(record.nameBytes, record.cookie))
@@ -146,8 +144,7 @@ package struct PosixInspector {
   package mutating func details(of object: PosixObject) throws(Nfsstat4) -> EntryDetails? {
     guard case .file(let entry) = object.backing else { return nil }
     let status = try tree.host.status(of: entry.descriptor)
-    let attributes = try tree.host.securityAttributes(
-      of: entry.descriptor, status, in: entry.export)
+    let attributes = try tree.host.securityAttributes(of: entry.descriptor)
     let permissions = Permissions(
       of: entry.descriptor, status, attributes, entry.export, entry.mount)
     let index: Int
@@ -187,7 +184,7 @@ package struct PosixInspector {
     guard let value = try tree.visibility.classify(permissions, entry, status, at: name)
     else { throw .NFS4ERR_ACCESS }
     let mask = Bitmap4(attributes: [FATTR4.ACL])
-    // A filer would be asked in every directory, whereas a peer asks once for the class.
+    // A remote server would be asked in every directory, whereas a peer asks once for the class.
     let isUniform = value.isPublic && !permissions.isIndividual && !object.isRemote
     return EntryClass(
       value: value, commonAccess: isUniform ? try tree.permissions.commonAccess(to: object) : 0,

@@ -35,7 +35,7 @@ final class ObjectResolver: Sendable {
   /// Opens the object that a verified handle names.
   /// - Parameters:
   ///   - mayBeRemoved: whether to accept a regular file that has no name.
-  ///   - user: returns the caller, whose rights a filer may require.
+  ///   - user: returns the caller, whose rights a remote file system may require.
   func resolve(
     _ filehandle: Filehandle, _ handle: NfsFh4, _ export: Export, mayBeRemoved: Bool = false,
     user: () throws(Nfsstat4) -> CallerIdentity? = { () throws(Nfsstat4) in nil }

@@ -38,10 +38,6 @@ package final class FileSystemMount: Sendable {
   let isRetired = Atomic<Bool>(false)
   /// Set if its files can change without this kernel's knowledge.
   let remote: RemoteMount?
-  /// Reads ACLs from the filer; nil if the kernel's copies are reliable.
-  let filerACLs: FilerACLs?
-  /// Nil unless it is an NFS mount.
-  let programs: ProgramReader?
   /// The maximum number of hard links per file.
   let linkLimit: UInt32
   /// Whether it supports POSIX ACLs.
@@ -80,10 +76,7 @@ package final class FileSystemMount: Sendable {
     let traits = probe.traits
     self.traits = traits
     info = probe.info
-    remote = traits.isChangedElsewhere ? RemoteMount(probe.info, traits, root: status) : nil
-    let filer = traits.isFiler ? probe.info : nil
-    programs = filer.map(ProgramReader.init)
-    filerACLs = FilerACLs(filer, remote, root: root)
+    remote = traits.isChangedElsewhere ? RemoteMount(traits, root: status) : nil
     kernelID = status.mnt_id
     device = status.device
     rootIdentity = Self.identity(
@@ -129,8 +122,8 @@ package final class FileSystemMount: Sendable {
     return traits.hasSubvolumes && status.ino == subvolumeRoot && status.device != device
   }
 
-  /// Whether a directory may stand in for a file system that the kernel mounts on first use: a
-  /// volume of a filer, or anything in the directory `.zfs`.
+  /// Whether a directory may stand in for a file system that the kernel mounts on first use, such
+  /// as anything in the directory `.zfs`.
   func isAutomount(_ status: FileStatus) -> Bool {
     let automountFlag: UInt64 = 0x1000  // STATX_ATTR_AUTOMOUNT
     guard status.isDirectory else { return false }
@@ -188,8 +181,6 @@ extension FileSystemMount {
     return !info.options.contains("ro") && !info.options.contains("noatime")
       && !info.superblockOptions.contains("ro")
   }
-
-  var isNFSv3: Bool { traits.isFiler && info?.superblockOption("vers") == "3" }
 
   /// mountinfo shows the option only if it differs from the module's default.
   var hasOverlayIndex: Bool {

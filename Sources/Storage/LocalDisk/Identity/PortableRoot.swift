@@ -5,8 +5,8 @@ import Linux
 /// The identity of an export's root directory. Servers whose roots match issue the same
 /// filehandles for the same files.
 struct PortableRoot: Codable, Hashable, Sendable {
-  /// The type, and the filer's name or the file system's ID. Handles alone do not identify a file
-  /// system: a replica has the same ones, and so can the roots of unrelated filers.
+  /// The type, and the ID of a shared file system. Handles alone do not identify a file system,
+  /// because a replica has the same ones.
   var fileSystem: String
   var handleType: Int32
   var handle: [UInt8]
@@ -49,15 +49,7 @@ struct PortableRoot: Codable, Hashable, Sendable {
           + "CAP_DAC_READ_SEARCH and read access to the directory, and the kernel's handles must "
           + "fit in \(Filehandle.kernelLimitBytes) bytes")
     }
-    if probe.traits.isFiler, let info = probe.info {
-      guard info.superblockOption("vers") != "4.0" else {
-        throw Self.refusal(
-          export, "NFSv4.0 cannot open a file by its handle; mount it with vers=4.1 or later")
-      }
-      fileSystem = "\(name) from \(String(info.source.prefix { $0 != "/" }.dropLast()))"
-    } else {
-      fileSystem = isShared ? "\(name) with ID \(Linux.fileSystemID(of: root))" : name
-    }
+    fileSystem = isShared ? "\(name) with ID \(Linux.fileSystemID(of: root))" : name
     self.isShared = isShared
     handleType = local.type
     handle = local.bytes
@@ -66,7 +58,7 @@ struct PortableRoot: Codable, Hashable, Sendable {
     device = status.device
   }
 
-  /// Samples a directory's entries, because a filer's root often has a shorter handle than they do.
+  /// Samples a directory's entries, because the root can have a shorter handle than they do.
   private static func entryHandlesFit(in directory: Descriptor) -> Bool {
     var buffer = DirectoryBuffer()
     _ = try? buffer.refill(directory)

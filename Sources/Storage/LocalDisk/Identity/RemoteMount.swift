@@ -4,8 +4,8 @@ import NFSv4
 import Support
 import Synchronization
 
-/// The state of a mount whose files change without this kernel's knowledge, such as a filer's. The
-/// server never polls it, but revalidates its files when they are used.
+/// The state of a mount whose files change without this kernel's knowledge, as on CephFS or FUSE.
+/// The server never polls it, but revalidates its files when they are used.
 final class RemoteMount: Sendable {
   /// The greatest age of cached attributes that the server acts on.
   static let cacheTime = Duration.seconds(1)
@@ -15,15 +15,13 @@ final class RemoteMount: Sendable {
   /// Whether some user may search a directory but not list it. The kernel cannot find the
   /// directories below it by their handles, so their paths must be stored.
   let needsPaths = Atomic(false)
-  let delegations: FilerDelegations?
   private let clock = Mutex(RemoteClock())
   /// It starts at the current time, so that no earlier process has used its values.
   private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
-  init(_ info: MountInfo?, _ traits: FileSystemTraits, root: FileStatus) {
-    let seconds = info?.attributeCacheSeconds(traits)
-    hasShortCache = seconds.map { .seconds($0) <= Self.cacheTime } ?? false
-    delegations = traits.isFiler ? info.map(FilerDelegations.init) : nil
+  init(_ traits: FileSystemTraits, root: FileStatus) {
+    // Cluster file systems keep their caches coherent.
+    hasShortCache = traits.isSharedBetweenHosts
     _ = isSettled(root, now: HostClock.coarse)
   }
 
@@ -39,30 +37,11 @@ final class RemoteMount: Sendable {
 
   func expire(now: Instant) {
     clock.withLock { $0.sightings.expire(unusedFor: .seconds(300), now: now) }
-    delegations?.expire()
-  }
-
-  /// A state of an object. One that is not settled can still change, for at most a few seconds.
-  struct Version: Hashable {
-    let inode: UInt64
-    let changed: Int64
-    let isSettled: Bool
-  }
-
-  /// Returns the version of a file or directory if it may have changed within a time.
-  func version(_ status: FileStatus, ifChangedWithin time: Duration) -> Version? {
-    let now = HostClock.coarse
-    let age = Double(now.seconds) - Double(status.ctime.seconds)
-    guard status.type == .NF4REG || status.isDirectory,
-      age <= time / .seconds(1) + RemoteClock.skewLimit
-    else { return nil }
-    return Version(
-      inode: status.ino, changed: status.changed, isSettled: isSettled(status, now: now))
   }
 
   /// Returns the change attribute of a settled object, without the generation.
   ///
-  /// A Linux 7.2 filer can keep the ctime of a file that grows, so the size counts too. Its hash
+  /// A server may keep the ctime of a file that grows, so the size counts too. Its hash
   /// adds less than a second, which keeps the settled versions of a file in order.
   static func settledChange(of status: FileStatus) -> Changeid4 {
     guard status.type == .NF4REG else { return status.change }
@@ -71,7 +50,7 @@ final class RemoteMount: Sendable {
 
   /// Returns a change attribute that has never been reported, and is higher than any ctime.
   ///
-  /// statx(2) hides a filer's own change attribute, and two changes can share a ctime. Until an
+  /// statx(2) hides a server's own change attribute, and two changes can share a ctime. Until an
   /// object has settled, it therefore looks changed each time, and clients cache nothing of it.
   static func transientChange() -> Changeid4 {
     1 << 62 | lastTransient.wrappingAdd(1, ordering: .relaxed).newValue

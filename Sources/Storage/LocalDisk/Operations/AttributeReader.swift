@@ -64,22 +64,15 @@ final class AttributeReader: Sendable {
         attributes.change = file.mount.generation.changeAttribute(reloaded, of: status)
       }
       if mask.contains(bit: FATTR4.ACL), file.mount.hasACLs {
-        attributes.acl = try acl(of: file.descriptor, status, file.mount)
+        attributes.acl = try acl(of: file.descriptor, status)
       }
       return attributes
     }
   }
 
   /// Returns an object's ACL, including a directory's inheritable entries.
-  private func acl(of descriptor: Descriptor, _ status: FileStatus, _ mount: FileSystemMount)
-    throws(Nfsstat4) -> [Nfsace4]
-  {
-    // No access is decided by this attribute, so the kernel's copy will do, as on a direct mount.
-    let current = try? mount.filerACLs?.values(of: descriptor, status)
+  private func acl(of descriptor: Descriptor, _ status: FileStatus) throws(Nfsstat4) -> [Nfsace4] {
     func list(_ name: [UInt8]) throws(Nfsstat4) -> PosixACL? {
-      if let current {
-        return current[String(decoding: name, as: UTF8.self)].flatMap(PosixACL.init(encoded:))
-      }
       do throws(Errno) {
         let encoded = try Linux.extendedAttribute(name, of: descriptor)
         guard let acl = PosixACL(encoded: encoded) else { throw Errno(EIO) }
@@ -133,7 +126,7 @@ final class AttributeReader: Sendable {
       status, change, directory.export, mount, directory.descriptor, named: name, mask: mask,
       mountedOn: isCrossing ? record.ino : nil)
     if mask.contains(bit: FATTR4.ACL), mount.hasACLs {
-      attributes.acl = try acl(of: try host.open(name, directory, as: nil), status, mount)
+      attributes.acl = try acl(of: try host.open(name, directory, as: nil), status)
     }
     // Without a filehandle the client sends LOOKUP, which mounts the file system.
     if mask.contains(bit: FATTR4.FILEHANDLE), !mount.isAutomount(status) {

@@ -1,4 +1,3 @@
-import Accounts
 import Glibc
 import Linux
 import NFSv4
@@ -50,14 +49,6 @@ final class FileOpener: Sendable {
     try permissions.checkAllowed(object, caller)
     if access.contains(.write), !file.isWritable(for: caller) { throw .NFS4ERR_ROFS }
     let identity = try permissions.identity(of: caller, on: file)
-    // A filer checks the permissions itself, and its reply has the file's current attributes.
-    if file.mount.traits.isFiler, case .switching = host.callers {
-      do throws(Nfsstat4) {
-        return try open(object, file, access, as: identity, for: identity, extending: other)
-      } catch {
-        guard error == .NFS4ERR_ACCESS else { throw error }
-      }
-    }
     let status = try host.liveStatus(of: object, file)
     let isGranted = try permissions.isGranted(access, to: identity, object, file, status)
     guard isGranted || (ownerOverride && status.uid == identity.uid) else {
@@ -79,50 +70,12 @@ final class FileOpener: Sendable {
         }
       }
     }
-    do throws(Nfsstat4) {
-      return try open(object, file, access, as: nil, for: identity, extending: other)
-    } catch {
-      // The filer squashes root.
-      guard error == .NFS4ERR_ACCESS, !access.contains(.write), other == nil,
-        file.mount.programs?.connect() == true
-      else { throw error }
-      return PosixFile(file.descriptor, object, file, access: .read, writer: identity, opener: self)
-    }
+    return try open(object, file, access, as: nil, for: identity, extending: other)
   }
 
-  /// Opens a file at an NFSv3 filer by its name, for which the kernel sends a LOOKUP or a GETATTR.
-  /// Reopening the result of a lookup would always cost a further GETATTR.
-  func openToRead(
-    _ name: [UInt8], in directory: PosixObject, for caller: Caller, names: NameResolver
-  ) throws -> PosixFile? {
-    // The name may lead to a device, which must not be opened.
-    guard case .file(let parent) = directory.backing, parent.mount.isNFSv3,
-      parent.mount.info?.options.contains("nodev") == true, parent.admits(caller),
-      !parent.export.isWithdrawn, name != RemovedFiles.directoryName, case .switching = host.callers
-    else { return nil }
-    try NFS4.checkName(name)
-    let user = try permissions.identity(of: caller, on: parent)
-    let opened = try host.callers.attempt(as: user) { () throws(Errno) in
-      try Linux.open(name, in: parent.descriptor, flags: O_RDONLY | O_NOFOLLOW | Self.openFlags)
-    }
-    let object = try names.lookup(name, in: directory, for: caller)
-    let file = try object.regularFile()
-    try permissions.checkAllowed(object, caller)
-    guard file.mount === parent.mount,
-      try FilerConnection.handle(of: opened) == FilerConnection.handle(of: file.descriptor),
-      // The open may have relied on the rights to an earlier version.
-      try host.isAccessible(opened, on: file.mount, mode: R_OK, to: user)
-    else { return nil }
-    setFlags(of: opened)
-    // Sharing needs the ACL. With it in the kernel's cache, each later node costs only a GETATTR.
-    _ = try? Linux.extendedAttribute(PosixACL.accessName, of: opened)
-    let reader = try open(object, file, .read, as: user, for: user, extending: nil, through: opened)
-    return reader.racedWithRemoval ? nil : reader
-  }
-
-  /// Whether a filer allows a user I/O for which open(2) gives that user no descriptor: reading an
-  /// execute-only program, or an owner's continued use of an open file whose mode forbids it. Any
-  /// other refusal is final. No cached result counts here.
+  /// Whether a user may do I/O on a remote file for which open(2) gives that user no descriptor:
+  /// reading an execute-only program, or an owner's continued use of an open file whose mode
+  /// forbids it. Any other refusal is final.
   private func exceedsOpen(
     _ access: FileAccess, of file: PosixObject.File, for identity: CallerIdentity,
     ownerOverride: Bool
@@ -134,45 +87,20 @@ final class FileOpener: Sendable {
       return true
     }
     guard mode == R_OK else { return false }
-    var user = identity
-    if user.salt != nil { user.salt = .random(in: 1...Int.max) }
-    return try host.callers.run(as: user) { () throws(Errno) in
-      try Linux.isAccessible(file.descriptor, mode: X_OK)
-    }
-  }
-
-  /// Whether the user who opened a file may read the pages that others have brought into the cache.
-  /// If not, the filer must decide: some honor an open, and others check each READ.
-  func mayReadCachedPages(of file: PosixFile) -> Bool {
-    let backing = file.backing
-    guard backing.mount.traits.isFiler, let user = file.writer,
-      (try? host.lastSeenStatus(of: file.descriptor).uid) != user.uid
-    else { return true }
-    return [R_OK, X_OK].contains {
-      (try? host.isAccessible(file.descriptor, on: backing.mount, mode: $0, to: user)) == true
-    }
+    return try host.isAccessible(file.descriptor, mode: X_OK, to: identity)
   }
 
   /// Opens a file with a descriptor of its own. On a remote mount, the server also reads through
   /// that for peers, because it may be unable to open the file itself.
   private func open(
     _ object: PosixObject, _ file: PosixObject.File, _ wanted: FileAccess,
-    as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?,
-    through existing: Descriptor? = nil
+    as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?
   ) throws(Nfsstat4) -> PosixFile {
     let access = wanted.subtracting(.later)
-    let descriptor =
-      if let existing { existing } else { try reopen(file, access: access, as: opener) }
+    let descriptor = try reopen(file, access: access, as: opener)
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
-    guard let remote = file.mount.remote else { return opened }
-    // On NFSv4, the open itself has recalled a writer's delegation. On NFSv3, Linux reports the
-    // current time as the mtime of a delegated file.
-    if file.mount.isNFSv3, access.contains(.read),
-      let status = try? host.lastSeenStatus(of: descriptor), status.mtime.change > status.change
-    {
-      remote.delegations?.recall([file], as: user, host: host)
-    }
+    guard file.mount.remote != nil else { return opened }
     dropOutdatedPages(of: opened, isOpening: true)
     if access.contains(.read), let opener {
       host.recordReader(opener, of: descriptor, on: file.mount)
@@ -183,8 +111,7 @@ final class FileOpener: Sendable {
 
   /// Drops the cached pages of a remote file if they may belong to an earlier version.
   ///
-  /// The kernel cannot notice a change that keeps the ctime on NFSv3. It also ignores all changes
-  /// while this host has the file open for writing, even if that is for another client.
+  /// The kernel may not notice a change that keeps the ctime.
   func dropOutdatedPages(of file: PosixFile, isOpening: Bool = false) {
     guard let remote = file.backing.mount.remote,
       let status = try? host.lastSeenStatus(of: file.descriptor)
@@ -263,10 +190,6 @@ final class FileOpener: Sendable {
 
   private func openForReading(_ file: PosixObject.File) throws(Nfsstat4) -> Descriptor {
     let opened = try host.reopenAsReader(file, flags: O_RDONLY | Self.openFlags)
-    // On NFSv3, only a READ that reaches the filer recalls a writer's delegation.
-    if file.mount.isNFSv3, file.mount.remote?.delegations?.isActive == true {
-      Linux.dropPages(of: opened)
-    }
     setFlags(of: opened)
     return opened
   }
@@ -276,7 +199,7 @@ final class FileOpener: Sendable {
     throws(Nfsstat4) -> Descriptor
   {
     let mode = access.contains(.write) ? access.contains(.read) ? O_RDWR : O_WRONLY : O_RDONLY
-    let opened = try host.reopen(file, flags: mode | Self.openFlags, as: identity)
+    let opened = try host.reopen(file.descriptor, flags: mode | Self.openFlags, as: identity)
     setFlags(of: opened)
     return opened
   }

@@ -47,27 +47,6 @@ extension FileWriter {
     }
   }
 
-  private func setSize(
-    of file: Descriptor, to size: Int64, on mount: FileSystemMount, as user: CallerIdentity
-  ) throws(Errno) {
-    func attempt() throws(Errno) {
-      try host.callers.attemptContent(of: file, as: user) { () throws(Errno) in
-        try Linux.setSize(of: file, to: size)
-      }
-    }
-    do throws(Errno) {
-      try attempt()
-    } catch {
-      // Under a write delegation, Linux truncates as the user who got it, who may have lost access.
-      guard error.code == EACCES, let info = mount.info, mount.traits.hasOpenState,
-        (try? host.isAccessible(file, on: mount, mode: W_OK, to: user)) == true,
-        var filer = try? FilerConnection(to: info),
-        (try? filer.recallDelegation(of: file, as: user)) != nil
-      else { throw error }
-      try attempt()
-    }
-  }
-
   /// Sets the attributes in the order that `FileWriting.setAttributes` specifies.
   private func set(
     _ new: NewAttributes, of file: PosixObject.File, through open: PosixFile?,
@@ -77,7 +56,9 @@ extension FileWriter {
       guard let open, let writing = open.writing else { throw .NFS4ERR_OPENMODE }
       try host.callers.dropPrivilegedBits(of: writing, writer: identity)
       do throws(Errno) {
-        try setSize(of: writing, to: size, on: file.mount, as: identity)
+        try host.callers.attemptContent(of: writing, as: identity) { () throws(Errno) in
+          try Linux.setSize(of: writing, to: size)
+        }
       } catch {
         // EINVAL means that the size exceeds the file system's limit.
         throw error.code == EINVAL ? .NFS4ERR_FBIG : Nfsstat4(error)

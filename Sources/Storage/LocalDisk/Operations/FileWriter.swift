@@ -13,7 +13,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   let changes: ChangeTracker
   let storage: StableStorage
   let opener: FileOpener
-  let silentChanges: SilentChanges
 
   typealias Object = PosixObject
   typealias OpenFile = PosixFile
@@ -68,7 +67,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
       data.isEmpty
       ? 0
       : try changingContent(of: file) { () throws(Errno) in
-        try write(data, at: start, to: writing, of: file.backing)
+        try Linux.write(writing, at: start, data)
       }
     if stability == .UNSTABLE4 {
       file.isUncommitted.store(true, ordering: .releasing)
@@ -81,67 +80,24 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     return (count, .FILE_SYNC4)
   }
 
-  /// Writes exactly these bytes. NFS would send a whole cached page for a part of it, and so undo
-  /// what another of the filer's clients has written to the rest.
-  private func write(
-    _ data: UnsafeRawBufferPointer, at start: Int64, to descriptor: Descriptor,
-    of file: PosixObject.File
-  ) throws(Errno) -> Int {
-    let pageBytes = Int64(getpagesize())
-    let end = start + Int64(data.count)
-    var isPartial = file.mount.traits.isFiler && (start | end) % pageBytes != 0
-    if isPartial, start % pageBytes == 0 {
-      isPartial = end < (try Linux.status(of: descriptor, asLastSeen: true).size)
-    }
-    guard isPartial else { return try Linux.write(descriptor, at: start, data) }
-    return try file.bypassingCache(of: descriptor) { () throws(Errno) in
-      try Linux.write(descriptor, at: start, data)
-    }
-  }
-
   /// Modifies a file's content with the identity of the user who opened it.
   private func changingContent<R>(
     of file: PosixFile, _ body: () throws(Errno) -> R
   ) throws(Nfsstat4) -> R {
     // The export may have become read-only since the file was opened.
     try checkWritable(file.backing)
-    let before = statusThatMayLast(of: file)
-    defer { if let before { endVersion(before, of: file) } }
     return try changes.changing(file.descriptor, file.backing.mount) { () throws(Nfsstat4) in
       try host.callers.dropPrivilegedBits(of: file.descriptor, writer: file.writer)
       do throws(Errno) {
         return try host.callers.attemptContent(of: file.descriptor, as: file.writer, body)
       } catch {
-        // On an NFS mount, a write can report the writeback error of an earlier write.
+        // On a remote mount, a write can report the writeback error of an earlier write.
         if !file.traits.isLocal, [EIO, ENOSPC, EDQUOT].contains(error.code) {
           storage.recordLoss()
         }
         throw Nfsstat4(error)
       }
     }.result
-  }
-
-  /// Returns a file's status if caches may have that version and a change may not end it.
-  ///
-  /// Under a write delegation, a Linux 7.2 filer keeps the ctime when a hole is punched, and for
-  /// a write of a user other than the owner. That can be any user, because the filer may squash
-  /// them. This host shows a new ctime after such a write, but the old one again once it has
-  /// returned the delegation.
-  private func statusThatMayLast(of file: PosixFile) -> FileStatus? {
-    let backing = file.backing
-    guard backing.mount.remote?.delegations?.coversOwnWrites == true,
-      let status = try? host.lastSeenStatus(of: file.descriptor),
-      changes.isSettled(status, backing.mount)
-    else { return nil }
-    return status
-  }
-
-  /// Ends the version that a file had before a change, unless a new size has ended it. That is
-  /// stored before the reply, or a crash would revive what peers have cached. A stream of writes
-  /// pays for it once, because its later versions are not settled.
-  private func endVersion(_ before: FileStatus, of file: PosixFile) {
-    if let now = try? host.lastSeenStatus(of: file.descriptor), now.size != before.size { return }
-    silentChanges.endVersion(before, on: file.backing.mount)
   }
 
   /// - Throws: NFS4ERR_FBIG for a range that does not end below 2^63 bytes.
@@ -223,13 +179,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     if slice == 0 { return 0 }
     let size = try host.status(of: source.descriptor).size
     if sourceOffset >= size { return 0 }
-    let mayUseCache = opener.mayReadCachedPages(of: source)
     let copied = try changingContent(of: target) { () throws(Errno) in
-      guard mayUseCache else {
-        return try source.backing.bypassingCache(of: reading) { () throws(Errno) in
-          try Self.copyThroughBuffer(from: reading, at: from, to: writing, at: to, count: slice)
-        }
-      }
       do throws(Errno) {
         let copied = try Linux.copy(from: reading, at: from, to: writing, at: to, count: slice)
         if copied > 0 { return copied }
@@ -283,8 +233,6 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     guard sourceOffset <= size, length <= size - sourceOffset else { throw .NFS4ERR_INVAL }
     _ = try Self.start(targetOffset, length)
     try checkWritable(target.backing)
-    let before = statusThatMayLast(of: target)
-    defer { if let before { endVersion(before, of: target) } }
     try changes.changing(target.descriptor, target.backing.mount) { () throws(Nfsstat4) in
       try host.callers.dropPrivilegedBits(of: writing, writer: target.writer)
       do throws(Errno) {

@@ -5,9 +5,9 @@ import Synchronization
 
 /// Empty in-memory files that `failover.local_locks` locks instead of a shared file system's.
 ///
-/// A filer would keep the locks of a failed host, and so prevent clients from reclaiming them at
-/// the next leader. Kernel locks are still needed, because only they conflict between the different
-/// filehandles of one file.
+/// The file system may keep the locks of a failed host, and so prevent clients from reclaiming them
+/// at the next leader. Kernel locks are still needed, because only they conflict between the
+/// different filehandles of one file.
 final class LockProxies: Sendable {
   /// Keeps the proxy of one file in the table.
   final class Reference: Sendable {

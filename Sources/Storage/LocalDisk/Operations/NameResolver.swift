@@ -58,7 +58,7 @@ final class NameResolver: Sendable {
     var child: Descriptor
     do throws(Nfsstat4) {
       child = try host.open(name, file, as: identity)
-      // The kernel may still have the name of a file that was replaced at a filer.
+      // The kernel may still have the name of a file that was replaced by another host.
       if file.mount.remote != nil, (try? host.status(of: child).nlink) ?? 0 == 0 {
         try host.revalidate(file, maxAge: .zero)
         child = try host.open(name, file, as: identity)

@@ -9,8 +9,7 @@ import VFS
 ///
 /// If the file system supports O_TMPFILE (ext4, xfs, btrfs, tmpfs), a file is created unnamed, gets
 /// its attributes and is then linked. It is never visible half-initialized, and a crash leaves
-/// nothing behind. Otherwise, as on an NFS mount, it is created by name and removed again on
-/// failure.
+/// nothing behind. Otherwise it is created by name and removed again on failure.
 ///
 /// The verifier of an exclusive create is stored in the file's atime and mtime, 32 bits in each.
 /// These are written with the inode, survive restarts, cost nothing and need no privilege. An
@@ -160,7 +159,7 @@ extension NamespaceMutator {
   /// and 2 bits in fifths of a second.
   ///
   /// The seconds are never 0 or 2^31 - 1, because the kernel drops the fraction at the ends of a
-  /// file system's range (an NFSv3 mount, an older xfs).
+  /// file system's range (as in an older xfs).
   private static func time(keeping half: UInt32) -> Linux.NewTime {
     .at(seconds: Int64(half & 0x3fff_ffff) + 1, nanoseconds: ((half >> 30) + 1) * 200_000_000)
   }

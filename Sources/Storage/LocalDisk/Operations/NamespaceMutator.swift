@@ -73,35 +73,23 @@ struct NamespaceMutator: NamespaceMutation {
     let (parent, identity) = try permissions.checkModifiableDirectory(directory, [name], caller)
     guard !registry.isCovered(name, in: directory) else { throw .NFS4ERR_FILE_OPEN }
     let above = try host.status(of: parent.descriptor)
-    var entry: Entry?
-    let removed: FileStatus
-    do {
-      let found = try self.entry(name, parent, above, as: identity)
-      try check(found, expected)
-      try checkNoExport(found)
-      removed = found.status
-      entry = found
-    }
-    releaseIfClosed(&entry, in: parent)
+    let entry = try self.entry(name, parent, above, as: identity)
+    try check(entry, expected)
+    try checkNoExport(entry)
+    let removed = entry.status
     let change = try changes.changing([.remove(name)], in: parent) { () throws(Nfsstat4) in
-      try changingIfAny(entry?.descriptor, parent.mount) { () throws(Nfsstat4) in
+      try changes.changing(entry.descriptor, parent.mount) { () throws(Nfsstat4) in
         try unlinking(entry, from: parent, [above]) { () throws(Nfsstat4) in
           try attemptNaming(as: identity, taken: .NFS4ERR_NOTEMPTY) { () throws(Errno) in
             try host.callers.checkRemoving(removed, in: above, for: identity)
             try expect(name, in: parent, toBe: removed)
-            if let entry, removed.isDirectory {
-              removedFiles.removeHiddenDirectory(in: entry.descriptor)
-            }
+            if removed.isDirectory { removedFiles.removeHiddenDirectory(in: entry.descriptor) }
             try Linux.remove(name, in: parent.descriptor, isDirectory: removed.isDirectory)
           }
         }
       }
     }.change
-    if let entry {
-      forget(name, in: parent, of: entry)
-    } else {
-      events.observer?.unlinked(ObjectStatus(removed))
-    }
+    forget(name, in: parent, of: entry)
     try storage.synchronize(parent, .NF4DIR, for: caller)
     return checkingReload(change, of: directory)
   }
@@ -122,7 +110,7 @@ struct NamespaceMutator: NamespaceMutation {
     let source = try entry(name, from, above.from, as: identity)
     try check(source, expectedSource)
     try checkNoExport(source)
-    var target = try existingEntry(newName, to, above.to, as: identity)
+    let target = try existingEntry(newName, to, above.to, as: identity)
     if let target {
       try check(target, expectedTarget)
       try checkNoExport(target)
@@ -134,7 +122,6 @@ struct NamespaceMutator: NamespaceMutation {
       throw .NFS4ERR_DELAY
     }
     let replaced = target?.status
-    releaseIfClosed(&target, in: to)
     // Index the new name before renaming, so that the filehandle resolves at every moment.
     var isMoved = false
     let indexed = source.indexed
@@ -172,11 +159,7 @@ struct NamespaceMutator: NamespaceMutation {
     events.permissionsChanged(
       of: source.status,
       at: path(of: name, in: from))
-    if let target {
-      forget(newName, in: to, of: target)
-    } else if let replaced {
-      events.observer?.unlinked(ObjectStatus(replaced))
-    }
+    if let target { forget(newName, in: to, of: target) }
     if let indexed {
       record(newName, in: to, of: indexed)
       forgetLocation(name, in: from, of: indexed)
@@ -224,18 +207,6 @@ struct NamespaceMutator: NamespaceMutation {
       () throws(Nfsstat4) in try arriving([.move(to: to.name)])
     }
     return RenameResult(source: source, target: target)
-  }
-
-  /// Closes the descriptors of a file on NFS that is about to lose its name, unless it is open. The
-  /// kernel would first move it to a hidden name, and a replacement would not be atomic.
-  private func releaseIfClosed(_ entry: inout Entry?, in parent: PosixObject.File) {
-    guard parent.mount.traits.isFiler, let known = entry, !known.status.isDirectory,
-      known.indexed == nil
-    else { return }
-    let handle = known.handle
-    guard !cache.objects.withLock({ $0.isPinned(handle) }) else { return }
-    cache.forget(handle)
-    entry = nil
   }
 
   /// Refuses to replace a nested export: as busy if the caller can see it, and otherwise as an
@@ -394,8 +365,7 @@ struct NamespaceMutator: NamespaceMutation {
     events.observer?.unlinked(ObjectStatus(entry.status))
     guard let status = try? host.status(of: entry.descriptor) else { return }
     let isGone = status.nlink == 0 || status.isDirectory
-    // If the export is an NFS mount, the local NFS client silly-renames a removed file for as long
-    // as it is open here.
+    // A FUSE daemon may keep a removed file under a hidden name for as long as it is open here.
     if isGone || !parent.mount.traits.isLocal { cache.forget(entry.handle) }
     guard let indexed = entry.indexed else { return }
     if isGone, !removedFiles.contains(status) {

@@ -3,6 +3,7 @@ import Glibc
 import Linux
 import NFSv4
 import Support
+import Synchronization
 import VFS
 
 /// Byte-range locks on the exported file itself, so that clients and local processes exclude each
@@ -48,7 +49,7 @@ struct RangeLocker: ByteRangeLocking {
       for identity in [nil, file.writer] {
         do {
           let opened = try host.reopen(
-            file.backing, flags: mode | FileOpener.openFlags, as: identity)
+            file.backing.descriptor, flags: mode | FileOpener.openFlags, as: identity)
           guard mode == O_RDWR else { return PosixRangeLocks(opened, file: nil) }
           let writing = PosixFile(
             opened, file.object, file.backing, access: .write, writer: identity, opener: opener)
@@ -67,24 +68,23 @@ struct RangeLocker: ByteRangeLocking {
   }
 
   /// Opens a description as the user of `file`. It is writable in advance if possible, because the
-  /// filer may refuse to open the file later.
+  /// file system may refuse to open the file later.
   private func makeRemoteHolder(on file: PosixFile) throws(Nfsstat4) -> PosixRangeLocks {
     let mayWrite = file.writer != nil && file.backing.export.isWritable
     for mode in mayWrite ? [O_RDWR, O_RDONLY] : [O_RDONLY] {
       let flags = mode | FileOpener.openFlags
-      if let opened = try? host.reopen(file.backing, flags: flags, as: file.writer) {
+      if let opened = try? host.reopen(file.backing.descriptor, flags: flags, as: file.writer) {
         let holder = PosixFile(
           opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : .read,
           writer: file.writer, opener: opener)
-        return PosixRangeLocks(opened, file: holder, remote: remote, host: host)
+        return PosixRangeLocks(opened, file: holder, remote: remote)
       }
       // The file has been replaced, or its mode refuses what the client's open already has.
       if let shared = mode == O_RDWR ? file.writing : file.reading {
-        if mode == O_RDONLY, file.isExecuteOnly { break }
         let holder = PosixFile(
           shared, file.object, file.backing, access: [], writer: file.writer, extending: file,
           opener: opener)
-        return PosixRangeLocks(shared, file: holder, remote: remote, host: host)
+        return PosixRangeLocks(shared, file: holder, remote: remote)
       }
     }
     throw .NFS4ERR_ACCESS
@@ -106,14 +106,13 @@ struct RangeLocker: ByteRangeLocking {
 
   func separatesOwners(of file: PosixFile) -> Bool { file.object.isRemote && !hasLocalLocks }
 
-  /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
   func lockedFile(of holder: any RangeLockHolder, for file: PosixFile) -> PosixFile? {
     guard let locked = (holder as? PosixRangeLocks)?.file else { return file }
-    // A process can use the opens of several users, and the filer must see the right one.
-    guard locked.access.isSuperset(of: file.access), locked.writer?.uid == file.writer?.uid else {
-      return remote.check(locked) == .lost ? nil : file
-    }
-    return locked.lockCheck.withLock { $0 == .lost } ? nil : locked
+    if locked.isLockLost.load(ordering: .acquiring) { return nil }
+    // A process can use the opens of several users, and the file system must see the right one.
+    let isSuitable =
+      locked.access.isSuperset(of: file.access) && locked.writer?.uid == file.writer?.uid
+    return isSuitable ? locked : file
   }
 }
 
@@ -146,14 +145,12 @@ final class PosixRangeLocks: RangeLockHolder {
   /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
   fileprivate let file: PosixFile?
   private let remote: RemoteLocks?
-  private let host: HostFiles?
   private let proxy: LockProxies.Reference?
 
   init(
     _ descriptor: Descriptor, file: PosixFile?, proxy: LockProxies.Reference? = nil,
-    remote: RemoteLocks? = nil, host: HostFiles? = nil
+    remote: RemoteLocks? = nil
   ) {
-    self.host = host
     self.proxy = proxy
     self.descriptor = descriptor
     self.file = file
@@ -183,7 +180,7 @@ final class PosixRangeLocks: RangeLockHolder {
         // A second description could not convert the locks of this one atomically.
         case EBADF where !isExclusive: return try lock(range, isExclusive: true)
         case EBADF: throw .NFS4ERR_OPENMODE
-        case ENOLCK: throw lacksAccess(isExclusive: isExclusive) ? .NFS4ERR_ACCESS : .NFS4ERR_DELAY
+        case ENOLCK: throw .NFS4ERR_DELAY
         case EOVERFLOW, EINVAL: throw .NFS4ERR_BAD_RANGE
         default: throw Nfsstat4(error)
         }
@@ -191,14 +188,6 @@ final class PosixRangeLocks: RangeLockHolder {
       if let conflict = try Self.conflict(wanted, descriptor) { return conflict }
     }
     throw .NFS4ERR_DELAY
-  }
-
-  /// An NFSv3 filer refuses a user who has lost access with the same error as for a shortage.
-  private func lacksAccess(isExclusive: Bool) -> Bool {
-    guard let host, let file, let user = file.writer else { return false }
-    let mode = isExclusive ? R_OK | W_OK : R_OK
-    return (try? host.isAccessible(descriptor, on: file.backing.mount, mode: mode, to: user))
-      == false
   }
 
   func conflict(

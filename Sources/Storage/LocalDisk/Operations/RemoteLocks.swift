@@ -13,9 +13,6 @@ import Telemetry
 /// Those locks end with the process, and other hosts do not wait for its grace period. The version
 /// of each file is therefore stored, and a lock can be reclaimed only on that version. A missing or
 /// outdated record can only cause a refusal, so no request waits for the store.
-///
-/// An NFSv4 filer can also revoke them. A version is therefore stored, given to peers or read under
-/// a lock only after the filer has confirmed that the lock has outlasted the change.
 public final class RemoteLocks: Sendable {
   /// The ctime and the size. The time is from another host's clock, and is never ordered.
   struct Version: Codable, Equatable {
@@ -28,15 +25,6 @@ public final class RemoteLocks: Sendable {
       nanoseconds = status.ctime.nanoseconds
       size = status.size
     }
-  }
-
-  /// What is known about the locks of one description.
-  enum Fate: Equatable {
-    /// They were valid after the file had got this version.
-    case held(Version?)
-    /// The open file description cannot read this version, so the filer cannot be asked.
-    case unknown(Version?)
-    case lost
   }
 
   /// Versions by the bytes of their files' handles.
@@ -66,8 +54,6 @@ public final class RemoteLocks: Sendable {
   }
 
   func add(_ holder: PosixFile) {
-    let version = Self.lastSeenVersion(of: holder)
-    holder.lockCheck.withLock { $0 = .held(version) }
     files.withLock { $0[holder.object.handle, default: []].append(holder) }
   }
 
@@ -80,35 +66,10 @@ public final class RemoteLocks: Sendable {
     }
   }
 
-  private static func lastSeenVersion(of file: PosixFile) -> Version? {
-    try? Version(Linux.status(of: file.descriptor, asLastSeen: true))
+  /// Whether a file's oldest locks are lost; nil if it has none.
+  func areLocksLost(on file: NfsFh4) -> Bool? {
+    files.withLock { $0[file]?.first }?.isLockLost.load(ordering: .acquiring)
   }
-
-  /// Asks the filer about a description's locks if its file has changed since the last time.
-  /// - Returns: nil if it holds none.
-  func check(_ holder: PosixFile) -> Fate? {
-    let last = holder.lockCheck.withLock { $0 }
-    guard last != nil, last != .lost, holder.traits.hasOpenState else { return last }
-    let version = Self.lastSeenVersion(of: holder)
-    if last == .held(version) || last == .unknown(version) { return last }
-    var result = Fate.held(version)
-    let byte = UnsafeMutableRawBufferPointer.allocate(byteCount: 1, alignment: 1)
-    defer { byte.deallocate() }
-    do throws(Errno) {
-      // Linux reveals a revocation only by failing I/O. No disk error can fail a read at the end.
-      _ = try holder.backing.bypassingCache(of: holder.descriptor) { () throws(Errno) in
-        try Linux.read(holder.descriptor, at: Int64(clamping: version?.size ?? 0), into: byte)
-      }
-    } catch {
-      result = error.code == EIO ? .lost : .unknown(version)
-    }
-    if result == .lost { reportLoss(on: holder, "the filer has revoked the lock") }
-    holder.lockCheck.withLock { if $0 != .lost { $0 = result } }
-    return result
-  }
-
-  /// Checks a file's oldest locks. A filer that has revoked later ones has revoked these too.
-  func check(_ file: NfsFh4) -> Fate? { files.withLock { $0[file]?.first }.flatMap { check($0) } }
 
   func awaitsReclaims(_ file: NfsFh4) -> Bool { record(of: file) != nil }
 
@@ -129,7 +90,7 @@ public final class RemoteLocks: Sendable {
       // That also fails a program that has locked its empty output, which looks the same.
       if current?.size == 0, recorded == nil || recorded == current {
         for holder in files.withLock({ $0[file.object.handle] ?? [] }) {
-          holder.lockCheck.withLock { $0 = .lost }
+          holder.isLockLost.store(true, ordering: .releasing)
         }
         reportLoss(on: file, "another machine may have held this lock file during the restart")
         return true
@@ -146,8 +107,8 @@ public final class RemoteLocks: Sendable {
     problems.report(Problem(.lockLost, subject: subject, detail: reason))
   }
 
-  /// Stores the versions that this host's kernel has cached, in the background. It sends nothing to
-  /// a filer for an unchanged file. Call it about once a second.
+  /// Stores the versions that this host's kernel has cached, in the background. Call it about
+  /// once a second.
   /// - Parameter mayReclaim: whether a client may still reclaim a lock of the previous run.
   public func save(mayReclaim: Bool) {
     guard !isSaving.exchange(true, ordering: .acquiringAndReleasing) else { return }
@@ -156,7 +117,7 @@ public final class RemoteLocks: Sendable {
       // A reference to a holder itself would delay the release of its locks.
       let paths = files.withLock { $0.compactMapValues { $0.last?.backing.descriptor } }
       let current = versions(of: paths) { try Linux.status(of: $0, asLastSeen: true) }
-      // A version from the current tick of the filer's clock could survive another write.
+      // A version from the current tick of the server's clock could survive another write.
       let settled = rounds.withLock { rounds in
         defer { rounds.seen = current }
         return current.filter { [seen = rounds.seen] in seen[$0.key] == $0.value }
@@ -166,7 +127,7 @@ public final class RemoteLocks: Sendable {
   }
 
   /// Flushes the files and stores their final versions. Call it after the last request. It blocks,
-  /// but only for five seconds if a filer is unresponsive.
+  /// but only for five seconds if a file system is unresponsive.
   public func stop(mayReclaim: Bool) {
     let done = DispatchSemaphore(value: 0)
     queue.async { [self] in
@@ -175,13 +136,13 @@ public final class RemoteLocks: Sendable {
         try Linux.synchronize($0)
         return try Linux.revalidate($0)
       }
-      // Keep the locks until the filer's clock has ticked. It may count in whole seconds.
+      // Keep the locks until the server's clock has ticked. It may count in whole seconds.
       usleep(current.values.contains { $0.nanoseconds == 0 } ? 1_000_000 : 10_000)
       rounds.withLock { $0.seen = current }
       write(current, mayReclaim: mayReclaim)
     }
     if done.wait(timeout: .now() + .seconds(5)) == .timedOut {
-      reportUnrecorded("a filer or the disk does not respond")
+      reportUnrecorded("a file system or the disk does not respond")
     }
   }
 
@@ -197,9 +158,7 @@ public final class RemoteLocks: Sendable {
   }
 
   private func write(_ current: Versions, mayReclaim: Bool) {
-    let current = current.filter {
-      if case .held = check(NfsFh4(ByteBuffer(bytes: $0.key))) { true } else { false }
-    }
+    let current = current.filter { areLocksLost(on: NfsFh4(ByteBuffer(bytes: $0.key))) == false }
     // A client that has yet to reclaim knows only the old version, also after another restart.
     let versions = reclaimable.withLock { reclaimable in
       if !mayReclaim { reclaimable = [:] }
@@ -224,9 +183,9 @@ public final class RemoteLocks: Sendable {
 
 extension Problem.Kind {
   static let lockLost = Problem.Kind(
-    "lock_lost", summary: "a client has lost a lock in a restart of the MDS or at a filer",
+    "lock_lost", summary: "a client has lost a lock in a restart of the MDS",
     remedy: "check the files that the lock guards, and restart its program if that gets EIO")
   static let locksUnrecorded = Problem.Kind(
     .stateNotSaved,
-    summary: "the MDS cannot record all locked files of a filer, so a restart would end some locks")
+    summary: "the MDS cannot record all locked remote files, so a restart would end some locks")
 }

@@ -29,8 +29,6 @@ final class StableStorage: Sendable {
   ) throws(Nfsstat4) {
     guard !file.isAsync(for: caller), type != .NF4LNK else { return }
     if let open { return try synchronize(open.descriptor) }
-    // An NFS server has done so before its reply.
-    guard !file.mount.traits.isFiler else { return }
     let isOpened = type == .NF4REG || type == .NF4DIR
     let kind = type == .NF4REG ? 0 : O_DIRECTORY
     do {

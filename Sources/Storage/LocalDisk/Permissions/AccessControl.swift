@@ -36,9 +36,6 @@ final class AccessControl: Sendable {
     -> CallerIdentity
   {
     let user = try export.identity(of: caller, on: mount, accounts: accounts)
-    if let group = CredentialSalt.displacedGroup(of: user) {
-      problems.report(Problem(.groupNotSent, subject: "uid \(user.uid)", detail: "gid \(group)"))
-    }
     if caller.relay != nil {
       admission.reportLimit(of: caller, in: export.rules(on: mount, for: caller).definition)
     }
@@ -180,7 +177,7 @@ final class AccessControl: Sendable {
     else { return 0 }
     // The mount's options and the server of a network file system can still withhold rights.
     guard let rule = file.export.definition.clients.first else { return 0 }
-    let anonymous = file.export.identity(of: .none, rule)
+    let anonymous = CallerIdentity(.none, rule)
     guard try isGranted(R_OK, to: anonymous, object, file, seen: status) else { return 0 }
     let read = Access.read | Access.readXattr | Access.listXattr
     guard try isGranted(X_OK, to: anonymous, object, file, seen: status) else {
@@ -192,7 +189,7 @@ final class AccessControl: Sendable {
   private func askKernel(
     _ mode: Int32, as identity: CallerIdentity, _ file: PosixObject.File
   ) throws(Nfsstat4) -> Bool {
-    let isGranted = try host.isAccessible(file.descriptor, on: file.mount, mode: mode, to: identity)
+    let isGranted = try host.isAccessible(file.descriptor, mode: mode, to: identity)
     if isGranted, mode != W_OK { host.recordReader(identity, of: file.descriptor, on: file.mount) }
     return isGranted
   }
@@ -227,11 +224,7 @@ final class AccessControl: Sendable {
       // An outage of the name service must not fail a principal's cached writes.
       throw error == .NFS4ERR_ACCESS && caller.usesKerberos ? .NFS4ERR_DELAY : error
     }
-    if let opener = open.writer {
-      guard opener.uid == user.uid, opener.gid == user.gid else { return false }
-      // The descriptor has the user's credentials, so the filer decides.
-      if file.mount.traits.isFiler, opener.groups == user.groups { return true }
-    }
+    if let opener = open.writer, opener.uid != user.uid || opener.gid != user.gid { return false }
     let status = try host.lastSeenStatus(of: open.descriptor)
     if status.uid == user.uid { return true }
     return try isGranted(access, to: user, object, file, status)

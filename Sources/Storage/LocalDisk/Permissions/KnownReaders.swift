@@ -4,8 +4,8 @@ import Support
 
 /// The users whom a remote file system has recently allowed to read or search objects.
 ///
-/// A filer squashes root, so the server reads private files for peers as one of these users. That
-/// gives no user any rights: each is still admitted separately.
+/// It may squash root, as Lustre and GPFS can, so the server reads private files for peers as one
+/// of these users. That gives no user any rights: each is still admitted separately.
 struct KnownReaders: Sendable {
   private struct Key: Hashable {
     let device: UInt64

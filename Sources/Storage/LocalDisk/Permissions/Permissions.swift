@@ -19,23 +19,14 @@ struct SecurityAttributes {
   /// Whether the object certainly has no attribute that clients can see.
   let lacksUserAttributes: Bool
 
-  /// - Parameter acls: used instead of those that the kernel has cached.
-  init(of file: Descriptor, on mount: FileSystemMount?, acls: FilerACLs.Values?) throws(Errno) {
+  init(of file: Descriptor) throws(Errno) {
     var names: [String] = []
-    if mount?.traits.isFiler == true {
-      // Listing them would cost a request, and NFS has no other kinds of ACL.
-      let hasLabels = mount?.info?.superblockOptions.contains("seclabel") ?? true
-      names = Self.comparable.filter { $0.hasPrefix("system.") ? acls == nil : hasLabels }
-      values = acls ?? [:]
-    } else {
-      do throws(Errno) {
-        names = try Linux.extendedAttributes(of: file).map { String(decoding: $0, as: UTF8.self) }
-      } catch {
-        guard error.code == EOPNOTSUPP else { throw error }
-      }
+    do throws(Errno) {
+      names = try Linux.extendedAttributes(of: file).map { String(decoding: $0, as: UTF8.self) }
+    } catch {
+      guard error.code == EOPNOTSUPP else { throw error }
     }
-    lacksUserAttributes =
-      mount?.traits.isFiler != true && !names.contains { $0.utf8.starts(with: "user.".utf8) }
+    lacksUserAttributes = !names.contains { $0.utf8.starts(with: "user.".utf8) }
     for name in names {
       do throws(Errno) {
         values[name] =

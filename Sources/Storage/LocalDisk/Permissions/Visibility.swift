@@ -154,18 +154,13 @@ package final class Visibility: Sendable {
   ) throws(Nfsstat4) -> (PermissionClass, isReachable: Bool) {
     var guards = Set<UInt64>()
     var isReachable = true
-    // Start at the top, because a filer may let only this user pass a guard.
+    // Start at the top, because a remote file system may let only this user pass a guard.
     for above in Self.directories(above: path).reversed() {
       guard let opened = try open(above, in: file.export) else { throw .NFS4ERR_DELAY }
       guard let digest = try guardDigest(of: opened, file.export) else { continue }
       let seen = try host.status(of: opened)
-      let mount = file.export.mount(kernelID: seen.mnt_id)
-      // The kernel's cached rights must not be older than the ACL.
-      if let age = mount?.filerACLs?.age(of: seen), age < RemoteMount.cacheTime {
-        _ = try? Linux.revalidate(opened)
-      }
-      if try allows(identity, X_OK, opened, seen, file.export) {
-        host.recordReader(identity, of: opened, on: mount)
+      if try allows(identity, X_OK, opened, seen) {
+        host.recordReader(identity, of: opened, on: file.export.mount(kernelID: seen.mnt_id))
       } else {
         isReachable = false
       }
@@ -188,9 +183,7 @@ package final class Visibility: Sendable {
   private func permissions(
     of object: Descriptor, _ status: FileStatus, _ export: Export, _ mount: FileSystemMount?
   ) throws(Nfsstat4) -> Permissions {
-    Permissions(
-      of: object, status, try host.securityAttributes(of: object, status, in: export), export, mount
-    )
+    Permissions(of: object, status, try host.securityAttributes(of: object), export, mount)
   }
 
   private func digest(_ permissions: Permissions, below guards: [UInt64]) -> UInt64 {
@@ -268,8 +261,8 @@ package final class Visibility: Sendable {
     let rules = export.definition.clients
     // The anonymous users are the export's only users.
     if rules.allSatisfy({ $0.squash == .all }) {
-      for user in Set(rules.map { export.identity(of: .none, $0) }) {
-        guard try allows(user, wanted, descriptor, status, export) else { return false }
+      for user in Set(rules.map { CallerIdentity(.none, $0) }) {
+        guard try allows(user, wanted, descriptor, status) else { return false }
       }
       return true
     }
@@ -278,12 +271,10 @@ package final class Visibility: Sendable {
   }
 
   private func allows(
-    _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus,
-    _ export: Export
+    _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus
   ) throws(Nfsstat4) -> Bool {
     if case .checking = host.callers { return identity.isGranted(wanted, by: status) }
-    return try host.isAccessible(
-      descriptor, on: export.mount(kernelID: status.mnt_id), mode: wanted, to: identity)
+    return try host.isAccessible(descriptor, mode: wanted, to: identity)
   }
 
   func expire(now: Instant) { directories.withLock { $0.expire(now: now) } }

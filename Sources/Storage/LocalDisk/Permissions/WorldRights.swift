@@ -39,7 +39,7 @@ extension WorldRights {
     // An ACL can only remove rights, and that of a private object may be unreadable.
     guard !isEmpty, status.type != .NF4LNK else { return }
     do throws(Nfsstat4) {
-      let all = try host.securityAttributes(of: file, status, in: export, isForAllUsers: true)
+      let all = try host.securityAttributes(of: file)
       let acls = all.values.filter { $0.key.hasPrefix("system.") }
       self = WorldRights(mode: UInt32(status.mode), acls: acls)
     } catch {

@@ -139,7 +139,7 @@ final class ChangeTracker: Sendable {
     _ descriptor: Descriptor, _ mount: FileSystemMount,
     _ body: () throws(Nfsstat4) -> R
   ) throws(Nfsstat4) -> (result: R, change: ChangeInfo4) {
-    // Each status of a file on NFS would flush what has been written to it.
+    // Each status of a remote file could flush what has been written to it.
     guard mount.remote == nil else {
       let change = ChangeInfo4(
         atomic: false, before: RemoteMount.transientChange(), after: RemoteMount.transientChange())

@@ -44,24 +44,6 @@ public final class ExportMonitor: Sendable {
           kinds.append(.atimeNotRecorded)
         }
         problems += kinds.map { Problem($0, subject: subject) }
-        if mount.traits.isFiler, let options = mount.info?.unsuitableNFSOptions(mount.traits),
-          !options.isEmpty
-        {
-          let detail = options.joined(separator: "; ")
-          problems.append(Problem(.filerMountOptions, subject: subject, detail: detail))
-        }
-        if mount.traits.isFiler, !CredentialSalt.isMapped {
-          problems.append(Problem(.groupsNotMapped, subject: subject))
-        }
-        if let reason = mount.filerACLs?.failure, !definition.checksEachFile {
-          problems.append(Problem(.filerACLsUnreadable, subject: subject, detail: reason))
-        }
-        if let reason = mount.programs?.failure {
-          problems.append(Problem(.filerProgramsUnreadable, subject: subject, detail: reason))
-        }
-        if let reason = mount.remote?.delegations?.failure {
-          problems.append(Problem(.filerWritersUndetectable, subject: subject, detail: reason))
-        }
         if let image = mount.generation.checkImage() {
           fileSystemGenerations.recordOverwritten(mount.generation)
           problems.append(Problem(.imageOverwritten, subject: subject, detail: image))
@@ -138,9 +120,6 @@ extension Problem.Kind {
     "export_replaced",
     summary: "an export's path no longer leads to the directory that is being served",
     remedy: "check that the intended directory or file system is at the path, then reload the MDS")
-  static let filerMountOptions = Problem.Kind(
-    .exportMountOptions,
-    summary: "an exported NFS mount needs hard,actimeo=1, and has unsafe or costly options")
   static let exportReadOnly = Problem.Kind(
     "export_read_only", summary: "an export has 'access: rw', but is read-only for the MDS",
     remedy: "mount it writable, list it in ReadWritePaths= ('p2pnfs init'), and restart the MDS")

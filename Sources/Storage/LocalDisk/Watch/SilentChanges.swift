@@ -77,7 +77,7 @@ public final class SilentChanges: Sendable {
     if count > 0 || isWatched, !ended.isStored, !save() { throw .NFS4ERR_ACCESS }
     let mayHaveLostPages = ended.table.mayHaveLostPages(status)
     guard count > 0 || mayHaveLostPages else { return }
-    // The cached pages may differ from what the disk or the filer has.
+    // The cached pages may differ from what the disk or the server has.
     try file.backing.rereadVersion.withLock { version throws(Nfsstat4) in
       guard version != status.change &+ count else { return }
       if mayHaveLostPages { _ = try storage.writeBack(file.descriptor) }
@@ -190,7 +190,7 @@ public final class SilentChanges: Sendable {
 
   /// Ends the version that has this status. Returns whether that is stored.
   @discardableResult
-  func endVersion(_ status: FileStatus, on mount: FileSystemMount) -> Bool {
+  private func endVersion(_ status: FileStatus, on mount: FileSystemMount) -> Bool {
     mount.generation.ended.update { $0.end(inode: status.ino, ctime: status.change) }
     return save()
   }
