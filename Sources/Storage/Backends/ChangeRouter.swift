@@ -1,3 +1,4 @@
+import DiskObjects
 import Filer
 import LocalDisk
 import NFSv4

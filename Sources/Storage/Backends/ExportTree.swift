@@ -1,5 +1,6 @@
 import Accounts
 import Crypto
+import DiskObjects
 import Exports
 import Filer
 import LocalDisk

@@ -1,4 +1,5 @@
 import CLinux
+import DiskObjects
 import Glibc
 import Linux
 import NFSv4
@@ -24,7 +25,7 @@ extension PosixTree: FileReading {
   public func mayUse(
     _ file: PosixFile, of object: PosixObject, _ access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> Bool {
-    try permissions.mayUse(file, of: object, access, for: caller)
+    try permissions.mayUse(file.descriptor, openedBy: file.writer, of: object, access, for: caller)
   }
 
   public func keepAlive(_ object: PosixObject) -> PosixFile {

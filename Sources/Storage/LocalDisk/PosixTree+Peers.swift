@@ -1,3 +1,4 @@
+import DiskObjects
 import Exports
 import Linux
 import NFSv4

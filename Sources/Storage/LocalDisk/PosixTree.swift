@@ -1,5 +1,6 @@
 import Accounts
 import Crypto
+import DiskObjects
 import Exports
 import Glibc
 import Linux
@@ -28,38 +29,7 @@ import VFS
 public final class PosixTree: VirtualFileSystem, Sendable {
   public typealias Object = PosixObject
   public typealias OpenFile = PosixFile
-
-  /// Options that are not part of the configuration file.
-  public struct Options: Sendable {
-    var forcesIndex = false
-    var forcesChecking = false
-    var bootID = MountProbe.bootID
-    var hostName = localHostName
-    var watchedDirectoryLimit = InodeWatch.shareForNames
-    /// The maximum number of cached objects. Each holds a descriptor.
-    public var cachedObjectLimit = 4096
-    /// The maximum number of unfinished directory listings that stay open.
-    public var cachedStreamLimit = 64
-    /// Where problems are reported; nil creates a private tracker.
-    public var problems: ProblemTracker?
-    /// The path of the server's keytab; nil for the system's.
-    public var keytab: String?
-    /// Whether the kernel's server exports the same files. See `FileSystemTraits.hasOtherServer`.
-    public var isTrial = false
-    /// Whether locks are kept from file systems that several hosts share.
-    public var hasLocalLocks = false
-    /// The process's descriptor budget.
-    public var descriptors = DescriptorBudget(limit: .max)
-    /// Returns the wall-clock time in seconds and nanoseconds since 1970.
-    var now: @Sendable () -> (seconds: Int64, nanoseconds: UInt32) = {
-      var time = timespec()
-      clock_gettime(CLOCK_REALTIME, &time)
-      return (Int64(time.tv_sec), UInt32(time.tv_nsec))
-    }
-
-    /// Creates the default options.
-    public init() {}
-  }
+  public typealias Options = DiskOptions
 
   /// The secret in the state store. The server derives its other persistent keys from it.
   public let key: SymmetricKey
@@ -211,11 +181,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       host: host, registry: registry, generations: fileSystemGenerations, storage: storage,
       closes: changes.closes, names: changes.names, problems: problems)
     scanner = ExportScanner(host: host, cache: cache, codec: codec, mountTracker: mountTracker)
-    let indexResolver = IndexResolver(
-      host: host, cache: cache, index: index, mountTracker: mountTracker)
     resolver = ObjectResolver(
       host: host, cache: cache, index: index, codec: codec, mountTracker: mountTracker,
-      registry: registry, indexResolver: indexResolver)
+      registry: registry)
     permissions = AccessControl(
       host: host, registry: registry, accounts: accounts, problems: problems)
     lookups = ServerLookups(

@@ -11,6 +11,7 @@ import Testing
 import VFS
 
 @testable import Accounts
+@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import MetadataServer

@@ -17,6 +17,7 @@ import TestPKI
 import TestSupport
 import Testing
 
+@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import Origin

@@ -18,6 +18,7 @@ import Testing
 import VFS
 
 @testable import Accounts
+@testable import DiskObjects
 @testable import Exports
 @testable import Linux
 @testable import LocalDisk

@@ -2,6 +2,7 @@ import Glibc
 import NFSv4
 import Testing
 
+@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

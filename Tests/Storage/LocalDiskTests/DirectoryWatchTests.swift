@@ -1,5 +1,6 @@
 import Testing
 
+@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

@@ -2,6 +2,7 @@ import Glibc
 import NFSv4
 import Testing
 
+@testable import DiskObjects
 @testable import Linux
 @testable import LocalDisk
 @testable import TestTree

@@ -2,6 +2,7 @@ import Foundation
 import NFSv4
 import Testing
 
+@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

@@ -5,6 +5,7 @@ import NIOCore
 import Synchronization
 import Testing
 
+@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

@@ -5,6 +5,7 @@ import Testing
 import VFS
 
 @testable import Accounts
+@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

@@ -3,6 +3,7 @@ import Glibc
 import NFSv4
 import Testing
 
+@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

@@ -1,6 +1,7 @@
 import Glibc
 import Testing
 
+@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

@@ -4,6 +4,7 @@ import Testing
 import XDR
 
 @testable import Accounts
+@testable import DiskObjects
 @testable import LocalDisk
 
 @Suite struct WorldRightsTests {

@@ -1,5 +1,6 @@
 import Accounts
 import CLinux
+import DiskObjects
 import Exports
 import Glibc
 import Linux

@@ -1,4 +1,5 @@
 import CLinux
+import DiskObjects
 import Exports
 import Glibc
 import Linux

@@ -1,4 +1,5 @@
 import Accounts
+import DiskObjects
 import Glibc
 import Linux
 import NFSv4

@@ -1,4 +1,5 @@
 import CLinux
+import DiskObjects
 import Glibc
 import Linux
 import NFSv4

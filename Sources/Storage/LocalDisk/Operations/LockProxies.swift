@@ -1,4 +1,5 @@
 import CLinux
+import DiskObjects
 import Linux
 import Support
 import Synchronization

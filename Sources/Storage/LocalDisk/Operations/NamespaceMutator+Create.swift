@@ -1,5 +1,6 @@
 import Accounts
 import CLinux
+import DiskObjects
 import Glibc
 import Linux
 import NFSv4

@@ -1,3 +1,4 @@
+import DiskObjects
 import Exports
 import Glibc
 import Linux
@@ -231,7 +232,7 @@ struct NamespaceMutator: NamespaceMutation {
   }
 
   /// Runs an operation that unlinks a name. If it is the last link of an open file, the file first
-  /// gets a hidden link; see ``RemovedFiles``.
+  /// gets a hidden link; see `RemovedFiles`.
   /// - Parameters:
   ///   - directories: the status of the directories being modified.
   ///   - body: must fail if the name no longer refers to that file; see `expect`.

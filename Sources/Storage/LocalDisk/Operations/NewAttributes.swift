@@ -1,4 +1,5 @@
 import Accounts
+import DiskObjects
 import Exports
 import Linux
 import NFSv4

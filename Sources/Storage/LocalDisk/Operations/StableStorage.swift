@@ -1,3 +1,4 @@
+import DiskObjects
 import Glibc
 import Linux
 import NFSv4

@@ -1,4 +1,5 @@
 import CLinux
+import DiskObjects
 import Glibc
 import Linux
 import NFSv4
@@ -7,7 +8,7 @@ import VFS
 
 /// Ensures that every modification produces a new change attribute (RFC 8881 §5.8.1.4).
 ///
-/// The attribute is the inode's ctime plus a constant of the ``FileSystemGeneration``, so it
+/// The attribute is the inode's ctime plus a constant of the `FileSystemGeneration`, so it
 /// survives server restarts. Some file systems have a better counter (`STATX_CHANGE_COOKIE`), but
 /// the kernel exposes it only to nfsd. Fine-grained timestamps are sufficient. With coarse ones, a
 /// change that would leave the attribute the same advances the mtime by a nanosecond if the mtime
@@ -26,7 +27,8 @@ final class ChangeTracker: Sendable {
   init(host: HostFiles, options: PosixTree.Options, problems: ProblemTracker) {
     self.host = host
     self.options = options
-    names = NameWatch(limit: options.watchedDirectoryLimit, problems: problems)
+    names = NameWatch(
+      limit: options.watchedDirectoryLimit ?? InodeWatch.shareForNames, problems: problems)
     closes = CloseWatch(replacesLeases: options.isTrial)
     settling.record(options.now(), uptime: HostClock.uptime)
   }

@@ -1,3 +1,4 @@
+import DiskObjects
 import Linux
 import NFSv4
 import Synchronization

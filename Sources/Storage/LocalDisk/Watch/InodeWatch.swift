@@ -1,3 +1,4 @@
+import DiskObjects
 import Dispatch
 import Glibc
 import Linux

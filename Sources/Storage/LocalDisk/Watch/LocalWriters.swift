@@ -1,3 +1,4 @@
+import DiskObjects
 import Linux
 import NFSv4
 import Support
@@ -8,7 +9,7 @@ import Synchronization
 /// The kernel updates a file's times when a write begins and on the first store to a mapped page.
 /// Later stores change no time, so a client that read in between would cache stale data
 /// indefinitely. The server therefore updates the ctime of such a file once its last writer is
-/// gone. Without permission for that, it uses ``EndedVersions``.
+/// gone. Without permission for that, it uses `EndedVersions`.
 public final class LocalWriters: Sendable {
   /// The maximum number of tracked files, each of which holds a descriptor. Further ones are
   /// ignored.

@@ -1,3 +1,4 @@
+import DiskObjects
 import Dispatch
 import Glibc
 import Linux
@@ -17,25 +18,6 @@ import Telemetry
 ///
 /// Writing a page back protects it, so that the next store moves the ctime.
 public final class SilentChanges: Sendable {
-  /// How far one mount is known to have been written back.
-  struct Flushes {
-    /// Files with an earlier ctime are on the disk.
-    var cleanBefore = HostClock.bootChange
-    /// The uptime in seconds at which the next flush is due; nil if none is needed.
-    var due: Int64?
-    var isRunning = false
-    /// The mount's root, if there is no `handleMount`. A descriptor reports the errors since it
-    /// was opened, even if other programs have seen them.
-    var root: Descriptor?
-    var delaySeconds = SilentChanges.flushDelaySeconds
-
-    mutating func request() { due = due ?? HostClock.uptime + delaySeconds }
-  }
-
-  /// The time from the hashing of a new version to the flush of its file system. A longer one
-  /// combines more flushes, and lets peers serve lost data for longer.
-  static let flushDelaySeconds: Int64 = 5
-
   private let host: HostFiles
   private let registry: ExportRegistry
   private let generations: FileSystemGenerations
@@ -252,7 +234,8 @@ public final class SilentChanges: Sendable {
       flushes.root = root
       if root == nil { flushes.request() } else { flushes.cleanBefore = covered }
       // A slow flush is repeated less often.
-      flushes.delaySeconds = min(60, max(Self.flushDelaySeconds, 4 * (HostClock.uptime - began)))
+      flushes.delaySeconds = min(
+        60, max(FileSystemMount.flushDelaySeconds, 4 * (HostClock.uptime - began)))
       if flushes.due != nil { flushes.due = HostClock.uptime + flushes.delaySeconds }
     }
   }

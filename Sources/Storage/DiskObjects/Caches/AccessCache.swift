@@ -1,0 +1,107 @@
+import Exports
+import Glibc
+import Linux
+import Support
+
+/// Caches the kernel's recent results for permission checks and name lookups, because repeating one
+/// with the caller's credentials takes a dozen system calls.
+///
+/// Such a result changes together with the object's ctime (mode, owner, ACL, directory entries), so
+/// an entry is valid while the ctime is unchanged, which is checked on each use. A result is cached
+/// only if the ctime is more than a kernel clock tick old, so that any later change gets a
+/// different one. Changes that do not touch the ctime (a new mount, a directory moved out of the
+/// export, security module rules) are noticed when the entry expires.
+///
+/// Beyond `limit` entries the oldest is evicted.
+package struct AccessCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
+  /// The default lifetime of an entry. All times in this type are in nanoseconds.
+  static var usualLifetime: Int64 { 1_000_000_000 }
+  /// Twice the longest clock tick that Linux can be built with.
+  package static var tick: Int64 { 20_000_000 }
+
+  private struct Entry: Sendable {
+    var changed: Int64
+    var insertedAt: Int64
+    var value: Value
+  }
+
+  private let lifetime: Int64
+  private var entries: BoundedCache<Key, Entry>
+
+  init(limit: Int, lifetime: Int64 = Self.usualLifetime) {
+    entries = BoundedCache(capacity: limit)
+    self.lifetime = lifetime
+  }
+
+  package var count: Int { entries.count }
+
+  /// - Parameters:
+  ///   - changed: the object's current ctime.
+  ///   - now: the time on the clock that ctimes are taken from.
+  package func value(for key: Key, changed: Int64, now: Int64) -> Value? {
+    guard let entry = entries[key], entry.changed == changed,
+      (0..<lifetime).contains(now &- entry.insertedAt)
+    else { return nil }
+    return entry.value
+  }
+
+  package mutating func removeAll() { entries.removeAll() }
+
+  /// See `BoundedCache.expire`.
+  package mutating func expire(now: Instant) { entries.expire(now: now) }
+
+  /// Caches a result that was obtained after `now`.
+  /// - Parameter changed: the object's ctime, read before the result.
+  package mutating func insert(_ value: Value, for key: Key, changed: Int64, now: Int64) {
+    guard now &- changed >= Self.tick else { return }
+    entries[key] = Entry(changed: changed, insertedAt: now, value: value)
+  }
+}
+
+/// The cache key of a permission check.
+struct AccessKey: Hashable, Sendable {
+  var object: FileIdentity
+  /// Needed because objects in a snapshot have the same identities as their originals.
+  var device: UInt64
+  var exportID: UInt32
+  var caller: CallerIdentity
+  /// A combination of `R_OK`, `W_OK` and `X_OK`.
+  var mode: Int32
+
+  func hash(into hasher: inout Hasher) {
+    hasher.combine(object.inode)
+    hasher.combine(caller)
+    hasher.combine(mode)
+  }
+}
+
+/// The cache key of a name lookup by one caller.
+package struct LookupKey: Hashable, Sendable {
+  package var directory: FileIdentity
+  /// Distinguishes a snapshot from its source, as in `AccessKey`.
+  package var device: UInt64
+  package var exportID: UInt32
+  package var caller: CallerIdentity
+  package var name: [UInt8]
+
+  package init(
+    directory: FileIdentity, device: UInt64, exportID: UInt32, caller: CallerIdentity, name: [UInt8]
+  ) {
+    self.directory = directory
+    self.device = device
+    self.exportID = exportID
+    self.caller = caller
+    self.name = name
+  }
+
+  package func hash(into hasher: inout Hasher) {
+    hasher.combine(directory.inode)
+    hasher.combine(caller)
+    name.withUnsafeBytes { hasher.combine(bytes: $0) }
+  }
+}
+
+extension FileStatus {
+  /// ctime in nanoseconds since 1970.
+  package var changed: Int64 { ctime.seconds &* 1_000_000_000 &+ Int64(ctime.nanoseconds) }
+}

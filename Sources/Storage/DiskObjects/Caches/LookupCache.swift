@@ -1,0 +1,81 @@
+import Exports
+import Linux
+import NFSv4
+import Support
+
+/// Caches recent name lookups per caller.
+///
+/// An entry is valid while its directory is unchanged and the kernel has allowed the same caller to
+/// search that directory within the last second. The kernel is therefore asked once a second per
+/// directory rather than per name. Mounting over a name does not change its directory, so any mount
+/// or unmount clears the cache.
+package struct LookupCache: Sendable {
+  /// A directory and the caller that searched it.
+  private struct Visit: Hashable, Sendable {
+    let directory: FileIdentity
+    let device: UInt64
+    let exportID: UInt32
+    let caller: CallerIdentity
+
+    init(_ key: LookupKey) {
+      directory = key.directory
+      device = key.device
+      exportID = key.exportID
+      caller = key.caller
+    }
+
+    func hash(into hasher: inout Hasher) {
+      hasher.combine(directory.inode)
+      hasher.combine(caller)
+    }
+  }
+
+  private var visits: AccessCache<Visit, Void>
+  private var results: AccessCache<LookupKey, NfsFh4>
+  /// Counts mount changes, so that the result of a lookup that raced with one is not cached.
+  private var generation = 0
+
+  package init(limit: Int) {
+    visits = AccessCache(limit: limit)
+    results = AccessCache(limit: limit, lifetime: 3600 * 1_000_000_000)
+  }
+
+  /// The cached result, if the ctime of the directory is still `changed`.
+  package func value(for key: LookupKey, changed: Int64, now: Int64) -> NfsFh4? {
+    guard visits.value(for: Visit(key), changed: changed, now: now) != nil else { return nil }
+    return results.value(for: key, changed: changed, now: now)
+  }
+
+  /// See `BoundedCache.expire`.
+  package mutating func expire(now: Instant) {
+    visits.expire(now: now)
+    results.expire(now: now)
+  }
+
+  /// Must be called before the lookup in the kernel.
+  /// - Returns: the value to pass to `insert`.
+  package mutating func begin(mountsHaveChanged: Bool) -> Int {
+    if mountsHaveChanged {
+      results.removeAll()
+      generation += 1
+    }
+    return generation
+  }
+
+  package mutating func insert(
+    _ handle: NfsFh4, for key: LookupKey, changed: Int64, now: Int64, since began: Int
+  ) {
+    guard began == generation else { return }
+    visits.insert((), for: Visit(key), changed: changed, now: now)
+    results.insert(handle, for: key, changed: changed, now: now)
+  }
+}
+
+extension LookupCache {
+  package var tableSizes: [TableSize] {
+    [
+      TableSize("lookups", results.count),
+      TableSize("searched_directories", visits.count),
+    ]
+  }
+}

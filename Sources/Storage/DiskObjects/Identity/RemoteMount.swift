@@ -1,0 +1,58 @@
+import CLinux
+import Linux
+import NFSv4
+import Support
+import Synchronization
+
+/// The state of a mount whose files change without this kernel's knowledge, as on CephFS or FUSE.
+/// The server never polls it, but revalidates its files when they are used.
+package final class RemoteMount: Sendable {
+  /// The greatest age of cached attributes that the server acts on.
+  static let cacheTime = Duration.seconds(1)
+
+  /// Whether the kernel itself trusts attributes for no longer than `cacheTime`.
+  package let hasShortCache: Bool
+  /// Whether some user may search a directory but not list it. The kernel cannot find the
+  /// directories below it by their handles, so their paths must be stored.
+  let needsPaths = Atomic(false)
+  private let clock = Mutex(RemoteClock())
+  /// It starts at the current time, so that no earlier process has used its values.
+  private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
+
+  init(_ traits: FileSystemTraits, root: FileStatus) {
+    // Cluster file systems keep their caches coherent.
+    hasShortCache = traits.isSharedBetweenHosts
+    _ = isSettled(root, now: HostClock.coarse)
+  }
+
+  /// Whether every later change of an object will have another ctime.
+  package func isSettled(_ status: FileStatus, now: SettlingClock.Time) -> Bool {
+    let changed = (status.ctime.seconds, status.ctime.nanoseconds)
+    let uptime = MonotonicClock.now()
+    let object = InodeKey(status).hashValue
+    return clock.withLock { $0.isSettled(changed, of: object, now: now, uptime: uptime) }
+  }
+
+  package var sightingCount: Int { clock.withLock { $0.sightings.count } }
+
+  package func expire(now: Instant) {
+    clock.withLock { $0.sightings.expire(unusedFor: .seconds(300), now: now) }
+  }
+
+  /// Returns the change attribute of a settled object, without the generation.
+  ///
+  /// A server may keep the ctime of a file that grows, so the size counts too. Its hash
+  /// adds less than a second, which keeps the settled versions of a file in order.
+  package static func settledChange(of status: FileStatus) -> Changeid4 {
+    guard status.type == .NF4REG else { return status.change }
+    return status.change &+ ((status.size &* 0x9e37_79b9_7f4a_7c15) >> 34)
+  }
+
+  /// Returns a change attribute that has never been reported, and is higher than any ctime.
+  ///
+  /// statx(2) hides a server's own change attribute, and two changes can share a ctime. Until an
+  /// object has settled, it therefore looks changed each time, and clients cache nothing of it.
+  package static func transientChange() -> Changeid4 {
+    1 << 62 | lastTransient.wrappingAdd(1, ordering: .relaxed).newValue
+  }
+}
