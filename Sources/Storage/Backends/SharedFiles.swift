@@ -17,20 +17,21 @@ package struct SharedFiles: Sendable {
 
   let tree: ExportTree
   private var disk: PosixTree { tree.disk }
+  private var reader: PeerReader { PeerReader(tree.disk) }
 
   // MARK: Who may read
 
   /// - Throws: NFS4ERR_ACCESS for a directory of the pseudo file system, or an I/O error.
   package func status(of object: ExportedObject) throws(Nfsstat4) -> ObjectStatus {
     switch object.kind {
-    case .disk(let object): try disk.status(of: object)
+    case .disk(let object): try reader.status(of: object)
     case .filer(let object): try object.export.attributes.status(of: object)
     }
   }
 
   /// Whether a file has only a hidden name that `status` counts as a link. Never blocks.
   package func isRemoved(_ object: ExportedObject) -> Bool {
-    object.disk.map(disk.isRemoved) ?? false
+    object.disk.map(reader.isRemoved) ?? false
   }
 
   /// Returns a path below the export by which every user can read an object; nil if none is known.
@@ -62,7 +63,7 @@ package struct SharedFiles: Sendable {
   package func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]?
   {
     switch object.kind {
-    case .disk(let object): try disk.guards(above: path, of: object)
+    case .disk(let object): try reader.guards(above: path, of: object)
     case .filer(let object): try object.export.visibility.guards(above: path)
     }
   }
@@ -110,12 +111,12 @@ package struct SharedFiles: Sendable {
     throws(Nfsstat4) -> (isPublic: Bool, guards: [UInt64]?)?
   {
     guard let export = disk.registry.export(id: id) else { return nil }
-    return try disk.inspect(path, in: export, inode: inode, changed: changed)
+    return try reader.inspect(path, in: export, inode: inode, changed: changed)
   }
 
   /// Whether the file system of a filehandle is available. If not, it may return with its files.
   package func isMounted(_ handle: NfsFh4, inExport id: UInt32) -> Bool {
-    disk.registry.export(id: id).map { disk.isMounted(handle, in: $0) } ?? true
+    disk.registry.export(id: id).map { reader.isMounted(handle, in: $0) } ?? true
   }
 
   /// Calls `body` for every regular file in an export, under each name that the rules exclude.
@@ -157,7 +158,7 @@ package struct SharedFiles: Sendable {
         let object = next.object.disk
       {
         let ranges = parts[contents.count...].prefix { $0.object.disk === object }.map(\.range)
-        contents += try disk.read(ranges, of: object, version: next.version, buffer: buffer)
+        contents += try reader.read(ranges, of: object, version: next.version, buffer: buffer)
       }
     } catch {
       return (contents, error)

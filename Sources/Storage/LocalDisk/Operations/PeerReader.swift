@@ -5,66 +5,48 @@ import NFSv4
 import NIOCore
 import VFS
 
-/// The mount points of the exports that another back end serves.
-extension PosixTree {
-  /// Returns the export whose mount point an object is. Never blocks.
-  package func foreignExport(at object: PosixObject) -> ExportDefinition? {
-    guard case .pseudo(let node) = object.backing, node.entry?.isForeign == true else { return nil }
-    return node.definition
-  }
+/// What the MDS needs in order to give files to peers. `SharedFiles` describes the methods.
+package struct PeerReader: Sendable {
+  private let tree: PosixTree
 
-  /// Returns the mount points in a directory by their names. Never blocks.
-  package func mountPoints(in directory: PosixObject) -> [[UInt8]: PosixObject] {
-    let children = registry.node(of: directory)?.children.filter { $0.entry?.isForeign == true }
-    return Dictionary(
-      uniqueKeysWithValues: (children ?? []).map { ($0.directory.name, resolver.pseudoObject($0)) })
-  }
+  package init(_ tree: PosixTree) { self.tree = tree }
 
-  /// Returns an export's directory in the pseudo file system. Never blocks.
-  /// - Throws: NFS4ERR_STALE if the export is not configured.
-  package func mountPoint(ofExport id: UInt32) throws(Nfsstat4) -> PosixObject {
-    guard let node = registry.table.node(id: id) else { throw .NFS4ERR_STALE }
-    return resolver.pseudoObject(node)
-  }
-}
-
-/// What the MDS needs in order to give files to peers. `ExportTree` describes the methods.
-extension PosixTree {
   /// - Throws: NFS4ERR_ACCESS for a directory of the pseudo file system, or an I/O error.
   package func status(of object: PosixObject) throws(Nfsstat4) -> ObjectStatus {
     guard case .file(let file) = object.backing else { throw .NFS4ERR_ACCESS }
-    return ObjectStatus(try host.status(of: file.descriptor))
+    return ObjectStatus(try tree.host.status(of: file.descriptor))
   }
 
   /// Whether a file has only the hidden name that keeps it while it is open.
   package func isRemoved(_ object: PosixObject) -> Bool {
     guard case .file(let file) = object.backing else { return false }
-    return file.export.relativePath(of: file.descriptor, host.procFD).map(RemovedFiles.keeps)
+    return file.export.relativePath(of: file.descriptor, tree.host.procFD).map(RemovedFiles.keeps)
       == true
   }
 
   /// - Throws: I/O errors.
   package func guards(above path: [UInt8], of object: PosixObject) throws(Nfsstat4) -> [UInt64]? {
     guard case .file(let file) = object.backing else { return nil }
-    return try visibility.guards(above: path, in: file.export)
+    return try tree.visibility.guards(above: path, in: file.export)
   }
 
   /// - Throws: I/O errors.
   package func inspect(_ path: [UInt8], in export: Export, inode: UInt64, changed: Int64)
     throws(Nfsstat4) -> (isPublic: Bool, guards: [UInt64]?)?
   {
-    guard let named = try visibility.open(path, in: export),
-      case let status = try host.status(of: named), status.ino == inode, status.changed == changed
+    guard let named = try tree.visibility.open(path, in: export),
+      case let status = try tree.host.status(of: named), status.ino == inode,
+      status.changed == changed
     else { return nil }
     return (
-      try visibility.isPublic(named, status, at: path, in: export),
-      try visibility.guards(above: path, in: export)
+      try tree.visibility.isPublic(named, status, at: path, in: export),
+      try tree.visibility.guards(above: path, in: export)
     )
   }
 
   /// Whether the file system of a filehandle is mounted now.
   package func isMounted(_ handle: NfsFh4, in export: Export) -> Bool {
-    (try? mountTracker.mount(id: registry.decode(handle).mountID, export)) != nil
+    (try? tree.mountTracker.mount(id: tree.registry.decode(handle).mountID, export)) != nil
   }
 
   /// Reads consecutive ranges of a file, and then confirms its version.
@@ -75,12 +57,12 @@ extension PosixTree {
     _ ranges: [Range<UInt64>], of object: PosixObject, version: ContentVersion,
     buffer: (Int) -> ByteBuffer
   ) throws(Nfsstat4) -> [ByteBuffer] {
-    let file = try openUnchecked(object)
-    try silentChanges.protect(file)
+    let file = try tree.openUnchecked(object)
+    try tree.silentChanges.protect(file)
     if let start = ranges.first?.lowerBound, ranges.count > 1 || object.isRemote {
       // Start all reads together, or each would pay the disk's latency. This also keeps the kernel
       // from reading further ahead on a network file system.
-      willRead(file, at: start, byteCount: ranges.reduce(0) { $0 + $1.count })
+      tree.willRead(file, at: start, byteCount: ranges.reduce(0) { $0 + $1.count })
     }
     var contents: [ByteBuffer] = []
     for range in ranges {
@@ -94,9 +76,10 @@ extension PosixTree {
       contents.append(bytes)
     }
     // A READ's own attributes would not do: a server may send pages after it has taken them.
-    try revalidate(object, maxAge: .zero)
+    try tree.revalidate(object, maxAge: .zero)
     // A remote file counts as being written while a client relies on a lock that it has lost.
-    guard try self.version(of: file) == version, !object.isRemote || !isBeingWritten(file) else {
+    guard try tree.version(of: file) == version, !object.isRemote || !tree.isBeingWritten(file)
+    else {
       throw .NFS4ERR_STALE
     }
     return contents
@@ -111,7 +94,7 @@ extension PosixTree {
       do throws(Nfsstat4) {
         while filled < range.count {
           let rest = UnsafeMutableRawBufferPointer(rebasing: destination[filled..<range.count])
-          let read = try read(file, at: range.lowerBound + UInt64(filled), into: rest)
+          let read = try tree.read(file, at: range.lowerBound + UInt64(filled), into: rest)
           guard read > 0 else { break }
           filled += read
         }
