@@ -211,7 +211,13 @@ package final class FilerExports: Sendable {
   }
 
   package var tableSizes: [TableSize] {
-    served.flatMap(\.tableSizes) + [TableSize("filer_inodes", context.inodes.count)]
+    // The gauges exist even while no filer is served.
+    let names = [
+      "filer_delegations", "filer_hidden_files", "filer_long_handles", "filer_names",
+      "filer_objects", "filer_verdicts",
+    ]
+    return names.map { TableSize($0, 0) } + served.flatMap(\.tableSizes)
+      + [TableSize("filer_inodes", context.inodes.count)]
   }
 }
 
