@@ -110,7 +110,7 @@ public struct MetadataRole: Service {
     }
     let lock = try leadership?.lock ?? StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
-    // A second MDS must not disturb the state that the first has at a filer, so the lock comes first.
+    // This follows the lock, or a second MDS would disturb the first one's state at a filer.
     let tree = ExportTree(disk)
     // Without the document, the format is 1, so a full disk need not keep the server from starting.
     if !store.isShared, (try? store.read(StateFormat.documentName)) == nil {

@@ -20,11 +20,11 @@ public struct ExportSettings: Hashable, Sendable {
     case outerFirst = "outer_first"
   }
 
-  /// The absolute path of the local directory, without a trailing slash, or `HOST:/PATH` for a filer.
+  /// The absolute path of the directory, without a trailing slash, or a filer's `HOST:/PATH`.
   public var path: String
   /// The NFS server that has the directory; nil if it is local.
   public var filer: FilerSettings?
-  /// The absolute path that clients mount, the directory's by default. It is unique among the exports.
+  /// The absolute path that clients mount, the directory's by default. No two exports share it.
   public var pseudo: String
   /// Whether file systems that are mounted below `path` are exported too (key `crossmnt`); true by
   /// default.

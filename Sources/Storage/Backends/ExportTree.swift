@@ -315,7 +315,8 @@ extension ExportTree: AttributeReading {
   {
     switch object.kind {
     case .disk(let object): try disk.attributesAfterWrite(of: object, mask: mask)
-    case .filer(let object): try object.export.attributes.attributesAfterWrite(of: object, mask: mask)
+    case .filer(let object):
+      try object.export.attributes.attributesAfterWrite(of: object, mask: mask)
     }
   }
 

@@ -6,7 +6,8 @@ extension ConfigurationGuide.Role {
   /// The reference with its commented-out sample values enabled.
   /// - Parameter hasFiler: whether the export has the keys of a filer or those of a local path.
   func referenceWithSamples(hasFiler: Bool = false) -> String {
-    let others = hasFiler ? /(?m)^    (?:path|mountpoint): .*$/ : /(?m)^    (?:filer\w*|local_locks): .*$/
+    let others =
+      hasFiler ? /(?m)^    (?:path|mountpoint): .*$/ : /(?m)^    (?:filer\w*|local_locks): .*$/
     return reference.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
       .replacing(others, with: "")
   }

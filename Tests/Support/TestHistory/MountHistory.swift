@@ -157,7 +157,9 @@ public struct MountHistory {
       steps += start + endings.removeFirst()
       if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
       if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
-      if hasFiler, number % 12 == 3 { steps.insert(.fault(.restartFiler), at: max(first, steps.count - 3)) }
+      if hasFiler, number % 12 == 3 {
+        steps.insert(.fault(.restartFiler), at: max(first, steps.count - 3))
+      }
       if number % 4 == 1 {
         let fault = Fault.partition(pick([0, 1]), .milliseconds(100))
         steps.insert(.fault(fault), at: max(first, steps.count - pick([1, 3, 5])))

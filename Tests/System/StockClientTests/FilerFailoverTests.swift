@@ -20,7 +20,8 @@ extension StockClients {
       }
 
       func configure(
-        export: String, options: [String] = [], state: String, etcd: EtcdCluster? = nil, hasLocalLocks: Bool = false
+        export: String, options: [String] = [], state: String, etcd: EtcdCluster? = nil,
+        hasLocalLocks: Bool = false
       ) async throws {
         let exports = ["/data", "/again"].map {
           Export(path: export, pseudo: $0, isWritable: true, squash: .none, overrides: options)
@@ -152,7 +153,9 @@ extension StockClients {
       }
     }
 
-    private func failOverFiler(_ network: Network, version: Filer.Version, hasLocalLocks: Bool = false) async throws {
+    private func failOverFiler(
+      _ network: Network, version: Filer.Version, hasLocalLocks: Bool = false
+    ) async throws {
       let node = try await network.node("bed")
       let service = try network.reserveAddress()
       let etcd = try await EtcdCluster.start(on: [node])
@@ -171,13 +174,15 @@ extension StockClients {
         try await nfsd.mount("data", on: server.guest, at: "/mnt/direct", version: version)
         try await server.configure(
           export: filer.address + (version == .v3 ? ":/mnt/data" : ":/data"),
-          options: ["filer_version: '\(version.rawValue)'"], state: "/tmp/state", etcd: etcd, hasLocalLocks: hasLocalLocks)
+          options: ["filer_version: '\(version.rawValue)'"], state: "/tmp/state", etcd: etcd,
+          hasLocalLocks: hasLocalLocks)
       }
       let first = try a.start()
       try await a.lead()
 
       let copy = try await b.guest.run(
-        "sed /filer:/s,/data,/copy, /tmp/mds.yml >/tmp/copy.yml; /tmp/p2pnfsd --config /tmp/copy.yml")
+        "sed /filer:/s,/data,/copy, /tmp/mds.yml >/tmp/b.yml; /tmp/p2pnfsd --config /tmp/b.yml"
+      )
       #expect(copy.status != 0)
       #expect(copy.error.contains("is not the directory that the leader served"))
 

@@ -9,7 +9,8 @@ struct LongFilerTests {
     _ body: (FilerTestBed) async throws -> Void
   ) async throws {
     try await Network.temporary { network in
-      let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: nodeCount, delegates: delegates)
+      let bed = try await FilerTestBed(
+        on: network, shares: shares, nodeCount: nodeCount, delegates: delegates)
       bed.cluster.mds.configuration.leaseSeconds = 20
       try await bed.populate(files: files)
       try await body(bed)
@@ -111,7 +112,8 @@ struct LongFilerTests {
       try await Task.sleep(for: .seconds(5))
       for share in bed.shares {
         for client in bed.clients.reversed() {
-          #expect(try await bed.run("cat file late", on: client, in: share) == "new\nnew\n", "\(share)")
+          #expect(
+            try await bed.run("cat file late", on: client, in: share) == "new\nnew\n", "\(share)")
         }
       }
     }
@@ -156,19 +158,21 @@ struct LongFilerTests {
     }
   }
 
-  @Test("no change is made twice, although replies are lost")
+  @Test("no change is made twice and no lock ends, although replies are lost")
   func lostReplies() async throws {
-    try await withBed(filerShares(), files: "") { bed in
+    try await withBed(filerShares(), files: "echo old > .kept; chmod 444 .kept") { bed in
       try await bed.loseReplies(oneIn: 20)
       try await bed.start()
       let job = """
+        exec 3< .kept; flock -s 3
         python3 -Sc 'import fcntl, os
         for n in range(100):
           os.mkdir("d"); file = os.open("d/f", os.O_CREAT | os.O_EXCL | os.O_WRONLY)
           fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB); os.write(file, b"x"); os.close(file)
           os.link("d/f", "d/l"); os.rename("d/f", str(n)); os.unlink("d/l"); os.rmdir("d")'
+        dd iflag=direct status=none <&3
         """
-      for share in bed.shares { #expect(try await bed.seen(job, in: share) == "", "\(share)") }
+      for share in bed.shares { #expect(try await bed.seen(job, in: share) == "old\n", "\(share)") }
       #expect(try await bed.filer.guest.check("cat /mnt/fine/v*/* | wc -c") == "400\n")
     }
   }
@@ -183,7 +187,8 @@ struct LongFilerTests {
         let file = "/mnt/\(share.source)/file"
         // The lock stays with the sleeping process.
         let finish = try await bed.hold(
-          "exec 3<> file; flock 3", then: "dd if=/tmp/data bs=1M conv=fsync status=none >&3; sleep 600 >&- 2>&- &", in: share)
+          "exec 3<> file; flock 3",
+          then: "dd if=/tmp/data bs=1M conv=fsync status=none >&3; sleep 600 >&- 2>&- &", in: share)
         try await bed.filer.guest.check("sync")
         let crash = Task {
           try await bed.filer.guest.check("until [ -s \(file) ]; do :; done")
@@ -216,7 +221,8 @@ struct LongFilerTests {
     }
   }
 
-  @Test("caches, and a working directory that root cannot reach, survive a reboot of the MDS's host")
+  @Test(
+    "caches, and a working directory that root cannot reach, survive a reboot of the MDS's host")
   func reboot() async throws {
     let files = """
       mkdir -p group/job unlisted/job

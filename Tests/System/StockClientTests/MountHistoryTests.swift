@@ -25,7 +25,8 @@ extension StockClients {
       "a peer's mount sees a login node's changes at a filer within the stated time",
       arguments: Filer.Version.allCases, [nil, 0] as [Int?])
     func filer(version: Filer.Version, revalidateSeconds: Int?) async throws {
-      let share = FilerTestBed.Share(version, mountsPeers: true, revalidateSeconds: revalidateSeconds)
+      let share = FilerTestBed.Share(
+        version, mountsPeers: true, revalidateSeconds: revalidateSeconds)
       for seed in TestLength.seeds {
         let failure = try await HistoryRun.failure(
           seed: seed, episodeCount: 24, isPrivate: true, hasFiler: true

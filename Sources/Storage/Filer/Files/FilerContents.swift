@@ -181,7 +181,8 @@ package struct FilerContents {
       }
     }
     let ranges = runs.map(\.whole).map {
-      FilerRange(file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
+      FilerRange(
+        file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
     }
     let ticket = Ticket()
     let replies = export.client.read(ranges, as: export.readers.likeliest(for: first))

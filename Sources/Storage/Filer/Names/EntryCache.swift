@@ -50,7 +50,7 @@ final class EntryCache: Sendable {
 
   var count: Int { state.withLock { $0.nameCount } }
 
-  /// Returns the filer's handle of an entry, `.some(nil)` if there is none, or nil if it is unknown.
+  /// Returns the filer's handle of an entry, `.some(nil)` if there is none, or nil if unknown.
   func handle(of name: [UInt8], in directory: FilerObject, epoch: UInt64) -> NfsFh4?? {
     state.withLock { state in
       guard let names = state.directories.use(directory.remote), names.epoch == epoch else {

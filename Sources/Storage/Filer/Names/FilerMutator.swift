@@ -79,7 +79,8 @@ package struct FilerMutator {
     _ make: (FileAttributes) throws(Nfsstat4) -> FilerCreation
   ) throws(Nfsstat4) -> Created {
     try holding([directory]) { () throws(Nfsstat4) in
-      let inherited = directory.cached(since: FilerObject.recently).flatMap(directory.cachedACL) ?? nil
+      let inherited =
+        directory.cached(since: FilerObject.recently).flatMap(directory.cachedACL) ?? nil
       let inheritance = ACE4.FILE_INHERIT_ACE | ACE4.DIRECTORY_INHERIT_ACE
       let isPlain = new.acl == nil && inherited?.allSatisfy { $0.flag & inheritance == 0 } == true
       let ticket = Ticket()
@@ -90,7 +91,9 @@ package struct FilerMutator {
       let object = try export.names.entry(made.attributes, named: name, in: directory, ticket)
       // A repeated exclusive create can find a file that has been changed since.
       if isPlain, object.type == .NF4REG {
-        object.state.withLock { if $0.snapshot.status.size == 0 { $0.plainEpoch = $0.snapshot.epoch } }
+        object.state.withLock {
+          if $0.snapshot.status.size == 0 { $0.plainEpoch = $0.snapshot.epoch }
+        }
       }
       return Created(
         object: object, file: nil, attributesSet: FilerAttributes.set(made.set, of: asked),

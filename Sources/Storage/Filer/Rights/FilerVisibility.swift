@@ -10,7 +10,7 @@ import VFS
 ///
 /// An object is *public* if every user of the export may read it and search all directories from
 /// the export's root to one of its names. A directory that not every user may search *guards* the
-/// objects below it. An object whose ACL the filer does not show is private, and a class of its own.
+/// objects below it. An object whose ACL the filer hides is private, and a class of its own.
 package struct FilerVisibility {
   private static let slash = UInt8(ascii: "/")
   /// Longer chains of parents are cycles that renames at the filer have left in the cache.

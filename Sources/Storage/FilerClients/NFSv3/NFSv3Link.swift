@@ -216,7 +216,8 @@ final class NFSv3Link: Sendable {
       case .failure(let error):
         // If other replies have arrived, the address is alive and only this call was dropped.
         if connection.lastHeard?.byteCount == heard { connection.close() }
-        outcome.finish(.failure(.unreachable("the connection has failed (\(error.connectionReason))")))
+        outcome.finish(
+          .failure(.unreachable("the connection has failed (\(error.connectionReason))")))
       }
     }
     return outcome

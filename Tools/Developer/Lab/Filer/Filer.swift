@@ -204,7 +204,8 @@ public struct Filer: Sendable {
             server.connect(('127.0.0.1', 2049))
             sender = threading.Thread(target=requests, args=(client, server))
             sender.start()
-            while (data := server.recv(1 << 20)) and random.randrange(\(count)): client.sendall(data)
+            while (data := server.recv(1 << 20)) and random.randrange(\(count)):
+              client.sendall(data)
             client.shutdown(SHUT_RD)
             sender.join()
           except OSError: pass
