@@ -127,6 +127,8 @@ package final class FileSystemGenerations: Sendable {
   private let store: any StateStore
   private let bootID: String?
   private let logger: Logger
+  /// An MDS that exports only filers has never stored the document, and does not miss it.
+  private let isLossUnreported: Atomic<Bool>
   private let started = FileSystemGenerations.now
   /// Held while the document is written, which is rare and never happens on an event loop.
   private let state: Mutex<State>
@@ -144,11 +146,7 @@ package final class FileSystemGenerations: Sendable {
     self.store = store
     self.bootID = bootID
     self.logger = logger
-    if stored == nil, !isFirstRun {
-      logger.warning(
-        "cannot read the file system generations; peers will validate their caches again",
-        metadata: ["store": "\(store.location)"])
-    }
+    isLossUnreported = Atomic(stored == nil && !isFirstRun)
     state = Mutex(
       State(
         stored: stored ?? Stored(completeSince: isFirstRun ? 0 : Self.now), inherited: inherited))
@@ -160,6 +158,11 @@ package final class FileSystemGenerations: Sendable {
   package func generation(
     of probe: MountProbe, subvolume: UInt, export: ExportDefinition, mountID: UInt32
   ) -> (generation: FileSystemGeneration, since: UInt64) {
+    if isLossUnreported.exchange(false, ordering: .relaxed) {
+      logger.warning(
+        "cannot read the file system generations; peers will validate their caches again",
+        metadata: ["store": "\(store.location)"])
+    }
     // Outside of the lock, because a file system that does not respond must not block the others.
     let (evidence, image) = probe.evidence(bootID: bootID, subvolume: subvolume)
     let (device, mountPoint) = ("\(probe.device) \(subvolume)", "\(export.exportID) \(mountID)")
