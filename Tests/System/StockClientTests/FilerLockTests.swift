@@ -91,6 +91,25 @@ extension StockClients {
       }
     }
 
+    @Test("a shared lock at an NFSv3 filer outlasts restarts of the MDS and of the filer")
+    func sharedLock() async throws {
+      try await Network.temporary { network in
+        let share = FilerTestBed.Share(.v3, mountsPeers: true)
+        let bed = try await FilerTestBed(on: network, shares: [share])
+        try await bed.populate(files: "echo old > file")
+        try await bed.start()
+        let finish = try await bed.hold(
+          "exec 3< file; flock -s 3",
+          then: "dd iflag=direct status=none <&3; sleep 600 >&- 2>&- &", in: share)
+        try await bed.restartMDS(signal: SIGKILL) {}
+        try await bed.clients[0].check("stat -f \(share.path)")
+        try await bed.filer.restart()
+        let attempt = "flock -n 3 3<> file || echo held"
+        #expect(try await bed.run(attempt, on: bed.login, in: share) == "held\n")
+        #expect(try await finish() == "old\n")
+      }
+    }
+
     @Test(
       "locks outlast a restart of the MDS, and their holders get EIO if the filer revokes them",
       arguments: Filer.Version.allCases)

@@ -65,6 +65,8 @@ final class NFSv3LockManager: Sendable {
     /// The filer's NSM state number, and the epoch in which it was last asked for.
     var filerState: UInt32?
     var filerStateEpoch = 0
+    /// Set with the first shared lock.
+    var showsSharedLocks: Bool?
     /// The owners that the background queue has to attend to.
     var due: Set<NFSv3LockRecord.Key> = []
     /// The owners whose locks are being released in the background.
@@ -223,6 +225,7 @@ final class NFSv3LockManager: Sendable {
       if !isUnlock {
         record.user = user
         record.hostState = try watch()
+        record.filerState = state.withLock { $0.filerState } ?? 0
         if !old.isStored {
           record.caller = caller
           var empty = record
@@ -244,6 +247,7 @@ final class NFSv3LockManager: Sendable {
       let reply = try call(request, deadline)
       switch reply {
       case .granted:
+        if !isUnlock, !lock.isExclusive { record.showsSharedLocks = shows(lock, of: record) }
         owner.state.withLock {
           $0.record = record
           $0.isUncertain = old.isUncertain
@@ -259,6 +263,17 @@ final class NFSv3LockManager: Sendable {
         return RangeConflict(range: lock.range, isExclusive: true, processID: nil)
       }
     }
+  }
+
+  /// Whether TEST reports a shared lock that was just granted. The filer is asked only once.
+  private func shows(_ lock: LockedRange, of record: NFSv3LockRecord) -> Bool {
+    if let known = state.withLock({ $0.showsSharedLocks }) { return known }
+    let probe = LockedRange(bytes: lock.bytes, isExclusive: true)
+    let request = stranger(on: record.key.file, as: record.user).test(probe, client: client)
+    let isShown =
+      if case .denied = try? call(request, link.reading.deadline) { true } else { false }
+    state.withLock { $0.showsSharedLocks = isShown }
+    return isShown
   }
 
   func conflict(with lock: LockedRange, for record: NFSv3LockRecord) throws(Nfsstat4)
@@ -464,7 +479,7 @@ final class NFSv3LockManager: Sendable {
       // After a reboot, this host's statd makes the filer drop the locks, perhaps only later.
       let isKept =
         try old.record.caller == caller && old.record.hostState == (try? watch())
-        && examine(old.record, deadline) == .held
+        && hasOutlasted(old.record, deadline)
       if !isKept { try release(owner, deadline) }
       owner.state.withLock {
         $0.isOld = false
@@ -488,15 +503,28 @@ final class NFSv3LockManager: Sendable {
     }
   }
 
+  /// Whether the filer has kept an owner's locks since the previous run.
+  private func hasOutlasted(_ record: NFSv3LockRecord, _ deadline: DispatchTime) throws -> Bool {
+    let finding = try examine(record, deadline)
+    guard finding == .unknown, state.withLock({ $0.filerState }) == record.filerState else {
+      return finding == .held
+    }
+    // The filer cannot show the lock, but nothing points to a restart.
+    let reply = try call(record.lock(record.locks[0], client: client), deadline)
+    return if case .granted = reply { true } else { false }
+  }
+
   private enum Finding { case held, dropped, grace, unknown }
 
-  /// Asks the filer whether it still has an owner's first lock. It drops all of them together.
+  /// Asks the filer whether it still has one of an owner's locks. It drops all of them together.
   private func examine(_ record: NFSv3LockRecord, _ deadline: DispatchTime) throws -> Finding {
-    guard let held = record.locks.first else { return .dropped }
+    guard let held = record.locks.first(where: \.isExclusive) ?? record.locks.first else {
+      return .dropped
+    }
     let probe = LockedRange(bytes: held.bytes, isExclusive: true)
     let stranger = stranger(on: record.key.file, as: record.user)
     switch try call(stranger.test(probe, client: client), deadline) {
-    case .granted: return .dropped
+    case .granted: return held.isExclusive || record.showsSharedLocks ? .dropped : .unknown
     case .grace: return .grace
     case .failed: return .unknown
     case .denied(let svid, _):

@@ -24,6 +24,10 @@ struct NFSv3LockRecord: Sendable {
   var caller: String
   /// The NSM state number of the MDS's host.
   var hostState: UInt32 = 0
+  /// That of the filer; 0 if it is not known.
+  var filerState: UInt32 = 0
+  /// Whether the filer's TEST reports shared locks. That of Linux 6.1.176 does not.
+  var showsSharedLocks = false
   /// In the order of their offsets.
   var locks: [LockedRange] = []
 
@@ -67,6 +71,7 @@ extension NFSv3LockRecord {
     key = Key(id: try decoder.uint64(), file: try decoder.nfsFh3())
     user = try AuthsysParms(from: &decoder)
     (svid, hostState) = try decoder.uint32s()
+    (filerState, showsSharedLocks) = try (decoder.uint32(), decoder.bool())
     caller = String(buffer: try decoder.opaque(limit: 255))
     for _ in 0..<(try decoder.count(limit: Self.lockLimit)) {
       locks.append(try LockedRange(isExclusive: decoder.bool(), from: &decoder))
@@ -79,6 +84,8 @@ extension NFSv3LockRecord {
     key.file.encode(to: &encoder)
     user.encode(to: &encoder)
     encoder.uint32s(svid, hostState)
+    encoder.uint32(filerState)
+    encoder.bool(showsSharedLocks)
     encoder.opaque(caller.utf8)
     encoder.array(locks) {
       $1.bool($0.isExclusive)
