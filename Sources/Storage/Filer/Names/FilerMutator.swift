@@ -177,6 +177,7 @@ package struct FilerMutator {
       guard let source = try find(name, in: from, expectedSource, as: user) else {
         throw .NFS4ERR_NOENT
       }
+      let sourceState = from.lastSeen.status.change
       let target = try find(newName, in: to, expectedTarget, as: user)
       let isSame = target?.inode === source.inode
       let oldPath = path(of: name, in: from)
@@ -194,6 +195,11 @@ package struct FilerMutator {
           () throws(Nfsstat4) in
           let change = try export.client.rename(
             name, in: from.remote, to: newName, in: to.remote, as: user)
+          // Another machine may have put something else than `source` under the name.
+          guard change.source.atomic?.before == sourceState else {
+            let seen = [change.source, change.target].prefix(directories.count)
+            return ((), seen.map { Effect(unexplained: $0) })
+          }
           // Both names remain if they are links to one file.
           let (left, came) = (
             (name, isSame ? source.remote : nil), (newName, Optional(source.remote))
@@ -306,6 +312,13 @@ package struct FilerMutator {
     init(_ change: FilerDirectoryChange, _ names: [(name: [UInt8], handle: NfsFh4?)]) {
       self.change = change
       self.names = names
+    }
+
+    /// An effect after which no cached name remains.
+    init(unexplained change: FilerDirectoryChange) {
+      var change = change
+      change.atomic = nil
+      self.init(change, [])
     }
   }
 
