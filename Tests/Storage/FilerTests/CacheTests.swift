@@ -25,4 +25,24 @@ import VFS
       #expect(try mds.read("b") == "new")
     }
   }
+
+  @Test("removed files whose number is reused are not kept as its other handles", arguments: filers)
+  func reusedNumbers(backend: Backend) async throws {
+    try await backend.run { mds in
+      mds.filer?.withTree { $0.reusedFileid = 99 }
+      for _ in 0..<3 {
+        try mds.create("f", "one")
+        try mds.remove("f")
+      }
+      #expect(try mds.tree.otherHandles(of: mds.create("f").object).isEmpty)
+      for _ in 0..<100 {
+        try mds.filer?.withTree { tree in
+          try tree.remove(bytes("f"), in: ScriptedTree.root)
+          _ = try tree.create(bytes("f"), .NF4REG, FileAttributes(), in: ScriptedTree.root)
+        }
+        #expect(try mds.tree.openToRead(bytes("f"), in: mds.walk(""), for: rootCaller) != nil)
+      }
+      #expect(try mds.tree.otherHandles(of: mds.walk("f")).count < 50)
+    }
+  }
 }

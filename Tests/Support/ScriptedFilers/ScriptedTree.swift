@@ -46,6 +46,8 @@ struct ScriptedTree {
   var clock = Clock.nanoseconds
   /// The length of handles, as far as the version of NFS allows.
   var handleBytes = NFS4.FHSIZE
+  /// The fileid of all regular files, as when each has that of a removed one.
+  var reusedFileid: UInt64?
   /// The caller of the current request.
   var user = AuthsysParms(uid: 0, gid: 0)
   var nodes = [Node(type: .NF4DIR)]
@@ -121,7 +123,9 @@ struct ScriptedTree {
     return index
   }
 
-  func fileid(_ index: Int) -> UInt64 { UInt64(nodes[index].original ?? index) }
+  func fileid(_ index: Int) -> UInt64 {
+    (nodes[index].type == .NF4REG ? reusedFileid : nil) ?? UInt64(nodes[index].original ?? index)
+  }
 
   func changeAttribute(_ index: Int) -> Changeid4 {
     UInt64(nodes[index].changed.seconds) << 30 | UInt64(nodes[index].changed.nseconds)

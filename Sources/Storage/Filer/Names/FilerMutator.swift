@@ -144,6 +144,7 @@ package struct FilerMutator {
         return ((), [Effect(change.source, [(name, nil), (hidden, object.remote)])])
       }.1[0]
       if let hidden { export.hiddenFiles.add(object, named: hidden, in: directory, by: user) }
+      releaseIfLast(object)
       return change
     }
   }
@@ -161,6 +162,14 @@ package struct FilerMutator {
         return ((), [Effect(change, [(name, nil)])])
       }
     }
+    releaseIfLast(object)
+  }
+
+  /// Stops caching an object that has lost its last name. It would otherwise count as another
+  /// handle of the next file with its number.
+  private func releaseIfLast(_ object: FilerObject) {
+    guard object.type == .NF4DIR || object.lastSeen.status.linkCount <= 1 else { return }
+    export.objects.release(object)
   }
 
   /// - Throws: the errors of `NamespaceMutation.rename`.
@@ -214,6 +223,7 @@ package struct FilerMutator {
       source.record(FilerObject.Location(directory: to.remote, name: newName))
       export.observer?.permissionsChanged(of: source.summary, at: oldPath)
       if let target { export.observer?.unlinked(target.summary) }
+      if let target, !isSame { releaseIfLast(target) }
       if let target, let hidden {
         export.hiddenFiles.add(target, named: hidden, in: to, by: user)
         for index in changes.indices { changes[index].atomic = false }

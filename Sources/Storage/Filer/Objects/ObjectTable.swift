@@ -19,6 +19,10 @@ final class ObjectTable: Sendable {
     var recent = BoundedCache<NfsFh4, FilerObject>(capacity: 131_072)
   }
 
+  /// The number of unused objects that are kept for one inode. A filer can give the same number to
+  /// each new file, and every change visits all of them.
+  private static let inodeLimit = 32
+
   private let exportID: UInt32
   private let hmac: HMAC<SHA256>
   /// Makes the handles of another directory stale, which was once served at the same pseudo path.
@@ -105,7 +109,13 @@ final class ObjectTable: Sendable {
       return (object, state.recent.insert(object, forKey: object.handle)?.value)
     }
     withExtendedLifetime((object, evicted)) {}
+    for old in current.inode.objects.dropLast(Self.inodeLimit) { old.export.objects.release(old) }
     return current
+  }
+
+  /// Keeps an object only for as long as it is in use.
+  func release(_ object: FilerObject) {
+    withExtendedLifetime(state.withLock { $0.recent.removeValue(forKey: object.handle) }) {}
   }
 
   /// Drops an object that its handle no longer names.
