@@ -45,4 +45,17 @@ import VFS
       #expect(try mds.tree.otherHandles(of: mds.walk("f")).count < 50)
     }
   }
+
+  @Test("no ended version is stored for changes within one tick", arguments: filers)
+  func changesWithinTick(backend: Backend) async throws {
+    try await backend.run { mds in
+      mds.filer?.withTree { ($0.clock, $0.reusedFileid) = (.wholeSeconds, 99) }
+      let file = try #require(try mds.create("f").file)
+      for step in 0..<20 {
+        try mds.write("\(step % 10)", to: file)
+        try mds.create("\(step)")
+      }
+      #expect(try mds.tree.tableSizes.first { $0.name == "ended_versions" }?.entries == 0)
+    }
+  }
 }

@@ -153,9 +153,10 @@ package final class FilerObject: FileObject {
         if isEqual { next = previous }
         return
       }
-      isUnaltered = isEqual && isModified
-      if isUnaltered { export.versions.end(status) }
       next.isSettled = hasAged || isEqual && previous.isSettled
+      // Attributes that have never settled stand for no version, so there is none to end.
+      isUnaltered = isEqual && isModified && (next.isSettled || export.versions.isOld(status))
+      if isUnaltered { export.versions.end(status) }
       // Until it has settled, a file can change unnoticed. So can a directory, but a direct mount
       // trusts its attributes too, and the epoch still ends when it settles.
       let isTrusted = previous.isSettled || !next.isSettled && type == .NF4DIR && !status.isCoarse

@@ -31,6 +31,7 @@ final class Versions: Sendable {
   private let store: any StateStore
   private let document: String
   private let problems: ProblemTracker
+  private let startSeconds = HostClock.coarse.seconds
   private let clock = Mutex(RemoteClock())
   private let ended: Mutex<Ended>
   private let isStored = Atomic(true)
@@ -65,6 +66,9 @@ final class Versions: Sendable {
     let delay = (uptime - sentAt) / .seconds(1)
     return delay < 1 || Double(now.seconds) - Double(changed.0) > RemoteClock.skewLimit + delay
   }
+
+  /// Whether an earlier run may have seen these attributes.
+  func isOld(_ status: FilerStatus) -> Bool { status.changed.seconds < startSeconds }
 
   /// Returns the change attribute of a settled object.
   func change(of status: FilerStatus) -> Changeid4 {
