@@ -53,6 +53,8 @@ package final class FilerExport: Sendable {
   package var locker: FilerLocker { FilerLocker(export: self) }
   package var visibility: FilerVisibility { FilerVisibility(export: self) }
 
+  /// Whether clients may still reclaim state of the previous run.
+  var isInGrace: Bool { mayReclaim.load(ordering: .acquiring) }
   var inodes: InodeTable { context.inodes }
   var accounts: NameService { context.accounts }
   var problems: ProblemTracker { context.problems }
@@ -255,7 +257,7 @@ package final class FilerExport: Sendable {
     queue.async { [self] in
       isSweepQueued.store(false, ordering: .releasing)
       guard !isWithdrawn else { return }
-      hiddenFiles.sweep(in: self, mayReclaim: mayReclaim.load(ordering: .acquiring))
+      hiddenFiles.sweep(in: self)
       hiddenFiles.save()
     }
   }

@@ -58,4 +58,19 @@ import VFS
       #expect(try mds.tree.tableSizes.first { $0.name == "ended_versions" }?.entries == 0)
     }
   }
+
+  @Test("a directory can be removed as soon as its removed file is closed", arguments: filers)
+  func hiddenAtRemoval(backend: Backend) async throws {
+    try await backend.run { mds in
+      try mds.maintain()
+      for _ in 0..<20 {
+        try mds.make("d")
+        var file = try mds.create("d/f").file
+        try mds.remove("d/f")
+        #expect(status { try mds.remove("d") } == .NFS4ERR_NOTEMPTY)
+        withExtendedLifetime(file.take()) {}
+        try mds.remove("d")
+      }
+    }
+  }
 }

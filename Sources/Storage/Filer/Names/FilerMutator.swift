@@ -127,6 +127,12 @@ package struct FilerMutator {
     for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
     let user = try writer(of: directory, [name], caller)
+    // The sweep in the background may not have reached a file that was just closed.
+    if export.hiddenFiles.count > 0,
+      let victim = try? find(name, in: directory, .anything, as: user), victim.type == .NF4DIR
+    {
+      export.hiddenFiles.sweep(victim, in: export)
+    }
     return try holding([directory]) { () throws(Nfsstat4) in
       guard let object = try find(name, in: directory, expected, as: user) else {
         throw .NFS4ERR_NOENT

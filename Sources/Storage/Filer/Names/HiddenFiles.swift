@@ -67,13 +67,14 @@ final class HiddenFiles: Sendable {
   }
 
   /// Removes the files that are no longer open. Blocks on the filer.
-  /// - Parameter mayReclaim: whether clients may still reclaim opens of the previous run.
-  func sweep(in export: FilerExport, mayReclaim: Bool) {
+  /// - Parameter directory: the only one to clear; nil for all.
+  func sweep(_ directory: FilerObject? = nil, in export: FilerExport) {
     func object(_ bytes: [UInt8]) throws(Nfsstat4) -> FilerObject {
       try export.objects.object(remote: NfsFh4(ByteBuffer(bytes: bytes)), in: export)
     }
-    guard !mayReclaim else { return }
-    for (handle, entry) in entries.withLock({ $0 }) {
+    guard !export.isInGrace else { return }
+    let only = directory.map { Array($0.remote.bytes.readableBytesView) }
+    for (handle, entry) in entries.withLock({ $0 }) where only == nil || only == entry.directory {
       do throws(Nfsstat4) {
         let file = try object(handle)
         if file.inode.objects.contains(where: \.isOpen) { continue }
