@@ -73,4 +73,18 @@ import VFS
       }
     }
   }
+
+  @Test("an open file stays readable although its mode forbids a delegation")
+  func refusedDelegation() async throws {
+    try await Backend.nfsv4.run { mds in
+      mds.v4?.with { ($0.delegatesTimestamps, $0.tree.clock) = (true, .stopped) }
+      mds.definition.filerMayDelegate = true
+      let created = try mds.create("f", "one", mode: 0, as: alice)
+      let first = try mds.tree.version(of: created.object)
+      #expect(try first.isSettled && mds.read(#require(created.file)) == "one")
+      try mds.waitUntil("the unprotected version has ended") {
+        try mds.tree.version(of: created.object).change != first.change
+      }
+    }
+  }
 }

@@ -31,6 +31,7 @@ struct ScriptedNFSv4Server {
   var refusesAnonymous = false
   var cachesReplies = true
   var forcesDelegations = false
+  var delegatesTimestamps = false
   var hasACLs = true
   /// The names of users and groups. If there are any, it refuses numbers.
   var owners: [UInt32: OwnerName] = [:]
@@ -197,6 +198,7 @@ struct ScriptedNFSv4Server {
     all.maxwrite = UInt64(transferBytes)
     all.suppattrExclcreat = Bitmap4()
     all.supportedAttrs = all.present
+    if delegatesTimestamps { all.supportedAttrs?.insert(bit: FATTR4.TIME_DELEG_MODIFY) }
     return Fattr4(all, mask: mask)
   }
 

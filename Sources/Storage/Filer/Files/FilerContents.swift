@@ -140,7 +140,7 @@ package struct FilerContents {
     let object = file.object
     func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
       let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
-      try protect(object, as: user)
+      try protect(object, as: user, isOpen: file.user != nil)
       let ticket = Ticket()
       let range = FilerRange(
         file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
@@ -176,7 +176,7 @@ package struct FilerContents {
     let protections = runs.map { run in
       Result { () throws(Nfsstat4) in
         try export.readers.attempt(on: run.whole.object) { user throws(Nfsstat4) in
-          try protect(run.whole.object, as: user)
+          try protect(run.whole.object, as: user, isOpen: false)
         }
       }
     }
@@ -223,14 +223,15 @@ package struct FilerContents {
   }
 
   /// Ensures that any later change of a file gives it another version.
-  private func protect(_ object: FilerObject, as user: AuthsysParms) throws(Nfsstat4) {
+  private func protect(_ object: FilerObject, as user: AuthsysParms, isOpen: Bool) throws(Nfsstat4)
+  {
     guard let delegations = export.versions.delegations, case let seen = object.lastSeen,
       seen.isSettled
     else { return }
     let lifetime = max(FilerObject.cacheTime, export.definition.revalidateTime)
-    guard try !delegations.protect(object, seen.status, as: user, lifetime: lifetime) else {
-      return
-    }
+    guard
+      try !delegations.protect(object, seen.status, as: user, isOpen: isOpen, lifetime: lifetime)
+    else { return }
     export.problems.report(
       Problem(.filerFilesRehashed, subject: export.definition.pseudo), for: .seconds(60))
   }

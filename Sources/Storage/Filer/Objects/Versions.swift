@@ -166,17 +166,23 @@ final class ReadDelegations: Sendable {
   }
 
   /// Call this before reading a settled file.
-  /// - Parameter lifetime: for how long the version lasts without a delegation.
+  /// - Parameters:
+  ///   - isOpen: whether the user has opened the file, and may read it despite a refusal.
+  ///   - lifetime: for how long the version lasts without a delegation.
   /// - Returns: false if the filer has just declined to delegate the file.
   /// - Throws: the filer's refusal to open the file, or an I/O error.
   func protect(
-    _ object: FilerObject, _ status: FilerStatus, as user: AuthsysParms, lifetime: Duration
-  )
-    throws(Nfsstat4) -> Bool
-  {
+    _ object: FilerObject, _ status: FilerStatus, as user: AuthsysParms, isOpen: Bool,
+    lifetime: Duration
+  ) throws(Nfsstat4) -> Bool {
     let key = status.fingerprint
     guard state.withLock({ current(key, &$0)?.proof == nil }) else { return true }
-    let delegation = try client.readDelegation(of: object.remote, as: user)
+    var delegation: (any FilerDelegation)?
+    do throws(Nfsstat4) {
+      delegation = try client.readDelegation(of: object.remote, as: user)
+    } catch {
+      guard isOpen, error != .NFS4ERR_DELAY else { throw error }
+    }
     state.withLock { state in
       var entry = current(key, &state) ?? Entry(token: state.token)
       entry.proof = entry.proof ?? (delegation, MonotonicClock.now() + lifetime)
