@@ -107,6 +107,10 @@ import VFS
     try fixture.file("export/p/a/f")
     let tree = try fixture.tree([outer])
     let handle = try tree.walk("p/a/f", for: host(2)).handle
+    // A lookup is cached once its directory has settled.
+    while try tree.cachedLookup(bytes("a"), in: tree.walk("p"), for: host(1)) == nil {
+      _ = try tree.walk("p/a", for: host(1))
+    }
     outer.crossesMounts = false
     try tree.registry.reload([outer, inner])
     _ = try tree.content(tree.object(handle, for: host(2)), for: host(2))

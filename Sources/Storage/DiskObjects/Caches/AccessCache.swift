@@ -83,10 +83,14 @@ package struct LookupKey: Hashable, Sendable {
   package var exportID: UInt32
   package var caller: CallerIdentity
   package var name: [UInt8]
+  /// The `ExportTable.serial`, because a reload can change where a name leads.
+  private var table: Int
 
   package init(
-    directory: FileIdentity, device: UInt64, exportID: UInt32, caller: CallerIdentity, name: [UInt8]
+    directory: FileIdentity, device: UInt64, exportID: UInt32, caller: CallerIdentity,
+    name: [UInt8], table: Int = 0
   ) {
+    self.table = table
     self.directory = directory
     self.device = device
     self.exportID = exportID

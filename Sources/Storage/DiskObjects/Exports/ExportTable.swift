@@ -2,6 +2,7 @@ import Exports
 import Linux
 import NFSv4
 import Support
+import Synchronization
 import VFS
 
 /// An immutable snapshot of the exports and their namespace. Each reload replaces it.
@@ -43,6 +44,10 @@ package final class ExportTable: Sendable {
     }
   }
 
+  private static let lastSerial = Atomic(0)
+
+  /// No other table has the same.
+  package let serial = lastSerial.add(1, ordering: .relaxed).newValue
   package let pseudo: PseudoFileSystem
   /// The configured exports, with their IDs and states in the same order.
   package let definitions: [ExportDefinition]

@@ -49,7 +49,7 @@ final class NameResolver: Sendable {
     let above = try host.liveStatus(of: directory, file)
     let key = LookupKey(
       directory: file.identity, device: above.device, exportID: file.export.id, caller: identity,
-      name: name)
+      name: name, table: registry.table.serial)
     if let known = recentObject(key, above, now: now) { return known }
     let began = lookups.withLock { $0.begin(mountsHaveChanged: mountWatch.haveChanged) }
     try host.checkInExport(directory, file)
@@ -134,7 +134,8 @@ final class NameResolver: Sendable {
     let above = try host.liveStatus(of: directory, file)
     let key = LookupKey(
       directory: file.identity, device: above.device, exportID: file.export.id,
-      caller: try permissions.identity(of: caller, on: file), name: name)
+      caller: try permissions.identity(of: caller, on: file), name: name,
+      table: registry.table.serial)
     guard let found = recentObject(key, above, now: now),
       case .file(let child) = found.backing, child.mount.traits.isLocal
     else { return nil }
