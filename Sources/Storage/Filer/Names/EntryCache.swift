@@ -45,6 +45,8 @@ final class EntryCache: Sendable {
   private static let nameLimit = 262_144
   /// The number of pages that are kept of one directory. They cover the largest that peers serve.
   private static let pageLimit = 32
+  /// The number of entries in all pages. Each keeps an object of about a kilobyte alive.
+  private static let listedLimit = 131_072
 
   private let state = Mutex(State())
 
@@ -118,7 +120,14 @@ final class EntryCache: Sendable {
     let dropped = state.withLock { state in
       let known = state.pages[directory.remote] ?? []
       let kept = known.filter { $0.start != page.start }.suffix(Self.pageLimit - 1)
-      return (known, state.pages.insert(kept + [page], forKey: directory.remote))
+      var dropped = [known, state.pages.insert(kept + [page], forKey: directory.remote)?.value]
+      var count = state.pages.map(\.value).joined().reduce(0) { $0 + $1.entries.count }
+      while count > Self.listedLimit, state.pages.count > 1, let oldest = state.pages.removeOldest()
+      {
+        count -= oldest.value.reduce(0) { $0 + $1.entries.count }
+        dropped.append(oldest.value)
+      }
+      return dropped
     }
     withExtendedLifetime(dropped) {}
   }
