@@ -280,6 +280,40 @@ import VFS
     }
   }
 
+  /// All processes of a user on a client share one open, whose access therefore changes.
+  @Test(
+    "a shared lock is reclaimed through an open with other access", arguments: Backend.filers,
+    [true, false])
+  func otherAccess(backend: Backend, wasWriting: Bool) async throws {
+    try await backend.run { mds in
+      try mds.place("f", "one")
+      let before = try mds.open("f", wasWriting ? [.read, .write] : .read)
+      let old = try mds.locking.makeLockHolder(on: before, owner: 1)
+      #expect(try old.lock(range, isExclusive: false) == nil)
+      withExtendedLifetime(old) { mds.stop() }
+      let file = try mds.open("f", wasWriting ? .read : [.read, .write])
+      let holder = try mds.locking.makeLockHolder(on: file, owner: 1)
+      #expect(try holder.lock(range, isExclusive: false) == nil)
+      #expect(try mds.locking.confirmReclaim(on: file, isLocked: true))
+      let writer = try mds.locking.makeLockHolder(on: mds.open("f"), owner: 1)
+      #expect(try writer.lock(range, isExclusive: true) == nil)
+      #expect(writer.descriptionID == holder.descriptionID)
+    }
+  }
+
+  @Test("an upgrade does not conceal the loss of a shared lock")
+  func lostUpgrade() async throws {
+    try await Backend.nfsv4.run { mds in
+      try mds.place("f", "one")
+      let holder = try mds.locking.makeLockHolder(on: mds.open("f", .read), owner: 1)
+      #expect(try holder.lock(range, isExclusive: false) == nil)
+      let file = try mds.open("f")
+      mds.v4?.with { $0.revokeAll() }
+      #expect(status { try mds.locking.makeLockHolder(on: file, owner: 1) } == .NFS4ERR_IO)
+      #expect(status { try holder.lock(range, isExclusive: true) } == .NFS4ERR_IO)
+    }
+  }
+
   @Test("a filer without locks has them refused and reported, unless they are local")
   func noLocks() async throws {
     try await Backend.nfsv3.run { mds in

@@ -37,7 +37,7 @@ public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
 /// Releasing the holder releases its locks.
 public protocol RangeLockHolder: AnyObject, Sendable {
   /// Holders with the same value share their locks, which outlast them. That happens only with
-  /// `separatesOwners`, if a file cannot be opened again.
+  /// `separatesOwners`: for one owner at a filer, and if a file cannot be opened again.
   var descriptionID: ObjectIdentifier { get }
 
   /// Locks, upgrades or downgrades a range. Never waits for another lock.

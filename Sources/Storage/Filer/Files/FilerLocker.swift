@@ -20,10 +20,11 @@ package struct FilerLocker {
     guard separatesOwners else { return LocalLockHolder(file.object.inode) }
     try requireLocks()
     let object = file.object
-    let isWriting = file.access.contains(.write)
-    // A holder that replaces a read-only one needs locks of its own until that one is released.
-    let id = owner << 1 | (isWriting ? 1 : 0)
-    if let known = object.state.withLock({ $0.holders[id] })?.value, !known.isLost { return known }
+    var known = object.state.withLock { $0.holders[owner] }?.value
+    if known?.isLost == true { known = nil }
+    if let known, known.locks.access.contains(.write) || !file.access.contains(.write) {
+      return known
+    }
     let user = file.user ?? export.readers.likeliest(for: object)
     var open = file.open.flatMap { $0.user == user && !($0 is AnonymousOpen) ? $0 : nil }
     // The owner may take a shared lock later, through another of its opens.
@@ -35,8 +36,11 @@ package struct FilerLocker {
       }
     }
     guard let open else { throw .NFS4ERR_ACCESS }
-    let holder = FilerLockHolder(try export.client.locks(of: id, through: open), on: object, id: id)
-    object.state.withLock { $0.holders[id] = Weak(holder) }
+    // The new holder shares the locks of a read-only one, unless they turn out to be lost.
+    let locks = try export.client.locks(of: owner, through: open)
+    guard known?.isLost != true else { throw .NFS4ERR_IO }
+    let holder = FilerLockHolder(locks, on: object, id: owner)
+    object.state.withLock { $0.holders[owner] = Weak(holder) }
     return holder
   }
 
@@ -69,8 +73,8 @@ package struct FilerLocker {
     let subject = "\(export.definition.pseudo), inode \(file.object.fileid)"
     let detail = "the filer has not kept it during the restart of the MDS"
     export.problems.report(Problem(.filerLockLost, subject: subject, detail: detail))
-    // An empty file guards others, so its holder does no I/O that a refusal would fail. Granting
-    // the lock at least keeps the next client out while that holder continues.
+    // An empty file is usually a lock file. Its holder does no I/O on it, and so would not notice a
+    // refusal. Granting the lock at least keeps the next client out while that holder continues.
     guard isLocked, let holder, (try? file.object.snapshot().status.size) == 0 else { return false }
     holder.hasLapsed.store(true, ordering: .releasing)
     return true
@@ -117,9 +121,11 @@ final class FilerLockHolder: RangeLockHolder {
     withExtendedLifetime(successor) {}
   }
 
+  var descriptionID: ObjectIdentifier { locks.descriptionID }
   var isLost: Bool { hasLapsed.load(ordering: .acquiring) || locks.isLost }
 
   func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
+    guard !locks.isLost else { throw .NFS4ERR_IO }
     guard !isExclusive || locks.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     // The file's mode may have forbidden an open for both reading and writing.
     let isExclusive = isExclusive || !locks.access.contains(.read)
