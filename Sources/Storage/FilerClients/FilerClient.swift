@@ -225,9 +225,7 @@ package struct FilerDirectoryChange: Sendable {
   package var atomic: (before: Changeid4, after: Changeid4)?
   /// The directory's attributes at some time after the change, if they came with the reply.
   package var attributes: FileAttributes?
-}
 
-extension FilerDirectoryChange {
   /// A change of which the filer has reported nothing.
   package static let unknown = Self()
 }

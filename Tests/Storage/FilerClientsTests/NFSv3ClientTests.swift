@@ -324,6 +324,40 @@ extension NFSv3Client {
     }
   }
 
+  @Test("a read lock behind another reader's survives a new write verifier, but not a restart")
+  func newVerifier() async throws {
+    try await ScriptedNFSv3Filer.run { filer in
+      let reader = ScriptedNFSv3Filer.Lock(svid: 7, offset: 100, length: 0, isExclusive: false)
+      filer.with { $0.locks = [reader] }
+      let client = try filer.client()
+      let locks = try client.locks(of: 1, through: client.newFile())
+      _ = try locks.lock(rest, isExclusive: false)
+      try client.commit(through: locks)
+      filer.with { $0.failedWrites += 1 }
+      #expect(status { try client.commit(through: locks) } == .NFS4_OK)
+      filer.with { ($0.locks, $0.boots) = ([reader], $0.boots + 2) }
+      #expect(status { try client.commit(through: locks) } == .NFS4ERR_IO)
+    }
+  }
+
+  @Test("a later sign of the same restart leaves a reclaimed lock alone", arguments: [true, false])
+  func oneRestart(isNotified: Bool) async throws {
+    try await ScriptedNFSv3Filer.run { filer in
+      let reader = ScriptedNFSv3Filer.Lock(svid: 7, offset: 100, length: 0, isExclusive: false)
+      filer.with { $0.staleState = isNotified ? $0.boots : nil }
+      let client = try filer.client()
+      let locks = try client.locks(of: 1, through: client.newFile())
+      _ = try locks.lock(rest, isExclusive: false)
+      try client.commit(through: locks)
+      filer.restart(hasGrace: true, keepsConnections: isNotified)
+      if isNotified { try filer.notify() }
+      #expect(filer.reaches { $0.locks.count == 1 })
+      _ = try client.contents(of: locks)
+      filer.with { ($0.locks, $0.isInGrace) = ([reader] + $0.locks, false) }
+      #expect(status { try client.commit(through: locks) } == .NFS4_OK)
+    }
+  }
+
   @Test(
     "the next run inherits locks only if neither host has restarted, and releases the others",
     arguments: ["none", "filer", "host"])

@@ -52,6 +52,10 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
     var locks: [Lock] = []
     var isInGrace = false
     var boots: UInt32 = 1
+    /// Linux also changes its write verifier after a failed write.
+    var failedWrites: UInt32 = 0
+    /// What SM_STAT reports instead of `boots`, as Linux's statd does until it restarts too.
+    var staleState: UInt32?
     var hostState: UInt32 = 3
     var callbackPort = 0
     var cookie: ByteBuffer?
@@ -246,7 +250,7 @@ private struct Script {
       words(state.mountStatus)
       handle(try name() == [47] && !state.ignoresPaths ? 0 : ScriptedTree.root)
       results.array(state.flavors) { $1.uint32($0) }
-    case (100_024, 1): words(0, state.boots)
+    case (100_024, 1): words(0, state.staleState ?? state.boots)
     case (100_024, _):
       let bytes = call.arguments
       state.cookie = call.proc == 2 ? bytes.getSlice(at: bytes.writerIndex - 16, length: 16) : nil
@@ -308,10 +312,10 @@ private struct Script {
       let bytes = try Array(arguments.bytes(limit: state.transferBytes).prefix(state.shortBytes))
       try state.tree.write(bytes, to: id, at: offset)
       wcc(id, node)
-      words(UInt32(bytes.count), how, 0, state.boots)
+      words(UInt32(bytes.count), how, state.failedWrites, state.boots)
     case .COMMIT:
       wcc(id, node)
-      words(0, state.boots)
+      words(state.failedWrites, state.boots)
     case .CREATE, .MKDIR, .SYMLINK, .MKNOD:
       let name = try name()
       // The mode GUARDED has the same number as a regular file.

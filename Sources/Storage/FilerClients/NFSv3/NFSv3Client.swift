@@ -193,9 +193,8 @@ final class NFSv3Client: FilerClient {
           new.encode(to: &$0)
           $0.bool(false)
         }
-        result = try call(all: [request], .forever, through: open) { try $1.wccData().attributes }[
-          0
-        ].get()
+        let replies = call(all: [request], .forever, through: open) { try $1.wccData() }
+        result = try replies[0].get().attributes
         set = new.present
       }
       if let setACL {
@@ -521,7 +520,7 @@ final class NFSv3Client: FilerClient {
       known.changes &+= 1
       return true
     }
-    if hasChanged { lockManager?.suspect(hasRestarted: true) }
+    if hasChanged { lockManager?.suspect(hasNewVerifier: true) }
   }
 
   // MARK: Locks

@@ -23,9 +23,7 @@ package struct NFSv3Environment: Sendable {
   /// but interrupts more of the calls that a busy filer is still working on.
   var retransmissionDelay = Duration.seconds(15)
   var resolve: @Sendable (String) -> Set<String> = { SystemHosts.lookUp(.addresses(of: $0)) ?? [] }
-}
 
-extension NFSv3Environment {
   package static let standard = Self()
 }
 

@@ -65,6 +65,8 @@ final class NFSv3LockManager: Sendable {
     /// The filer's NSM state number, and the epoch in which it was last asked for.
     var filerState: UInt32?
     var filerStateEpoch = 0
+    /// The last reply to SM_STAT. Linux repeats it after `sm-notify -f` has sent a newer number.
+    var statedNumber: UInt32?
     /// Set with the first shared lock.
     var showsSharedLocks: Bool?
     /// The owners that the background queue has to attend to.
@@ -394,20 +396,20 @@ final class NFSv3LockManager: Sendable {
   // MARK: Restarts
 
   /// Begins a new epoch. It does not block.
-  /// - Parameter hasRestarted: whether the hint is more than a lost connection.
-  func suspect(hasRestarted: Bool = false) {
+  /// - Parameter hasNewVerifier: counts as a restart only if the filer shows no state number,
+  ///   because Linux also changes its write verifier after any failed write.
+  func suspect(hasRestarted: Bool = false, hasNewVerifier: Bool = false) {
     schedule { state in
       state.epoch += 1
-      if hasRestarted { state.restartEpoch = state.epoch }
+      if hasRestarted || hasNewVerifier && state.filerState == nil {
+        state.restartEpoch = state.epoch
+      }
       state.due.formUnion(state.entries.keys)
     }
   }
 
   private func note(filerState number: UInt32, isNotification: Bool) {
-    let previous = state.withLock { state in
-      defer { state.filerState = number }
-      return state.filerState
-    }
+    let previous = state.withLock { exchange(&$0.filerState, with: number) }
     let isNew = previous.map { $0 != number } ?? isNotification
     if isNew || isNotification { suspect(hasRestarted: isNew) }
   }
@@ -418,7 +420,9 @@ final class NFSv3LockManager: Sendable {
     guard let epoch else { return }
     let request = NFSv3Request(.nsm, 1) { $0.opaque(caller.utf8) }
     let host = NFSv3Host(filer: filer, link.options, link.environment)
-    if case (0, let number)? = try? host.call(request, { try $0.uint32s() }) {
+    if case (0, let number)? = try? host.call(request, { try $0.uint32s() }),
+      state.withLock({ exchange(&$0.statedNumber, with: number) }) != number
+    {
       note(filerState: number, isNotification: false)
     }
     state.withLock { $0.filerStateEpoch = epoch }
@@ -554,7 +558,8 @@ final class NFSv3LockManager: Sendable {
     record.hostState = (try? watch()) ?? record.hostState
     let finding = old.wasDropped ? .dropped : try examine(record, deadline)
     if finding == .held { return true }
-    if finding == .unknown { askForFilerState() }
+    // A new number that showed only after the grace period would look like another restart.
+    askForFilerState()
     let isDropped = state.withLock { state in
       if finding != .unknown { state.restartEpoch = state.epoch }
       return state.restartEpoch > old.epoch
