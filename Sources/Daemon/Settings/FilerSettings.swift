@@ -43,7 +43,8 @@ public struct FilerSettings: Hashable, Sendable {
     let names = source[slash...].split(separator: "/")
     let signs = isBracketed ? ":.%" : ".-_"
     guard !host.isEmpty, host.allSatisfy({ $0.isLetter || $0.isNumber || signs.contains($0) }),
-      !names.contains("."), !names.contains(".."), source.utf8.count < 1024,
+      !source[slash...].hasPrefix("//"), !names.contains("."), !names.contains(".."),
+      source.utf8.count < 1024,
       source.utf8.allSatisfy({ $0 >= 32 })
     else { return nil }
     self.host = String(host)

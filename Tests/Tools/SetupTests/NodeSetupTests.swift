@@ -93,6 +93,9 @@ import Testing
         == ["Before=nfs-server.service"] + (version == .v3 ? ["Wants=rpc-statd.service"] : []))
   }
 
+  @Test("a URL does not name a filer called nfs")
+  func filerURL() { #expect(FilerSettings(source: "nfs://filer/data") == nil) }
+
   @Test("only a change between NFSv3 and NFSv4 at a filer makes the nodes mount again")
   func filerVersions() throws {
     let files = try [FilerSettings.Version.v42, .v41, .v3].map {
