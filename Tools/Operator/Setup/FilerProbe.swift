@@ -94,7 +94,7 @@ final class FilerProbe {
   }
 
   private func testRoot(on handle: NfsFh4, _ found: FileAttributes) {
-    // What belongs to the usual anonymous user or group proves nothing.
+    // A squashed root is usually nobody, so access to nobody's files proves nothing.
     let isAnonymous = [found.owner, found.ownerGroup].contains { owner in
       guard case .name(let name) = owner else { return owner == .id(65534) }
       return ["nobody@", "nogroup@"].contains { name.starts(with: $0.utf8) }

@@ -81,7 +81,9 @@ struct InitCommand: AsyncParsableCommand {
   var filerVersion: FilerSettings.Version?
 
   @Option(
-    help: ArgumentHelp("The filer's TCP port for NFS. (default: 2049)", valueName: "PORT"))
+    help: ArgumentHelp(
+      "The filer's TCP port for NFS. (default: 2049, or with NFSv3 what its rpcbind reports)",
+      valueName: "PORT"))
   var filerPort: UInt16?
 
   @Option(help: "The TCP port for NFS. (default: the current one, or 2049, or 2051 in a trial)")

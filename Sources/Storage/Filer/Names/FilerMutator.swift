@@ -373,7 +373,7 @@ package struct FilerMutator {
   ) -> ChangeInfo4 {
     let earlier = before.map(directory.change) ?? Versions.transient()
     let atomic = effect.change.atomic
-    // Another spelling of the name may be cached as missing.
+    // If case is ignored, another spelling of the name may be cached as missing.
     let isOnlyChange =
       atomic != nil && atomic?.before == before?.status.change
       && atomic?.after == effect.change.attributes?.change && !export.ignoresCase(in: directory)

@@ -62,7 +62,7 @@ final class Versions: Sendable {
     guard clock.withLock({ $0.isSettled(changed, of: object, now: now, uptime: uptime) }) else {
       return false
     }
-    // The clock was judged as it is now, but a slow reply may be from long before.
+    // The check above uses the present time, but a slow reply may describe a much earlier one.
     let delay = (uptime - sentAt) / .seconds(1)
     return delay < 1 || Double(now.seconds) - Double(changed.0) > RemoteClock.skewLimit + delay
   }
