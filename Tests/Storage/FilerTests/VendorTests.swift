@@ -191,6 +191,22 @@ import VFS
     }
   }
 
+  @Test("the next run finds the parent of junctions with one fileid", arguments: Backend.filers)
+  func equalJunctions(backend: Backend) async throws {
+    try await backend.run { mds in
+      mds.filer?.withTree { tree in
+        let first = tree.add("j", .init(type: .NF4DIR, mode: 0o777, fsid: 78))
+        tree.add("k", .init(type: .NF4DIR, mode: 0o777, fsid: 79, original: first))
+      }
+      #expect(try mds.attributes("j").fileid == mds.attributes("k").fileid)
+      for handle in try ["j", "k"].map({ try mds.walk($0).handle }) {
+        mds.stop()
+        let parent = try mds.tree.parent(of: mds.tree.objectUnchecked(handle), for: rootCaller)
+        #expect(try parent.handle == mds.walk("").handle)
+      }
+    }
+  }
+
   @Test("a referral is refused and reported, and its neighbours are served")
   func referral() async throws {
     try await Backend.nfsv4.run { mds in

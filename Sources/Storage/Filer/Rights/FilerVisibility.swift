@@ -93,14 +93,14 @@ package struct FilerVisibility {
       let parent = try export.names.findParent(of: child)
       let known = child.state.withLock { $0.locations.first?.name }
       if known.flatMap({ try? export.names.find($0, in: parent, since: since) }) !== child {
-        var name: [UInt8]?
+        var isFound = false
         try export.names.list(parent, after: 0, since: since) { [child] entry in
-          if entry.object === child || entry.fileid == child.fileid { name = entry.name }
-          return name == nil
+          // The roots of nested file systems often have the same number.
+          guard entry.object === child || entry.fileid == child.fileid else { return true }
+          isFound = (try? export.names.find(entry.name, in: parent, since: since)) === child
+          return !isFound
         }
-        guard let name, try export.names.find(name, in: parent, since: since) === child else {
-          throw .NFS4ERR_STALE
-        }
+        guard isFound else { throw .NFS4ERR_STALE }
       }
       child = parent
     }
