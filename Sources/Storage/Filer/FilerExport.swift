@@ -142,7 +142,12 @@ package final class FilerExport: Sendable {
 
   /// - Throws: the errors of `NamespaceReading.objectUnchecked`.
   package func object(_ handle: NfsFh4) throws(Nfsstat4) -> FilerObject {
-    try objects.object(handle, in: self)
+    let object = try objects.object(handle, in: self)
+    // The handle may be from a time when `crossmnt` was on.
+    guard object.inode.key.fsid == rootFSID || definition.crossesMounts else {
+      throw .NFS4ERR_STALE
+    }
+    return object
   }
 
   /// Returns the fsid that clients see for one of the filer's file systems.

@@ -184,8 +184,11 @@ import VFS
       #expect(try mds.read("j/f") == "in" && mds.read("f") == "outer")
       #expect(status { try mds.rename("f", to: "j/g") } == .NFS4ERR_XDEV)
       #expect(try mds.tree.parent(of: mds.walk("j"), for: rootCaller).handle == mds.walk("").handle)
+      let handles = try ["f", "j", "j/f"].map { try mds.walk($0).handle }
       mds.stop()
       mds.definition.crossesMounts = false
+      let statuses = handles.map { handle in status { try mds.tree.objectUnchecked(handle) } }
+      #expect(statuses == [.NFS4_OK, .NFS4ERR_STALE, .NFS4ERR_STALE])
       #expect(status { try mds.walk("j/f") } == .NFS4ERR_ACCESS)
       #expect(try mds.names() == ["f", "j"])
     }
