@@ -358,6 +358,24 @@ extension NFSv3Client {
     }
   }
 
+  @Test("the next run inherits a reclaimed lock that the filer cannot show")
+  func bothRestart() async throws {
+    try await ScriptedNFSv3Filer.run { filer in
+      filer.with { $0.showsSharedLocks = false }
+      let old = try filer.client()
+      let open = try old.newFile()
+      let locks = try old.locks(of: 1, through: open)
+      _ = try locks.lock(rest, isExclusive: false)
+      filer.restart(hasGrace: true)
+      #expect(filer.reaches { $0.locks.count == 1 })
+      _ = try old.contents(of: locks)
+      filer.with { $0.isInGrace = false }
+      _ = try old.contents(of: locks)
+      withExtendedLifetime(locks) { old.shutDown(keepsLocks: true) }
+      #expect(try filer.client().locks(of: 1, through: open).isInherited)
+    }
+  }
+
   @Test(
     "the next run inherits locks only if neither host has restarted, and releases the others",
     arguments: ["none", "filer", "host"])

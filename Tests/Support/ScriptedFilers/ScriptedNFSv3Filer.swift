@@ -43,6 +43,8 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
     var flavors: [UInt32] = [1]
     var hasEmptyACLs = false
     var namesHolders = true
+    /// Whether TEST reports shared locks.
+    var showsSharedLocks = true
     var fileLimitBytes = Int.max
     var faults: [(procedure: String, fault: Fault)] = []
     var mutator: SplitMix64?
@@ -385,7 +387,7 @@ private struct Script {
     let other = state.locks.first {
       $0.svid != new.svid && $0.bytes.overlaps(new.bytes) && ($0.isExclusive || isExclusive)
     }
-    if let other, procedure != 4 {
+    if let other, procedure != 4, procedure != 1 || other.isExclusive || state.showsSharedLocks {
       words(1)
       guard procedure == 1 else { return }
       words(other.isExclusive ? 1 : 0, state.namesHolders ? other.svid : 0, 0)

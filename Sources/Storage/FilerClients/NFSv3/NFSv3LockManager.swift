@@ -474,7 +474,7 @@ final class NFSv3LockManager: Sendable {
 
   /// Brings an owner up to date. The caller has its turn.
   private func settle(_ owner: Owner, _ deadline: DispatchTime) throws {
-    let (epoch, hasEnded) = state.withLock { ($0.epoch, $0.hasEnded) }
+    let (epoch, hasEnded, number) = state.withLock { ($0.epoch, $0.hasEnded, $0.filerState) }
     guard !hasEnded else { throw Nfsstat4.NFS4ERR_DELAY }
     if owner.now.needsRelease { try release(owner, deadline) }
     let old = owner.now
@@ -500,6 +500,10 @@ final class NFSv3LockManager: Sendable {
       do { try journal?.save(owner.now.record, durably: true) } catch { report("\(error)") }
       // If this fails, releasing the owner repeats it.
       _ = try? call(old.record.unlock(.wholeFile, client: client), deadline)
+    } else if !old.record.locks.isEmpty, let number, number != old.record.filerState {
+      // The next run would otherwise conclude that the filer has dropped the locks.
+      owner.state.withLock { $0.record.filerState = number }
+      do { try journal?.save(owner.now.record, durably: false) } catch { report("\(error)") }
     }
     owner.state.withLock {
       $0.epoch = epoch
