@@ -258,6 +258,18 @@ extension NFSv4Client {
     }
   }
 
+  @Test("a downgrade that the filer has made is not refused because it cannot be stored")
+  func unstoredDowngrade() async throws {
+    try await ScriptedNFSv4Filer.run { filer in
+      let (file, client) = try (filer.with { $0.add("f") }, filer.client())
+      let locks = try client.locks(of: 1, through: client.open(file, access: both, as: ann))
+      _ = try locks.lock(bytes(0, 10), isExclusive: true)
+      filer.store.isFull.store(true, ordering: .relaxed)
+      try check(status { try locks.lock(bytes(20, 1), isExclusive: false) } == .NFS4_OK, false)
+      try check(status { try locks.lock(bytes(0, 10), isExclusive: false) }, .NFS4_OK)
+    }
+  }
+
   @Test("only a client ID that has state renews its lease")
   func renewal() async throws {
     try await ScriptedNFSv4Filer.run { filer in

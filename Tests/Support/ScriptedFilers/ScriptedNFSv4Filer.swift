@@ -19,10 +19,14 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
   final class Store: StateStore {
     let location = "memory"
     let isShared = false
+    let isFull = Atomic(false)
     let documents = Mutex<[String: [UInt8]]>([:])
 
     func read(_ name: String) -> [UInt8]? { documents.withLock { $0[name] } }
-    func replace(_ name: String, with bytes: [UInt8]) { documents.withLock { $0[name] = bytes } }
+    func replace(_ name: String, with bytes: [UInt8]) throws(StateStoreError) {
+      guard !isFull.load(ordering: .relaxed) else { throw StateStoreError("no space") }
+      documents.withLock { $0[name] = bytes }
+    }
     func append(_ bytes: [UInt8], to name: String) { documents.withLock { $0[name]? += bytes } }
     func remove(_ name: String) { documents.withLock { $0[name] = nil } }
   }

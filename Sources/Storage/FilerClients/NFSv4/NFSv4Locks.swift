@@ -137,7 +137,9 @@ final class NFSv4Lock: NFSv4State {
       if let conflict = try send(range, isLocked: isLocked) { return conflict }
       guard table === locks.table, state.withLock({ $0.ranges }) != old else { return nil }
       do throws(Nfsstat4) { try locks.save() } catch {
-        guard isLocked else { return nil }
+        // Others may already have what an unlock or a downgrade has freed.
+        let frees = !range.isExclusive && old.contains { $0.isExclusive && $0.overlaps(range) }
+        guard isLocked, !frees else { return nil }
         if !old.contains(where: range.overlaps) { _ = try? send(range, isLocked: false) }
         throw error
       }
