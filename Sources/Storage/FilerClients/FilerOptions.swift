@@ -32,8 +32,7 @@ package struct FilerOptions: Sendable {
 
   package init(
     address: FilerAddress, clientName: String, store: (any StateStore)? = nil,
-    documentSuffix: String = "", group: any EventLoopGroup,
-    readTimeout: Duration = .seconds(20),
+    documentSuffix: String = "", group: any EventLoopGroup, readTimeout: Duration = .seconds(20),
     problems: ProblemTracker
   ) {
     self.address = address

@@ -86,15 +86,11 @@ final class NFSv3Client: FilerClient {
 
   private func ask<Value>(_ request: NFSv3Request, _ decode: (inout XDRDecoder) throws -> Value)
     throws(Nfsstat4) -> Value
-  {
-    try call(all: [request], link.reading) { try decode(&$1) }[0].get()
-  }
+  { try call(all: [request], link.reading) { try decode(&$1) }[0].get() }
 
   private func change<Value>(_ request: NFSv3Request, _ decode: (inout XDRDecoder) throws -> Value)
     throws(Nfsstat4) -> Value
-  {
-    try call(all: [request], .forever) { try decode(&$1) }[0].get()
-  }
+  { try call(all: [request], .forever) { try decode(&$1) }[0].get() }
 
   /// Fails if the I/O belongs to locks that are lost. It is called before and after the I/O,
   /// because the I/O itself may reveal a restart.
@@ -212,9 +208,7 @@ final class NFSv3Client: FilerClient {
 
   func lookup(_ name: [UInt8], in directory: NfsFh4, as user: User) throws(Nfsstat4)
     -> FileAttributes
-  {
-    try lookup(name, in: directory, as: user, link.reading)
-  }
+  { try lookup(name, in: directory, as: user, link.reading) }
 
   private func lookup(
     _ name: [UInt8], in directory: NfsFh4, as user: User, _ effort: NFSv3Link.Effort

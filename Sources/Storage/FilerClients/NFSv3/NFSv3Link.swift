@@ -61,9 +61,7 @@ final class NFSv3Link: Sendable {
     }
   }
 
-  private struct Observer {
-    let closed: @Sendable () -> Void
-  }
+  private struct Observer { let closed: @Sendable () -> Void }
 
   private struct State {
     var connection: RPCConnection?
@@ -401,9 +399,7 @@ final class NFSv3Link: Sendable {
       connection.reply(to: call, .progUnavail)
     }
   }
-}
 
-extension NFSv3Link {
   /// Returns the time at which a duration from now ends.
   static func deadline(in duration: Duration) -> DispatchTime {
     .now() + .nanoseconds(Int(TimeAmount(duration).nanoseconds))

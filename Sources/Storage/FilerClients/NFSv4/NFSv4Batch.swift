@@ -116,9 +116,7 @@ private struct NFSv4Batch {
       }
       while job.operations.count > job.requiredCount,
         job.operations.count > maxOperations || job.replyBytes > maxBytes
-      {
-        job.operations.removeLast()
-      }
+      { job.operations.removeLast() }
       let isAlone = kind == .change || solitary.contains(index)
       if isAlone || compounds.last?.last?.job.user != job.user
         || job.operations.count > free.operations || job.replyBytes > free.bytes

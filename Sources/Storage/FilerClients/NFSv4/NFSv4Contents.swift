@@ -206,8 +206,7 @@ final class NFSv4Contents: FilerExtensions {
         let slice = data.getSlice(at: data.readerIndex + piece.lowerBound, length: piece.count)
         let arguments = WRITE4args(
           stateid: try state?.stateid(in: view) ?? .anonymous,
-          offset: offset + UInt64(piece.lowerBound),
-          stable: stability, data: slice ?? ByteBuffer())
+          offset: offset + UInt64(piece.lowerBound), stable: stability, data: slice ?? ByteBuffer())
         return NFSv4Job(
           [.put(open.file), .init(WRITE.self, arguments)], then: isLast ? [.attributes] : [],
           as: open.user)

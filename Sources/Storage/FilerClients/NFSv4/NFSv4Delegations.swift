@@ -93,9 +93,7 @@ final class NFSv4Delegations: CallbackHandler, Sendable {
     return delegation
   }
 
-  func end(of file: NfsFh4) {
-    if let other = state.withLock({ $0.byFile[file] }) { end(other) }
-  }
+  func end(of file: NfsFh4) { if let other = state.withLock({ $0.byFile[file] }) { end(other) } }
 
   private func end(_ other: StateidOther) {
     guard let (stateid, file) = state.withLock({ $0.held[other].map { ($0.stateid, $0.file) } })

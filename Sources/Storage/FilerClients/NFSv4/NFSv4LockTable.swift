@@ -215,8 +215,7 @@ final class NFSv4LockTable: Sendable {
         try Record(
           id: d.uint64(), file: NfsFh4(from: &d), access: FileAccess(rawValue: d.uint32()),
           user: AuthsysParms(from: &d), openOwner: d.bytes(limit: NFS4.OPAQUE_LIMIT),
-          open: Stateid4(from: &d),
-          lock: d.optional(Stateid4.init(from:)),
+          open: Stateid4(from: &d), lock: d.optional(Stateid4.init(from:)),
           ranges: d.array(limit: 2 * NFSv4Lock.rangeLimit) { d throws(XDRError) in
             try NFSv4Lock.Range(first: d.uint64(), last: d.uint64(), isExclusive: d.bool())
           })

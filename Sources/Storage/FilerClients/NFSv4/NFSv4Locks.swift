@@ -64,8 +64,7 @@ final class NFSv4Lock: NFSv4State {
     return open.held.map {
       .init(
         id: id, file: file, access: open.access, user: open.user, openOwner: open.owner,
-        open: $0.value,
-        lock: state.held?.value, ranges: state.isLost ? [] : state.ranges)
+        open: $0.value, lock: state.held?.value, ranges: state.isLost ? [] : state.ranges)
     }
   }
 
