@@ -333,6 +333,27 @@ import VFS
     }
   }
 
+  @Test("an upgrade does not conceal that a lock has lapsed", arguments: Backend.filers)
+  func lapsedUpgrade(backend: Backend) async throws {
+    try await backend.run { mds in
+      try mds.place("f", "")
+      let (reading, file) = try (mds.open("f", .read), mds.open("f"))
+      do {
+        let holder = try mds.locking.makeLockHolder(on: reading, owner: 1)
+        #expect(try holder.lock(range, isExclusive: false) == nil)
+        #expect(try mds.locking.confirmReclaim(on: reading, isLocked: true))
+        #expect(try mds.locking.lockedFile(of: holder, for: reading) == nil)
+        let writer = try mds.locking.makeLockHolder(on: file, owner: 1)
+        #expect(try writer.lock(range, isExclusive: true) == nil)
+        #expect(try mds.locking.lockedFile(of: writer, for: file) == nil)
+        try withExtendedLifetime(holder) { try writer.unlock(range) }
+      }
+      let next = try mds.locking.makeLockHolder(on: file, owner: 1)
+      #expect(try next.lock(range, isExclusive: true) == nil)
+      #expect(try mds.locking.lockedFile(of: next, for: file) != nil)
+    }
+  }
+
   @Test("a filer without locks has them refused and reported, unless they are local")
   func noLocks() async throws {
     try await Backend.nfsv3.run { mds in

@@ -21,6 +21,8 @@ package struct FilerLocker {
     try requireLocks()
     let object = file.object
     var known = object.state.withLock { $0.holders[owner] }?.value
+    let isUpgrade = known?.locks.access.contains(.write) == false && file.access.contains(.write)
+    let hasLapsed = isUpgrade && known?.hasLapsed.load(ordering: .acquiring) == true
     if known?.isLost == true { known = nil }
     if let known, known.locks.access.contains(.write) || !file.access.contains(.write) {
       return known
@@ -40,6 +42,7 @@ package struct FilerLocker {
     let locks = try export.client.locks(of: owner, through: open)
     guard known?.isLost != true else { throw .NFS4ERR_IO }
     let holder = FilerLockHolder(locks, on: object, id: owner)
+    holder.hasLapsed.store(hasLapsed, ordering: .releasing)
     object.state.withLock { $0.holders[owner] = Weak(holder) }
     return holder
   }
