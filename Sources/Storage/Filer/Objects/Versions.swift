@@ -213,5 +213,6 @@ extension Problem.Kind {
   static let filerFilesRehashed = Problem.Kind(
     "filer_files_rehashed",
     summary: "a filer can hide overwrites, so the MDS reads files again to be sure of them",
-    remedy: "set fs.leases-enable=0 on the filer, and then 'filer_delegates: false' on the export")
+    remedy: "set fs.leases-enable=0 on the filer and 'filer_delegates: false' on the export, and "
+      + "then restart the MDS")
 }
