@@ -28,6 +28,8 @@ package final class FilerExport: Sendable {
   let readers: KnownReaders
   let versions: Versions
   let hiddenFiles: HiddenFiles
+  /// Keeps the readers' opens at the filer for 30 seconds, so that the next node needs none.
+  let recentOpens = Mutex(BoundedCache<NfsFh4, any FilerOpen>(capacity: 4096))
   private let context: FilerContext
   private let counters: FilerCounters
   private let rules: Mutex<ExportDefinition>
@@ -241,6 +243,7 @@ package final class FilerExport: Sendable {
     queue.sync { hiddenFiles.save() }
     withExtendedLifetime(rootObject.withLock { $0.take() }) {}
     entries.removeAll()
+    recentOpens.withLock { $0.removeAll() }
     objects.removeAll()
   }
 
@@ -270,6 +273,7 @@ package final class FilerExport: Sendable {
   /// Releases what is unused. Call it about once a second. Never blocks.
   func expire(now: Instant) {
     entries.expire(now: now)
+    recentOpens.withLock { $0.expire(now: now) }
     verdicts.expire(now: now)
     readers.expire(now: now)
     versions.expire(now: now)
@@ -282,6 +286,7 @@ package final class FilerExport: Sendable {
       TableSize("filer_long_handles", objects.longHandleCount),
       TableSize("filer_verdicts", verdicts.count), TableSize("known_readers", readers.count),
       TableSize("filer_hidden_files", hiddenFiles.count),
+      TableSize("filer_recent_opens", recentOpens.withLock { $0.count }),
     ]
   }
 }

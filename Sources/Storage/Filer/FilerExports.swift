@@ -214,7 +214,7 @@ package final class FilerExports: Sendable {
     // The gauges exist even while no filer is served.
     let names = [
       "filer_delegations", "filer_hidden_files", "filer_long_handles", "filer_names",
-      "filer_objects", "filer_verdicts",
+      "filer_objects", "filer_recent_opens", "filer_verdicts",
     ]
     return names.map { TableSize($0, 0) } + served.flatMap(\.tableSizes)
       + [TableSize("filer_inodes", context.inodes.count)]

@@ -57,7 +57,10 @@ package struct FilerContents {
         throw .NFS4ERR_ACCESS
       }
     }
-    if open == nil { open = try keeper(of: object, as: user) }
+    if open == nil {
+      open = try keeper(of: object, as: user)
+      export.recentOpens.withLock { $0[object.remote] = open }
+    }
     return FilerFile(object, access: access, user: user, open: open)
   }
 

@@ -348,7 +348,10 @@ package struct FilerMutator {
     _ body: () throws(Nfsstat4) -> (Value, [Effect])
   ) throws(Nfsstat4) -> (Value, [ChangeInfo4]) {
     let before = directories.map { $0.cached(since: .seconds(Int32.min)) }
-    for object in others { export.versions.delegations?.release(object.lastSeen.status) }
+    for object in others {
+      export.versions.delegations?.release(object.lastSeen.status)
+      export.recentOpens.withLock { $0[object.remote] = nil }
+    }
     let begun = (directories + others).map { $0.inode.beginChange() }
     let result = Result(catching: body)
     for (object, ticket) in zip(others, begun.dropFirst(directories.count)) {
