@@ -42,14 +42,14 @@ struct LongFilerTests {
   func reading(share: FilerTestBed.Share, isGroupOnly: Bool) async throws {
     let (files, job) = FilerTestBed.smallFiles(200)
     let closing = isGroupOnly ? "; chmod -R o= env" : ""
-    // On NFSv3, a direct mount needs only three requests for a file, and hashing adds up to two.
-    // With layouts, the MDS hashes a small file for its second reader.
+    // A direct mount needs three requests for a file. With layouts, the MDS reads a small file
+    // again for its second reader, and with NFSv3 its ACL.
     let limits =
       switch (share.version == .v3, share.mountsPeers) {
-      case (true, true): [1.9, 0.1]
-      case (true, false): [1.5, 0.8, 0.4]
-      case (false, true): [1.5, 0.1]
-      case (false, false): [1.5, 0.4]
+      case (true, true): [1.1, 0.05]
+      case (true, false): [1.15, 1.15, 0.45]
+      case (false, true): [0.7, 0.05]
+      case (false, false): [1.15, 0.8, 0.45]
       }
     try await withBed([share], nodeCount: limits.count, files: files + closing) { bed in
       let direct = try await bed.cost(of: job, on: [bed.login], in: share)
