@@ -101,10 +101,11 @@ extension StockClients {
         let finish = try await bed.hold(
           "exec 3< file; flock -s 3",
           then: "dd iflag=direct status=none <&3; sleep 600 >&- 2>&- &", in: share)
-        try await bed.restartMDS(signal: SIGKILL) {}
-        try await bed.clients[0].check("stat -f \(share.path)")
         try await bed.filer.restart()
         let attempt = "flock -n 3 3<> file || echo held"
+        #expect(try await bed.run(attempt, on: bed.login, in: share) == "held\n")
+        try await bed.restartMDS(signal: SIGKILL) {}
+        try await bed.clients[0].check("stat -f \(share.path)")
         #expect(try await bed.run(attempt, on: bed.login, in: share) == "held\n")
         #expect(try await finish() == "old\n")
       }

@@ -149,6 +149,7 @@ final class NFSv3LockManager: Sendable {
 
   func locks(of id: UInt64, through open: any FilerOpen) throws(Nfsstat4) -> NFSv3Locks {
     guard journal != nil else { throw .NFS4ERR_NOTSUPP }
+    askForFilerState()
     var record = stranger(on: open.file, as: open.user)
     record.key.id = id
     record.svid += 1 + UInt32(mix64(client ^ id) % UInt64(Self.strangerSvid - 1))
@@ -227,7 +228,7 @@ final class NFSv3LockManager: Sendable {
       if !isUnlock {
         record.user = user
         record.hostState = try watch()
-        record.filerState = state.withLock { $0.filerState } ?? 0
+        record.filerState = state.withLock { $0.statedNumber } ?? 0
         if !old.isStored {
           record.caller = caller
           var empty = record
@@ -474,7 +475,7 @@ final class NFSv3LockManager: Sendable {
 
   /// Brings an owner up to date. The caller has its turn.
   private func settle(_ owner: Owner, _ deadline: DispatchTime) throws {
-    let (epoch, hasEnded, number) = state.withLock { ($0.epoch, $0.hasEnded, $0.filerState) }
+    let (epoch, hasEnded, number) = state.withLock { ($0.epoch, $0.hasEnded, $0.statedNumber) }
     guard !hasEnded else { throw Nfsstat4.NFS4ERR_DELAY }
     if owner.now.needsRelease { try release(owner, deadline) }
     let old = owner.now
@@ -514,7 +515,7 @@ final class NFSv3LockManager: Sendable {
   /// Whether the filer has kept an owner's locks since the previous run.
   private func hasOutlasted(_ record: NFSv3LockRecord, _ deadline: DispatchTime) throws -> Bool {
     let finding = try examine(record, deadline)
-    guard finding == .unknown, state.withLock({ $0.filerState }) == record.filerState else {
+    guard finding == .unknown, state.withLock({ $0.statedNumber }) == record.filerState else {
       return finding == .held
     }
     // The filer cannot show the lock, but nothing points to a restart.

@@ -24,7 +24,7 @@ struct NFSv3LockRecord: Sendable {
   var caller: String
   /// The NSM state number of the MDS's host.
   var hostState: UInt32 = 0
-  /// That of the filer; 0 if it is not known.
+  /// The filer's reply to SM_STAT, or 0. The next run cannot ask for a notification's number.
   var filerState: UInt32 = 0
   /// Whether the filer's TEST reports shared locks. That of Linux 6.1.176 does not.
   var showsSharedLocks = false
