@@ -150,7 +150,8 @@ public final class KerberosRealm: Sendable {
       busybox mount -t rpc_pipefs none /run/rpc_pipefs
       # An error in a guest shows the console, and only rpc.gssd knows why a mount was refused.
       busybox syslogd -O /dev/console
-      rpc.gssd -v -k \(keys) -p /run/rpc_pipefs
+      # On a busy host it has once offered only DES, as if it had lost a race for a new pipe.
+      chrt --fifo 1 rpc.gssd -v -k \(keys) -p /run/rpc_pipefs
       """)
     for user in [Self.alice, Self.bob] { try await guest.check("echo secret | kinit", as: user) }
   }
