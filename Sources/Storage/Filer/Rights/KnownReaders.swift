@@ -71,6 +71,4 @@ final class KnownReaders: Sendable {
   }
 
   func expire(now: Instant) { users.withLock { $0.expire(unusedFor: .seconds(300), now: now) } }
-
-  func removeAll() { users.withLock { $0.removeAll() } }
 }

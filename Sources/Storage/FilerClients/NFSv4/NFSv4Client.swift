@@ -62,11 +62,6 @@ final class NFSv4Client: FilerClient {
     session.shutDown(keepsState: false)
   }
 
-  /// The numbers of opens, delegations and lock-owners.
-  var stateCounts: (opens: Int, delegations: Int, lockOwners: Int) {
-    (table.openCount + (locks?.table.openCount ?? 0), table.delegations.count, locks?.count ?? 0)
-  }
-
   private func query(
     _ required: [NFSv4Operation], then optional: [NFSv4Operation] = [], as user: User,
     hasFallback: Bool = false
