@@ -86,6 +86,8 @@ public final class HistoryRun {
     /// Whether a change may have come before the MDS had the open. Only the opener may then be able
     /// to read the file, and cannot lock it without permission.
     var mayBeOrphan = false
+    /// Its number in the mirror.
+    var inode: ino_t
   }
 
   /// Identifies a file. The inode number alone may be reused.
@@ -106,6 +108,8 @@ public final class HistoryRun {
   private var openFiles: [[Int: OpenFile]] = [[:], [:], [:]]
   /// The files that have lost their last name through NFS, by directory.
   private var removed: [Int: Set<Identity>] = [:]
+  /// The directories in which a change has bypassed the MDS.
+  private var changedOnServer: Set<Int> = []
 
   /// The directories in which a stopped MDS may have had a file open for writing, or for a write
   /// lock. If it ran in this process, the file is still open, and its attributes are never final.
@@ -250,6 +254,7 @@ public final class HistoryRun {
         try await Task.sleep(for: .milliseconds(50))
       }
       allowOrphans(of: [0, 1]) { $0 == directory }
+      changedOnServer.insert(directory)
       if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }
       change.apply(in: "\(bed.paths.tree)/\(directory)")
       try await bed.filer?.apply(change, in: directory)
@@ -262,19 +267,37 @@ public final class HistoryRun {
       switch fault {
       case .pausePeer(let node, .seconds(5)...), .partition(let node, .seconds(5)...):
         return allowOrphans(of: [node]) { _ in true }
-      case .restartMDS: break
-      default: return
-      }
-      writtenByOldMDS.formUnion(openFiles.flatMap(\.keys))
-      for (client, files) in openFiles.enumerated() {
-        let (tested, twin) = bed.clients[client]
-        for directory in files.keys
-        where try await twin.perform(.fstat, in: directory, as: 0) == "lost" {
-          for side in [tested, twin] { _ = try await side.perform(.close, in: directory, as: 0) }
-          openFiles[client][directory] = nil
+      case .restartMDS:
+        writtenByOldMDS.formUnion(openFiles.flatMap(\.keys))
+        try await closeFiles { twin, directory, _ in
+          try await twin.perform(.fstat, in: directory, as: 0) == "lost"
         }
+      case .restartFiler:
+        // The filer frees a file that another of its clients has removed, also for a direct mount.
+        try await closeFiles { _, directory, file in
+          changedOnServer.contains(directory)
+            && !MountHistory.names.contains { mirrored($0, in: directory) == file.inode }
+        }
+      default: break
       }
     }
+  }
+
+  /// Closes the open files that plain NFS would have lost too.
+  private func closeFiles(
+    where isLost: (_ twin: any HistoryClient, _ directory: Int, OpenFile) async throws -> Bool
+  ) async throws {
+    for (client, files) in openFiles.enumerated() {
+      let (tested, twin) = bed.clients[client]
+      for (directory, file) in files where try await isLost(twin, directory, file) {
+        for side in [tested, twin] { _ = try await side.perform(.close, in: directory, as: 0) }
+        openFiles[client][directory] = nil
+      }
+    }
+  }
+
+  private func mirrored(_ name: String, in directory: Int) -> ino_t {
+    Self.status("\(bed.paths.mirror)/\(directory)/\(name)").st_ino
   }
 
   // MARK: Comparison with the mirror
@@ -323,7 +346,8 @@ public final class HistoryRun {
     switch request {
     case .open(let name) where seen.hasPrefix("size"):
       let byteCount = seen.firstMatch(of: #/\d+/#).flatMap { Int($0.output) } ?? .max
-      openFiles[client][directory] = OpenFile(name: name, mayBeUnknown: byteCount <= 1 << 20)
+      openFiles[client][directory] = OpenFile(
+        name: name, mayBeUnknown: byteCount <= 1 << 20, inode: mirrored(name, in: directory))
       allowOrphans(of: [0, 1]) { $0 == unnoticed?.directory }
       guard isOverwritten(name, in: directory) else { break }
       unnoticed?.readers.insert(client)
