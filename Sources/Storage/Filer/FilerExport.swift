@@ -31,7 +31,6 @@ package final class FilerExport: Sendable {
   /// Keeps the readers' opens at the filer for 30 seconds, so that the next node needs none.
   let recentOpens = Mutex(BoundedCache<NfsFh4, any FilerOpen>(capacity: 4096))
   private let context: FilerContext
-  private let counters: FilerCounters
   private let rules: Mutex<ExportDefinition>
   private let rootFSID: Fsid4
   /// It is kept, so that an outage does not block clients that list the exports.
@@ -46,7 +45,8 @@ package final class FilerExport: Sendable {
   package var definition: ExportDefinition { rules.withLock { $0 } }
   package var isWithdrawn: Bool { isWithdrawnFlag.load(ordering: .acquiring) }
   /// Whether the filer has answered its last calls in time.
-  package var isResponsive: Bool { !counters.isStalled.load(ordering: .relaxed) }
+  package var isResponsive: Bool { meter.stalledAt == nil }
+  var meter: FilerMeter { traffic.meter }
 
   package var names: FilerNames { FilerNames(export: self) }
   package var mutator: FilerMutator { FilerMutator(export: self) }
@@ -103,13 +103,7 @@ package final class FilerExport: Sendable {
     rules = Mutex(definition)
     hmac = HMAC(key: context.key)
     readers = KnownReaders(anonymous: anonymous)
-    counters = options.counters
-    traffic = FilerTraffic(source: "\(address)") { [counters] in
-      FilerTraffic.Counts(
-        requests: counters.requests.load(ordering: .relaxed),
-        readBytes: counters.readBytes.load(ordering: .relaxed),
-        writtenBytes: counters.writtenBytes.load(ordering: .relaxed))
-    }
+    traffic = FilerTraffic(source: "\(address)", meter: options.meter)
     self.address = address
     self.client = client
     self.context = context

@@ -1,6 +1,5 @@
 import Exports
 import NFSv4
-import Synchronization
 import Telemetry
 
 /// What a client has learned about a filer when it connected.
@@ -17,18 +16,6 @@ package struct FilerFacts: Sendable {
   package var delegatesTimestamps = false
 
   package var hasLocks: Bool { obstacleToLocks == nil }
-}
-
-/// The traffic to one filer.
-package final class FilerCounters: Sendable {
-  /// The RPCs that were sent, including repeated ones.
-  package let requests = Atomic<Int>(0)
-  /// The file data in replies to READ.
-  package let readBytes = Atomic<Int>(0)
-  /// The file data in WRITEs.
-  package let writtenBytes = Atomic<Int>(0)
-  /// Whether a call has waited for over two seconds, and no reply has arrived since.
-  package let isStalled = Atomic<Bool>(false)
 }
 
 extension Problem.Kind {

@@ -20,7 +20,7 @@ package struct FilerOptions: Sendable {
   /// For how long a call that changes nothing is repeated.
   package var readTimeout: Duration
   package var problems: ProblemTracker
-  package var counters = FilerCounters()
+  package var meter = FilerMeter()
   package var environment = NFSv3Environment.standard
 
   /// The remedy for a filer that refuses the MDS although it exports the directory to it.

@@ -139,16 +139,14 @@ package final class SharingMonitor: Sendable {
   package var filers: [FilerDocument] {
     let exports = operations.fileSystem.exports.filter { $0.filerTraffic != nil }
     return exports.compactMap { export in
-      guard let traffic = export.filerTraffic, let counts = traffic.atFiler() else {
-        return nil
-      }
+      guard let traffic = export.filerTraffic else { return nil }
       var document = FilerDocument(
         id: export.id, path: export.definition.pseudo, source: traffic.source)
       document.servedRequests = traffic.served.calls
       document.servedReadBytes = traffic.served.readBytes
-      document.filerRequests = counts.requests
-      document.filerReadBytes = counts.readBytes
-      document.filerWrittenBytes = counts.writtenBytes
+      document.filerRequests = traffic.meter.requests.load(ordering: .relaxed)
+      document.filerReadBytes = traffic.meter.readBytes.load(ordering: .relaxed)
+      document.filerWrittenBytes = traffic.meter.writtenBytes.load(ordering: .relaxed)
       return document
     }
   }

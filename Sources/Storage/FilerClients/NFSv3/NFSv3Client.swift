@@ -437,7 +437,7 @@ final class NFSv3Client: FilerClient {
         guard bytes.readableBytes == count, count > 0 || isLast else {
           throw XDRError.badValue("the count of a READ")
         }
-        link.options.counters.readBytes.add(bytes.readableBytes, ordering: .relaxed)
+        link.options.meter.readBytes.add(bytes.readableBytes, ordering: .relaxed)
         reads[index].finish(range, with: bytes, attributes, isLast: isLast)
       }
       for case (let part, .failure(let status)) in zip(parts, replies) {
@@ -475,7 +475,7 @@ final class NFSv3Client: FilerClient {
         guard (1...range.count).contains(count) else {
           throw XDRError.badValue("the count of a WRITE")
         }
-        link.options.counters.writtenBytes.add(count, ordering: .relaxed)
+        link.options.meter.writtenBytes.add(count, ordering: .relaxed)
         note(verifier)
         verifiers.insert(verifier)
         if how.rawValue < committed.rawValue { committed = how }

@@ -1,4 +1,5 @@
 import Dispatch
+import Exports
 import NIOCore
 import ONCRPC
 import RPC
@@ -24,7 +25,7 @@ struct NFSv3Host: Sendable {
     address = "127.0.0.1"
     rpcbindPort = environment.hostRpcbindPort
     var options = options
-    options.counters = FilerCounters()
+    options.meter = FilerMeter()
     self.options = options
     self.environment = environment
   }

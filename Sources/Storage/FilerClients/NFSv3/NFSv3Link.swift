@@ -1,5 +1,6 @@
 import Accounts
 import Dispatch
+import Exports
 import Glibc
 import NFSv4
 import NIOCore
@@ -130,6 +131,12 @@ final class NFSv3Link: Sendable {
   func send(_ requests: [NFSv3Request], _ effort: Effort, check: () throws(Nfsstat4) -> Void = {})
     -> [Result<ByteBuffer, Failure>]
   {
+    options.meter.waiting { exchange(requests, effort, check: check) }
+  }
+
+  private func exchange(
+    _ requests: [NFSv3Request], _ effort: Effort, check: () throws(Nfsstat4) -> Void
+  ) -> [Result<ByteBuffer, Failure>] {
     let deadline = effort.deadline
     var results = [Result<ByteBuffer, Failure>](
       repeating: .failure(.unreachable("no reply")), count: requests.count)
@@ -170,7 +177,7 @@ final class NFSv3Link: Sendable {
         for (index, _) in pending { results[index] = .failure(error) }
       }
       guard case .until = effort, !pending.isEmpty else { break }
-      guard pause(round, until: deadline) else {
+      guard !mustYield(&wait), pause(round, until: deadline) else {
         for (index, _) in pending { results[index] = .failure(.unreachable("no reply in time")) }
         break
       }
@@ -198,13 +205,18 @@ final class NFSv3Link: Sendable {
       proc: request.procedure, cred: request.credential, arguments: ByteBuffer())
     let outcome = Outcome<ByteBuffer>()
     let heard = connection.lastHeard?.byteCount
-    options.counters.requests.add(1, ordering: .relaxed)
+    options.meter.requests.add(1, ordering: .relaxed)
     let timeout = TimeAmount(environment.retransmissionDelay)
+    let sentAt = MonotonicClock.now()
     connection.send(call, payload: request.arguments, timeout: timeout).whenComplete { result in
       self.slots.signal()
       switch result {
       case .success(let bytes):
         self.noteReply()
+        let byteCount = (connection.lastHeard?.byteCount ?? 0) &- (heard ?? 0)
+        if self.program == .nfs {
+          self.options.meter.recordReply(sentAt: sentAt, byteCount: Int(clamping: byteCount))
+        }
         outcome.finish(.success(bytes))
       case .failure(RPCCallError.refused(let status)):
         self.noteReply()
@@ -221,29 +233,39 @@ final class NFSv3Link: Sendable {
 
   private func noteReply() {
     replyCount.wrappingAdd(1, ordering: .relaxed)
-    if program == .nfs { options.counters.isStalled.store(false, ordering: .relaxed) }
+    if program == .nfs { options.meter.setStalled(false) }
   }
 
   /// The progress of one thread's waiting.
   private struct Wait {
     let deadline: DispatchTime
-    var replyCount: Int?
-    var lastReply = DispatchTime.now()
+    let start = MonotonicClock.now()
+    var heard: (replyCount: Int, byteCount: UInt64) = (-1, 0)
+    var heardAt = Instant.zero
+  }
+
+  /// Notes a stall, and returns whether the call must end because of it.
+  private func mustYield(_ wait: inout Wait) -> Bool {
+    guard program == .nfs else { return false }
+    // On a slow link, one reply can take longer than a stall.
+    let heard = (replyCount.load(ordering: .relaxed), latest?.lastHeard?.byteCount ?? 0)
+    let now = MonotonicClock.now()
+    if heard.0 != wait.heard.replyCount || heard.1 > wait.heard.byteCount {
+      wait.heardAt = now
+    } else if now - wait.heardAt > FilerMeter.stallTime {
+      options.meter.setStalled(true)
+    }
+    wait.heard = heard
+    return wait.deadline != .distantFuture && options.meter.mustYield(since: wait.start)
   }
 
   private func wait(_ wait: inout Wait, for event: (DispatchTime) -> DispatchTimeoutResult)
     throws(Failure)
   {
     while !isClosed {
-      let replies = replyCount.load(ordering: .relaxed)
-      if replies != wait.replyCount {
-        wait.replyCount = replies
-        wait.lastReply = .now()
-      } else if program == .nfs, .now() > wait.lastReply + 2 {
-        options.counters.isStalled.store(true, ordering: .relaxed)
-      }
-      if event(min(wait.deadline, .now() + .milliseconds(250))) == .success { return }
-      guard .now() < wait.deadline else { throw .unreachable("no reply in time") }
+      let end = mustYield(&wait) ? .now() : wait.deadline
+      if event(min(end, .now() + .milliseconds(250))) == .success { return }
+      guard .now() < end else { throw .unreachable("no reply in time") }
     }
     throw .unreachable("the export is shutting down")
   }

@@ -1,4 +1,5 @@
 import Dispatch
+import Exports
 import NFSClient
 import NFSv4
 import ONCRPC
@@ -17,6 +18,8 @@ private struct NFSv4Batch {
       /// The session's count of interruptions at the first transmission.
       var interruptions: Int?
       var isAbandoned = false
+      /// The time of the last transmission, and the bytes that had been received until then.
+      var sent: (at: Instant, byteCount: Int)?
     }
 
     let jobs: [(index: Int, job: NFSv4Job)]
@@ -35,6 +38,7 @@ private struct NFSv4Batch {
 
   private let session: NFSv4Session
   private let kind: NFSv4Job.Kind
+  private let start = MonotonicClock.now()
   private let deadline: DispatchTime
   private var replies: [NFSv4Reply]
   /// The jobs that remain to be sent, with the next one last.
@@ -84,10 +88,12 @@ private struct NFSv4Batch {
   /// Repeats a timed wait until it succeeds, and notes a stall.
   private func wait<Value>(for attempt: (DispatchTime) -> Value?) -> Value? {
     while !session.isShutDown {
-      let stall = DispatchTime.now() + 2
+      // A reply that has arrived is still taken.
+      if kind == .query, session.options.meter.mustYield(since: start) { return attempt(.now()) }
+      let stall = DispatchTime.now() + FilerMeter.stallTime.inSeconds
       if let value = attempt(min(stall, deadline)) { return value }
       if .now() >= stall, !session.hasRecentReply {
-        session.options.counters.isStalled.store(true, ordering: .relaxed)
+        session.options.meter.setStalled(true)
       }
       if .now() >= deadline { break }
     }
@@ -134,11 +140,19 @@ private struct NFSv4Batch {
     let request = ClientSession.Request(
       credential: flight.jobs[0].job.user.credential, isRepeatable: kind != .change
     ) { [session] builder in
-      session.options.counters.requests.add(1, ordering: .relaxed)
+      session.options.meter.requests.add(1, ordering: .relaxed)
       let count = session.interruptions.load(ordering: .relaxed)
-      flight.state.withLock { $0.interruptions = $0.interruptions ?? count }
+      let sent = (MonotonicClock.now(), session.receivedBytes)
+      flight.state.withLock { state in
+        state.interruptions = state.interruptions ?? count
+        state.sent = sent
+      }
       for (_, job) in flight.jobs { for operation in job.operations { operation.append(&builder) } }
-    } completion: { outcome in
+    } completion: { [session] outcome in
+      if case .success = outcome, let sent = flight.state.withLock({ $0.sent }) {
+        session.options.meter.recordReply(
+          sentAt: sent.at, byteCount: session.receivedBytes - sent.byteCount)
+      }
       let result = outcome.decode { results in
         var replies: [NFSv4Reply] = []
         for (_, job) in flight.jobs where replies.last?.status ?? .NFS4_OK == .NFS4_OK {
@@ -225,7 +239,7 @@ extension NFSv4Session {
     _ build: (Int, View) throws(Nfsstat4) -> NFSv4Job
   ) -> [NFSv4Reply] {
     var batch = NFSv4Batch(count, kind, in: self, until: deadline)
-    return batch.run(build)
+    return options.meter.waiting { batch.run(build) }
   }
 
   /// Runs one job.

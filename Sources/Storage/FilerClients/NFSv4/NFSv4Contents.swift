@@ -164,7 +164,7 @@ final class NFSv4Contents: FilerExtensions {
       reading.outcome = session.invalid("READ has returned \(length) of \(count) bytes")
       return false
     }
-    session.options.counters.readBytes.add(length, ordering: .relaxed)
+    session.options.meter.readBytes.add(length, ordering: .relaxed)
     if reading.hasReply {
       let old = reading.data.attributes
       let isSame = old != nil && old?.change == attributes?.change && old?.size == attributes?.size
@@ -226,7 +226,7 @@ final class NFSv4Contents: FilerExtensions {
           unfinished.append(piece)
           continue
         }
-        session.options.counters.writtenBytes.add(count, ordering: .relaxed)
+        session.options.meter.writtenBytes.add(count, ordering: .relaxed)
         if result.committed.rawValue < committed.rawValue { committed = result.committed }
         if count < piece.count { unfinished.append(piece.dropFirst(count)) }
         attributes = reply.attributes(at: 2)

@@ -1,4 +1,5 @@
 import Dispatch
+import Exports
 import NFSClient
 import NFSv4
 import NIOCore
@@ -94,7 +95,12 @@ final class NFSv4Session: SessionDelegate, RPCService {
   var isShutDown: Bool { state.withLock { $0.isShutDown } }
 
   var hasRecentReply: Bool {
-    slots.connection?.lastHeard.map { $0.at + .seconds(2) > .now() } ?? false
+    slots.connection?.lastHeard.map { $0.at + TimeAmount(FilerMeter.stallTime) > .now() } ?? false
+  }
+
+  /// The bytes that have arrived on the current connection.
+  var receivedBytes: Int {
+    Int(clamping: state.withLock { $0.connection }?.lastHeard?.byteCount ?? 0)
   }
 
   /// Whether the filer may still remember the client ID, even if it has no state.
@@ -237,7 +243,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     if isKnown, let old {
       _ = try? send(DESTROY_SESSION.self, .init(sessionid: old), on: connection).wait()
     }
-    options.counters.requests.add(1, ordering: .relaxed)
+    options.meter.requests.add(1, ordering: .relaxed)
     let granted: ChannelAttrs4
     do {
       granted = try Self.wait {
@@ -291,7 +297,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     _: Op.Type, _ arguments: Op.Arguments, on connection: RPCConnection,
     timeout: TimeAmount = .seconds(10)
   ) -> EventLoopFuture<Op.Resok> {
-    options.counters.requests.add(1, ordering: .relaxed)
+    options.meter.requests.add(1, ordering: .relaxed)
     return connection.call(
       program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
       credential: Self.machine.credential,
@@ -393,7 +399,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
   }
 
   func leaseRenewed(sentAt: Instant) {
-    options.counters.isStalled.store(false, ordering: .relaxed)
+    options.meter.setStalled(false)
     let flags = slots.statusFlags
     if Self.endangersDelegations(flags) { state.withLock { $0.table }?.delegations.returnAll() }
     let (audited, hasRestarted) = state.withLock { state -> (NFSv4StateTable?, Bool) in
@@ -440,7 +446,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
       }
       guard table?.holdsState == true else { return }
       if isDue {
-        options.counters.requests.add(1, ordering: .relaxed)
+        options.meter.requests.add(1, ordering: .relaxed)
         slots.renewLease()
       }
       keepAlive()

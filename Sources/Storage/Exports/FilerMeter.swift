@@ -1,0 +1,122 @@
+import Support
+import Synchronization
+
+/// Counts and measures the calls to one filer. It sends none of its own.
+public final class FilerMeter: Sendable {
+  /// The best of the samples in this period and in the last one that had any.
+  private struct Best<Value: Comparable & Sendable>: Sendable {
+    var current: Value?
+    var last: Value?
+    var since = Instant.zero
+
+    mutating func record(_ sample: Value, now: Instant, by better: (Value, Value) -> Value) {
+      if now - since >= FilerMeter.period { self = Best(last: current, since: now) }
+      current = better(sample, current ?? sample)
+    }
+
+    var samples: [Value] { [current, last].compactMap { $0 } }
+  }
+
+  private struct State: Sendable {
+    var roundTrip = Best<Duration>()
+    var rate = Best<Double>()
+    var stalledAt: Instant?
+    /// The threads that wait for a reply, and those among them for which a job waits.
+    var threadCount = 0
+    var demandCount = 0
+    var demandSince = Instant.zero
+    var waitTime = Duration.zero
+  }
+
+  /// Whether the current thread does work for which no job waits.
+  @TaskLocal public static var isPrefetching = false
+
+  /// The round trip from which the MDS and the peers spend requests and bytes to save round trips.
+  public static let farRoundTrip = Duration.microseconds(1500)
+  /// For how long a filer may be silent before it counts as out of reach.
+  package static let stallTime = Duration.seconds(2)
+  /// A shorter period follows a new route sooner, and mistakes more queues for distance.
+  private static let period = Duration.seconds(300)
+  /// Fewer bytes in one round trip say nothing about the link's rate.
+  private static let rateSampleBytes = 256 << 10
+  /// The number of threads that may wait for a stalled filer while others serve cached state.
+  private static let stalledThreadLimit = 8
+
+  /// The RPCs that were sent, including repeated ones.
+  public let requests = Atomic<Int>(0)
+  /// The file data in replies to READ.
+  public let readBytes = Atomic<Int>(0)
+  /// The file data in WRITEs.
+  public let writtenBytes = Atomic<Int>(0)
+  /// Whether cached state lasts long enough to answer calls during an outage.
+  package let servesOutages = Atomic<Bool>(false)
+  private let state = Mutex(State())
+
+  package init() {}
+
+  /// The shortest time that a call has recently taken; nil before the first reply.
+  public var roundTrip: Duration? { state.withLock { $0.roundTrip }.samples.min() }
+
+  /// Whether `roundTrip` is at least `farRoundTrip`.
+  public var isFar: Bool { roundTrip ?? .zero >= Self.farRoundTrip }
+
+  /// The highest rate at which replies have recently arrived; nil until much has been read. The link
+  /// may allow more than the MDS has asked for.
+  public var bytesPerSecond: Double? { state.withLock { $0.rate }.samples.max() }
+
+  /// The total time during which at least one job was waiting for the filer.
+  public var waitTime: Duration {
+    let now = MonotonicClock.now()
+    return state.withLock { $0.waitTime + ($0.demandCount > 0 ? now - $0.demandSince : .zero) }
+  }
+
+  /// When a call had waited for `stallTime`; nil if a reply has arrived since.
+  public var stalledAt: Instant? { state.withLock { $0.stalledAt } }
+
+  /// Records the reply to a call.
+  /// - Parameter byteCount: all bytes that have arrived on its connection since it was sent.
+  package func recordReply(sentAt: Instant, byteCount: Int) {
+    let now = MonotonicClock.now()
+    state.withLock { state in
+      // After an outage, the time of a call that has outlasted it says nothing.
+      guard now > sentAt, now - sentAt < Self.stallTime || byteCount >= Self.rateSampleBytes else {
+        return
+      }
+      guard byteCount >= Self.rateSampleBytes else {
+        return state.roundTrip.record(now - sentAt, now: now, by: min)
+      }
+      state.rate.record(Double(byteCount) / (now - sentAt).inSeconds, now: now, by: max)
+    }
+  }
+
+  package func setStalled(_ isStalled: Bool) {
+    state.withLock { $0.stalledAt = isStalled ? $0.stalledAt ?? MonotonicClock.now() : nil }
+  }
+
+  /// Runs a call that blocks until the filer has replied.
+  package func waiting<Value>(_ body: () -> Value) -> Value {
+    let demand = Self.isPrefetching ? 0 : 1
+    func count(_ sign: Int) {
+      state.withLock { state in
+        let now = MonotonicClock.now()
+        if state.demandCount > 0 { state.waitTime += now - state.demandSince }
+        state.demandSince = now
+        state.threadCount += sign
+        state.demandCount += sign * demand
+      }
+    }
+    count(1)
+    defer { count(-1) }
+    return body()
+  }
+
+  /// Whether a call that has not changed anything must end with NFS4ERR_DELAY now, so that cached
+  /// state is served. One that began before the stall may be answered from it when it is repeated,
+  /// and too many others would take all of the export's threads.
+  package func mustYield(since start: Instant) -> Bool {
+    guard servesOutages.load(ordering: .relaxed) else { return false }
+    return state.withLock { state in
+      state.stalledAt.map { start < $0 || state.threadCount > Self.stalledThreadLimit } ?? false
+    }
+  }
+}
