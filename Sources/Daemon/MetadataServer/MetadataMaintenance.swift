@@ -130,6 +130,7 @@ final class MetadataMaintenance: Sendable {
     prober.tick()
     diagnostics.tick()
     WriterWatch.remind()
+    threads.setHasFilers(operations.fileSystem.definitions.contains { $0.filer != nil })
     threads.tick()
     checkExports()
     reviewNamedClients()

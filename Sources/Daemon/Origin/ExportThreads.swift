@@ -33,6 +33,8 @@ package final class ExportThreads: Sendable {
   /// let hung exports block the others.
   package static let threadBudget = 1024
   private static let smallPoolThreads = 4
+  /// The size of the pools while the MDS exports a filer. Each call in flight there takes a thread.
+  private static let filerPoolThreads = 64
   /// How long an unused pool keeps its threads.
   private static let idleTime = Duration.seconds(60)
 
@@ -160,6 +162,8 @@ package final class ExportThreads: Sendable {
   private struct Table {
     var pools: [UInt64: ExportPool] = [:]
     var idle: [ExportPool] = []
+    /// The size of a new pool.
+    var threadCount: Int
     var threadTotal = 0
     var isStopped = false
     /// For each export, the requests that have finished in this period and how many were slow.
@@ -168,10 +172,11 @@ package final class ExportThreads: Sendable {
     var slow: Set<UInt64> = []
 
     mutating func enter(
-      _ work: @escaping Work, _ export: UInt64, _ owner: Owner, now: Instant
+      _ work: @escaping Work, _ export: UInt64, _ owner: Owner, budget: Int, now: Instant
     ) -> Destination {
       guard !isStopped else { return .nowhere(.never) }
-      if pools[export] == nil, var pool = idle.popLast() {
+      let fits = idle.last?.threadCount ?? 0 >= threadCount || threadTotal >= budget
+      if pools[export] == nil, fits, var pool = idle.popLast() {
         pool.progress = now
         pools[export] = pool
       }
@@ -198,7 +203,7 @@ package final class ExportThreads: Sendable {
     }
   }
 
-  private let table = TableLock(Table())
+  private let table: TableLock<Table>
   private let threadCount: Int
   private let budget: Int
   private let now: @Sendable () -> Instant
@@ -212,6 +217,12 @@ package final class ExportThreads: Sendable {
     self.budget = budget
     self.threadCount = threadCount
     self.now = now
+    table = TableLock(Table(threadCount: threadCount))
+  }
+
+  /// Sets whether any export is of a filer. An export gets its new pool when it is next idle.
+  package func setHasFilers(_ hasFilers: Bool) {
+    table.withLock { $0.threadCount = max(threadCount, hasFilers ? Self.filerPoolThreads : 0) }
   }
 
   /// Queues work on the threads of an export. If the work is rejected, the closure is called on the
@@ -221,7 +232,7 @@ package final class ExportThreads: Sendable {
     let now = now()
     while true {
       let destination = table.withLock { table in
-        table.enter(work, export, owner, now: now)
+        table.enter(work, export, owner, budget: budget, now: now)
       }
       switch destination {
       case .thread(let pool):
@@ -247,7 +258,7 @@ package final class ExportThreads: Sendable {
 
   private func addThreads() {
     let count = table.withLock { table in
-      let count = table.threadTotal < budget ? threadCount : min(threadCount, Self.smallPoolThreads)
+      let count = min(table.threadCount, table.threadTotal < budget ? .max : Self.smallPoolThreads)
       table.threadTotal += count
       return count
     }
