@@ -26,6 +26,8 @@ package final class MetadataCluster: ClusterSource {
   let threads: AdminThreads
   let events: EventLog
   let documents: ClusterDocuments
+  /// See `ReportReply.farFilers`.
+  private let farFilers = Mutex<[ReportReply.FarFiler]>([])
 
   /// - Parameters:
   ///   - events: the log that receives the peers' events.
@@ -86,6 +88,11 @@ package final class MetadataCluster: ClusterSource {
       let reports = state.reports
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
+    let far = service.operations.fileSystem.exports.compactMap { export -> ReportReply.FarFiler? in
+      guard let meter = export.filerTraffic?.meter, meter.isFar else { return nil }
+      return meter.roundTrip.map { .init(export: export.id, roundTrip: $0) }
+    }
+    farFilers.withLock { $0 = far }
     service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
     service.sharing.tick(now: now)
     tickTuning(now)
@@ -181,6 +188,7 @@ package final class MetadataCluster: ClusterSource {
     }
     reply.isProbing = server?.addressStates.contains(.unprobed) == true ? true : nil
     reply.mdsAddress = service.announcedAddress
+    reply.farFilers = farFilers.withLock { $0.isEmpty ? nil : $0 }
     reply.usesKerberos = service.kerberos.keys.isRequired ? true : nil
     if let server, case .unreachable(let failures) = server.standing {
       reply.probeFailures = failures

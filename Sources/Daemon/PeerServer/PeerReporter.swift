@@ -105,6 +105,12 @@ struct PeerReporter: Sendable {
       list(probeFailures: reply.probeFailures)
       status.kerberos.keys.isRequired = reply.usesKerberos == true
       status.monitor.isMDSShortOfCPU.store(reply.isShortOfCpu == true, ordering: .relaxed)
+      let filers = (reply.farFilers ?? []).map {
+        ($0.export, Duration.milliseconds($0.milliseconds))
+      }
+      status.exchange.distance.update(
+        mds: await status.client.session.connection?.shortestRoundTrip(),
+        filers: Dictionary(filers, uniquingKeysWith: max))
       mdsCheck.setAnnounced(reply.mdsAddress)
       if let assignment = reply.assignment,
         let connection = status.client.session.connection

@@ -213,6 +213,23 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var isShortOfCpu: Bool?
   /// The version of the protocol that all members speak.
   public var protocolVersion: UInt32?
+  /// The exports whose filers are far from the MDS; nil if there is none.
+  public var farFilers: [FarFiler]?
+
+  /// The distance to the filer of an export.
+  public struct FarFiler: Codable, Hashable, Sendable {
+    /// The export's ID.
+    public var export: UInt32
+    /// The round trip, rounded to a power of two so that the reply seldom changes.
+    public var milliseconds: UInt32
+
+    /// Describes a filer. A round trip of less than a millisecond counts as one.
+    public init(export: UInt32, roundTrip: Duration) {
+      self.export = export
+      milliseconds = UInt32(
+        clamping: Int(1) << (max(1, roundTrip / .milliseconds(1)) * 1.4).exponent)
+    }
+  }
 
   /// Creates a reply.
   public init(

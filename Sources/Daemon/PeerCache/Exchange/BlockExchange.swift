@@ -55,6 +55,7 @@ package final class BlockExchange: Sendable {
   let backlog = Mutex(ClientBacklog())
   package let requester: BlockRequester
   package let reads = ReadLog()
+  package let distance = StorageDistance()
   /// The settings from the configuration file, without any policy override.
   let fileSettings: Exchange.Settings
   let threads: NIOThreadPool
