@@ -41,7 +41,7 @@ public struct ImportCluster: Sendable {
   private let originLink: Wiretap?
 
   /// Creates the machines. `measure` needs at least 2 nodes.
-  /// - Parameter hasRelay: whether the MDS's link has a relay. The relay limits throughput, but
+  /// - Parameter hasRelay: whether the MDS's link has a relay. The relay costs CPU time, but
   ///   without it the clients' RPCs are not counted and no latency is added.
   /// - Throws: `LabError` if a machine, the key or the relay cannot be created.
   public init(on network: Network, nodeCount: Int, hasRelay: Bool = true, cacheBytes: Int = 4 << 30)
@@ -55,7 +55,8 @@ public struct ImportCluster: Sendable {
     }
     originLink =
       hasRelay
-      ? try await Wiretap(on: cluster.mds.node) { [originLog] in originLog.observe($0) } : nil
+      ? try await Wiretap(on: cluster.mds.node) { [originLog] in originLog.observe($0, at: $1) }
+      : nil
   }
 
   /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons. In a mode
@@ -76,8 +77,10 @@ public struct ImportCluster: Sendable {
     let firstCount = options.contains(.crowd) ? nodes.count - 1 : 1
     func measureStages(at mds: Daemon?, peers: [Daemon]) async throws {
       for stage in stages {
-        originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
-        defer { originLink?.setRoundTrip(.zero) }
+        if stage == .distant {
+          originLink?.conditions.roundTripMilliseconds = roundTrip / .milliseconds(1)
+        }
+        defer { originLink?.conditions = Wiretap.Conditions() }
         var run = ImportRun(workload: workload, mode: mode, stage: stage)
         let calls = try await measure(&run, at: mds, peers: peers, firstCount: firstCount, client)
         try await report(run, calls)

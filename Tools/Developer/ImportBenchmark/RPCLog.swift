@@ -13,12 +13,17 @@ public struct ObservedCall: Sendable {
   public var call: RPCCall
   public var sent: ContinuousClock.Instant
   public var replied: ContinuousClock.Instant?
+  /// The logical times with which the call and its reply left. See `Wiretap`.
+  public var sentClock: Int
+  public var repliedClock: Int?
 
   /// The operations of an NFS COMPOUND, each with a decoder that is positioned at its arguments.
   /// The list ends at an operation that is not in the standard.
   public var operations: [(number: UInt32, arguments: XDRDecoder)] {
     var decoder = XDRDecoder(call.arguments)
-    guard call.prog == NFS4.program, let header = try? CompoundArguments(from: &decoder) else {
+    guard call.prog == NFS4.program, call.vers == 4,
+      let header = try? CompoundArguments(from: &decoder)
+    else {
       return []
     }
     var found: [(UInt32, XDRDecoder)] = []
@@ -50,6 +55,7 @@ public struct ObservedCall: Sendable {
     }
     guard call.proc != 0 else { return "NULL" }
     guard call.prog == NFS4.program else { return callbackName }
+    guard call.vers == 4 else { return Filer.nameOfVersion3Procedure(Int(call.proc)) }
     let names = operations.map { Self.name($0.number, in: NfsOpnum4.self) }
     let incidental = ["ACCESS", "GETATTR", "GETFH", "PUTROOTFH", "PUTFH", "SEQUENCE"]
     var main: [String] = []
@@ -163,8 +169,8 @@ final class RPCLog: Sendable {
     bytes.reduce(0) { $0 << 8 | UInt32($1) }
   }
 
-  /// Accounts for one Ethernet frame.
-  func observe(_ frame: ArraySlice<UInt8>) {
+  /// Accounts for one Ethernet frame, which left at a logical time.
+  func observe(_ frame: ArraySlice<UInt8>, at clock: Int) {
     func field(_ offset: Int, _ count: Int) -> ArraySlice<UInt8> {
       frame.dropFirst(offset).prefix(count)
     }
@@ -193,11 +199,12 @@ final class RPCLog: Sendable {
           state.streams[flow]?.unanswered[call.xid] = index
           let observed = ObservedCall(
             source: flow.source.prefix(4).map { "\($0)" }.joined(separator: "."),
-            call: call, sent: .now)
+            call: call, sent: .now, sentClock: clock)
           state.traffic.calls.append(observed)
         case .reply(let reply):
           if let index = state.streams[flow.reversed]?.unanswered.removeValue(forKey: reply.xid) {
             state.traffic.calls[index].replied = .now
+            state.traffic.calls[index].repliedClock = clock
           }
         case nil: state.traffic.malformedCount += 1
         }

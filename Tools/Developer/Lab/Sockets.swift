@@ -33,6 +33,30 @@ enum Sockets {
     return nil
   }
 
+  private typealias Poll =
+    @convention(c) (
+      UnsafeMutablePointer<pollfd>, nfds_t, UnsafePointer<timespec>, UnsafeRawPointer?
+    ) -> Int32
+  private static let ppoll = unsafeBitCast(dlsym(nil, "ppoll"), to: Poll.self)
+
+  /// Waits with ppoll(2), whose limit is not rounded to milliseconds.
+  static func waitUntilReadable(_ descriptor: Int32, atMost limit: Duration) {
+    var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+    let (seconds, attoseconds) = max(limit, .zero).components
+    var time = timespec(tv_sec: Int(seconds), tv_nsec: Int(attoseconds / 1_000_000_000))
+    _ = ppoll(&wanted, 1, &time, nil)
+  }
+
+  /// Makes the calling thread's waits end on time: it gets no timer slack, and runs before other
+  /// programs if the caller may raise priorities.
+  static func makeThreadPunctual() {
+    typealias Function = @convention(c) (Int32, UInt, UInt, UInt, UInt) -> Int32
+    let setTimerSlack: Int32 = 29
+    _ = unsafeBitCast(dlsym(nil, "prctl"), to: Function.self)(setTimerSlack, 1, 0, 0, 0)
+    // On Linux, this changes only the calling thread.
+    setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, -15)
+  }
+
   /// Moves the calling thread into a network namespace with setns(2).
   /// - Returns: whether it succeeded. On failure, `errno` is set.
   static func enterNetwork(_ descriptor: Int32) -> Bool {

@@ -41,6 +41,12 @@ public struct Filer: Sendable {
     """,
   ]
 
+  /// Returns the name that RFC 1813 gives a procedure, or else its number.
+  public static func nameOfVersion3Procedure(_ number: Int) -> String {
+    let names = operationNames["proc3", default: ""].split(whereSeparator: \.isWhitespace)
+    return names.dropFirst(number).first.map(String.init) ?? "number \(number)"
+  }
+
   /// Starts the daemons that NFSv3 needs on both sides, unless they run. It hides the host's
   /// nfs.conf, with which the server would ignore the groups that clients send.
   static let startLockDaemons = """
