@@ -55,6 +55,17 @@ workload_python() {
     "print(decimal.Decimal(2).sqrt())'"
 }
 
+# numpy without bytecode, as uv installs it. `Tools/bench distance` imports it.
+workload_numpy_source() {
+  need_packages python3 python3-venv
+  /usr/bin/python3 -m venv ../tools >&2
+  /usr/bin/python3 -m venv --without-pip . >&2
+  ../tools/bin/pip --python bin/python install --quiet --no-compile --only-binary :all: \
+    numpy==2.2.6 >&2
+  echo "bin/python -B -c 'import numpy, numpy.random, numpy.fft, numpy.ma, numpy.polynomial;" \
+    "print(numpy.fft.fft(numpy.arange(4)))'"
+}
+
 # Every library has a directory of its own, as with Spack, Nix or environment modules.
 workload_libraries() {
   need_packages curl

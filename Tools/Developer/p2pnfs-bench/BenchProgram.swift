@@ -12,7 +12,7 @@ struct BenchProgram: AsyncParsableCommand {
     subcommands: [
       JobsCommand.self, CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
-      ModelCommand.self, DatasetCommand.self, FilerCommand.self,
+      ModelCommand.self, DatasetCommand.self, FilerCommand.self, DistanceCommand.self,
       SparseCommand.self, ReaderCommand.self, ReplayCommand.self,
       CalibrationCommand.self,
     ])

@@ -1,0 +1,208 @@
+import ArgumentParser
+import Commands
+import Foundation
+import ImportBenchmark
+import Lab
+import Terminal
+
+extension DistanceTestBed.Setup: ExpressibleByArgument {}
+
+/// Measures jobs whose storage is at the far end of a delay line.
+struct DistanceCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "distance",
+    abstract: "Count round trips to storage that is far away, beside a direct mount.",
+    discussion: """
+      Each setup starts with empty caches, for each round-trip time. The defaults take about an \
+      hour. Tools/bench also accepts --kernel VERSION. docs/reference/benchmarks.md explains the \
+      setups and the jobs.
+      """)
+
+  typealias Setup = DistanceTestBed.Setup
+
+  enum Job: String, CaseIterable, ExpressibleByArgument {
+    case `import`, list, cat, dd, map, tar, output, warm
+  }
+
+  enum Stage: String, CaseIterable, ExpressibleByArgument, Encodable { case first, second, later }
+
+  @Option(parsing: .upToNextOption, help: "The round-trip times of the far link, in milliseconds.")
+  var roundTrips = [0.2, 2, 30, 100]
+
+  @Option(help: "The rate of the far link in Mbit/s. (default: none, but 100 for the job 'warm')")
+  var megabits: Int?
+
+  @Option(help: "The percentage of packets that the far link loses in each direction.")
+  var loss = 0.0
+
+  @Option(parsing: .upToNextOption, help: "The controls, and the places of the MDS.")
+  var setups: [Setup] = [.direct, .reexport, .near, .far]
+
+  @Option(parsing: .upToNextOption, help: "The jobs to run.")
+  var jobs = Job.allCases
+
+  @Option(
+    parsing: .upToNextOption,
+    help: "The nodes that run each job: the first ones, a second, and another after an idle time.")
+  var stages = Stage.allCases
+
+  @Option(help: "The idle time before the stage 'later'.")
+  var idleSeconds = 200
+
+  @Option(help: "The number of nodes that start at once in the stage 'first'.")
+  var nodes = 1
+
+  @Option(help: "The NFS version with which a direct mount and the MDS call the filer.")
+  var nfs = Filer.Version.v4
+
+  @Option(help: "The export's revalidate_seconds.")
+  var revalidateSeconds: Int?
+
+  @Option(help: "Further mount options of the nodes, such as nconnect=8.")
+  var mountOptions: String?
+
+  @Option(help: "The read-ahead of the nodes in KiB. (default: that of 'p2pnfs join' for peers)")
+  var readAhead: Int?
+
+  @Option(help: "Write the RPCs that cross the far link without TLS to this file.")
+  var trace: String?
+
+  @Option(help: "Write the results as JSON to this file.")
+  var json: String?
+
+  private struct Row: Encodable {
+    var link: Wiretap.Conditions
+    var setup: Setup
+    var job: String
+    var stage: Stage
+    var nodes: Int
+    var cost: DistanceTestBed.Cost
+  }
+
+  func validate() throws {
+    for time in roundTrips { try check("round-trips", time, 0...1000) }
+    try check("megabits", megabits, 1...100_000)
+    try check("loss", loss, 0...20)
+    try check("nodes", nodes, 1...16)
+    try check("idle-seconds", idleSeconds, 0...3600)
+    try check("read-ahead", readAhead, 0...65_536)
+    guard stages.contains(.first) else { throw ValidationError("--stages: 'first' is missing") }
+  }
+
+  func run() async throws {
+    try OutputFile.check(json, trace)
+    let rows = try await interruptible {
+      try await Network.temporary { try await measure(on: $0) }
+    }
+    let header = [
+      "ms", "job", "node", "setup", "round trips", "ratio", "seconds", "ratio", "MiB", "ratio",
+      "requests", "ratio",
+    ]
+    print(
+      TextTable.lines([header] + rows.map { cells(of: $0, among: rows) }).joined(separator: "\n"))
+  }
+
+  /// Returns the figures of a run, each with its ratio over the direct mount. The time of `warm` is
+  /// compared with the time that its bytes need on the link.
+  private func cells(of row: Row, among rows: [Row]) -> [String] {
+    func figures(_ cost: DistanceTestBed.Cost) -> [Double] {
+      let mebibytes = Double(cost.bytes) / Double(1 << 20)
+      return [Double(cost.roundTrips), cost.seconds, mebibytes, Double(cost.filer.requests)]
+    }
+    let direct = rows.first { $0.setup == .direct && $0.link == row.link && $0.job == row.job }
+    var references = direct.map { figures($0.cost) } ?? [0, 0, 0, 0]
+    if row.job == Job.warm.rawValue, let rate = row.link.megabitsPerSecond {
+      references[1] = Double(DistanceJob.warmingBytes * 8) / (Double(rate) * 1e6)
+    }
+    let values = figures(row.cost)
+    return [
+      String(format: "%g", row.link.roundTripMilliseconds), row.job, "\(row.stage)", "\(row.setup)",
+    ]
+      + ["%.0f", "%.2f", "%.1f", "%.0f"].enumerated().flatMap { index, format in
+        [
+          String(format: format, values[index]),
+          references[index] > 0 ? String(format: "%.2f", values[index] / references[index]) : "-",
+        ]
+      }
+  }
+
+  private func definition(of job: Job) throws -> DistanceJob {
+    switch job {
+    case .import:
+      let workload = try ImportWorkload(named: "numpy-source")
+      return .importing(tree: workload.root, command: workload.command)
+    case .list: return .listing
+    case .cat: return .smallFiles
+    case .dd: return .reading(mebibytes: 96)
+    case .map: return .mapping(mebibytes: 96)
+    case .tar: return .extraction
+    case .output: return .newOutput
+    case .warm: return .warming
+    }
+  }
+
+  private func measure(on network: Network) async throws -> [Row] {
+    let definitions = try Job.allCases.filter(jobs.contains).map(definition)
+    let stages = Stage.allCases.filter(stages.contains)
+    let calls = trace == nil ? nil : CallTrace()
+    let bed = try await DistanceTestBed(
+      on: network, jobs: definitions,
+      nodeCount: max(nodes + stages.count - 1, jobs.contains(.output) ? 2 : 1),
+      observer: calls?.observer)
+    var options = DistanceTestBed.Options(version: nfs, revalidateSeconds: revalidateSeconds)
+    options.mountOptions = mountOptions
+    options.readAheadKiB = readAhead
+    var rows: [Row] = []
+    var traced = ""
+
+    func run(_ job: DistanceJob, _ stage: Stage, _ setup: Setup, _ cluster: Cluster?) async throws {
+      let link = bed.link.conditions
+      defer { bed.link.conditions = link }
+      var guests = Array(bed.clients.prefix(job.writes ? 1 : nodes))
+      let cost: DistanceTestBed.Cost
+      if job.name == Job.warm.rawValue {
+        guard let cluster, stage == .first else { return }
+        bed.link.conditions.megabitsPerSecond = megabits ?? 100
+        try calls?.take()
+        cost = try await bed.warm(job, in: cluster)
+        try await bed.run(job, on: [guests[0]])
+        guests = bed.clients
+      } else {
+        if stage != .first {
+          // A direct mount costs every node the same.
+          guard !job.writes, setup != .direct else { return }
+          guests = [bed.clients[stage == .second ? nodes : nodes + stages.count - 2]]
+        }
+        cost = try await bed.run(job, on: guests) { try calls?.take() }
+      }
+      rows.append(
+        Row(
+          link: bed.link.conditions, setup: setup, job: job.name, stage: stage, nodes: guests.count,
+          cost: cost))
+      let summary =
+        "\(link.roundTripMilliseconds) ms, \(setup), \(job.name), \(stage): "
+        + String(format: "%d round trips, %.2f s", cost.roundTrips, cost.seconds)
+      printError(summary)
+      try writeJSON(rows, to: json)
+      guard let trace, let lines = try calls?.take() else { return }
+      traced += "# \(summary)\n#      ms    took  sent reply\n" + lines.map { $0 + "\n" }.joined()
+      try traced.write(toFile: trace, atomically: false, encoding: .utf8)
+    }
+
+    for time in roundTrips {
+      bed.link.conditions = Wiretap.Conditions(
+        roundTripMilliseconds: time, megabitsPerSecond: megabits, lossPercent: loss)
+      for setup in setups {
+        try await bed.with(setup, options: options) { cluster in
+          for job in definitions {
+            for stage in stages where stage != .later { try await run(job, stage, setup, cluster) }
+          }
+          guard stages.contains(.later), setup != .direct else { return }
+          try await Task.sleep(for: .seconds(idleSeconds))
+          for job in definitions { try await run(job, .later, setup, cluster) }
+        }
+      }
+    }
+    return rows
+  }
+}
