@@ -18,8 +18,8 @@ STAGES = {
     "Unit tests": r"",
 }
 # Tests that run only with --long, or if --filter selects them.
-LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|(Long|Other)FilerTests/|StockClients/("
-        r"FilerLockTests/|MountHistoryTests/filer|FilerRightsTests/exportOptions"
+LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|(Long|Other)FilerTests/|LongDistanceTests/"
+        r"|StockClients/(FilerLockTests/|MountHistoryTests/filer|FilerRightsTests/exportOptions"
         r"|FilerFailoverTests/version3))")
 # The main read, write and failure tests.
 MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTests/|MetadataServerRestartTests/)"
@@ -53,6 +53,8 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter 'MountHistoryTests|LongWritingTests'",
     "the load on a filer, and a reboot of the MDS's host":
         "Tools/test --all --long --filter LongFilerTests",
+    "long outages of a far filer, and 16 nodes behind one link":
+        "Tools/test --all --long --filter LongDistanceTests",
     "nfs-ganesha and rclone as filers, and TLS to a filer":
         "Tools/test --all --kernel newest --filter OtherFilerTests",
     "ten more exports files and 500 random changes, compared with the kernel's server":

@@ -46,6 +46,9 @@ public final class DistanceTestBed: Sendable {
   /// The ordinary user who runs the jobs, and whose second group owns the files.
   public static let user = FilerTestBed.user
   private static let limit = Duration.seconds(1800)
+  /// A guest's network driver charges each frame about 25 times its size, so Linux's default limits
+  /// would allow a window of only 150 KiB. These give the usual 64 KiB to 4 MiB.
+  private static let widenReceiveWindow = "echo 4096 1638400 104857600 >/proc/sys/net/ipv4/tcp_rmem"
 
   public let link: Wiretap
   public let filer: Filer
@@ -78,6 +81,7 @@ public final class DistanceTestBed: Sendable {
     self.clients = try await clients
     self.storage = storage
     self.jobs = jobs
+    try await onEach(self.clients + [filer.guest]) { try await $0.check(Self.widenReceiveWindow) }
   }
 
   private static func populate(_ filer: Filer, for jobs: [DistanceJob]) async throws
@@ -196,6 +200,7 @@ public final class DistanceTestBed: Sendable {
 
   private func startProxy() async throws -> Filer {
     let proxy = try await Filer(newName("proxy"), on: gateway, modules: ["cachefiles"])
+    try await proxy.guest.check(Self.widenReceiveWindow)
     try await proxy.guest.startFSCache()
     try await filer.mount(
       "disk/data", on: proxy.guest, at: Self.path, version: .v3,
