@@ -123,7 +123,7 @@ private struct NFSv4Batch {
       while job.operations.count > job.requiredCount,
         job.operations.count > maxOperations || job.replyBytes > maxBytes
       { job.operations.removeLast() }
-      let isAlone = kind == .change || solitary.contains(index)
+      let isAlone = kind == .change || job.isAlone || solitary.contains(index)
       if isAlone || compounds.last?.last?.job.user != job.user
         || job.operations.count > free.operations || job.replyBytes > free.bytes
       {

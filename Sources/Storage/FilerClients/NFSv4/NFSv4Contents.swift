@@ -118,7 +118,10 @@ final class NFSv4Contents: FilerExtensions {
         let arguments = READ4args(
           stateid: stateid, offset: piece.offset, count: UInt32(piece.count))
         let read = NFSv4Operation(READ.self, arguments, replyBytes: piece.count + 20)
-        return NFSv4Job([.put(all[index].range.file), read, .attributes], as: user)
+        var job = NFSv4Job([.put(all[index].range.file), read, .attributes], as: user)
+        // Linux 7.2 can return wrong bytes, and no error, for all but the first READ of a COMPOUND.
+        job.isAlone = true
+        return job
       }
       var interrupted: Int?
       for ((index, piece), reply) in zip(pieces, replies) where index != interrupted {

@@ -68,6 +68,8 @@ struct NFSv4Job: Sendable {
   let user: AuthsysParms
   /// Whether the caller has another way if the reply is too large, so that this is no problem.
   var hasFallback = false
+  /// Whether it must not share its COMPOUND.
+  var isAlone = false
   /// Receives a reply that arrives after the caller has given up.
   var late: (@Sendable (NFSv4Reply) -> Void)?
 
