@@ -332,6 +332,8 @@ final class MountOperations: Sendable {
       let file = try withObjects(context) { [context] view throws(Detour) in
         try view.lookup(name, context)
       }
+      // Programs and libraries are often opened through links, which the client then follows.
+      guard file.type != .NF4LNK else { throw .fail(.NFS4ERR_SYMLINK) }
       stateid = try open(file, for: owner, &context)
     case .currentFile: stateid = try open(listedFile(&context), for: owner, &context)
     case .previousOpen: stateid = try reclaim(for: owner, context)
