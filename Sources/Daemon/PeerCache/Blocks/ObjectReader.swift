@@ -92,6 +92,7 @@ package final class ObjectReader: Sendable {
     self.exchange = exchange
   }
 
+  package var distance: StorageDistance { exchange.distance }
   package var control: ControlLoop { exchange.control }
   package var tableSizes: [TableSize] {
     [TableSize("bundle_accounts", demand.withLock { $0.count })]
@@ -138,18 +139,44 @@ package final class ObjectReader: Sendable {
     }
     if isHeld[0] != isHeld[1] { return choices[isHeld[0] ? 0 : 1] }
     if !isHeld[0], isHeld[2] { return choices[2] }
-    // Each file of a bundle costs a filer three requests, even if no client reads it.
-    if file.permissions.isRemote { return choices[1] }
+    let roundTrip = distance.roundTrip(to: file.id.export)
+    // Each file of a bundle costs a filer a READ, even if no client wants it.
+    if file.permissions.isRemote, roundTrip == .zero { return choices[1] }
     let wantsBundle = demand.withLock {
-      $0.wantsBundle(of: member, byteCount: Int(file.size), in: file.permissions.value.pack)
+      $0.wantsBundle(
+        of: member, byteCount: Int(file.size), in: file.permissions.value.pack, roundTrip: roundTrip
+      )
     }
     return choices[wantsBundle ? 0 : 1]
   }
 
-  /// Records that a client has opened a file, which tells whether bundles pay off.
-  package func recordOpen(of file: ListedFile) {
-    guard file.member != nil else { return }
-    demand.withLock { $0.recordOpen(byteCount: Int(file.size), in: file.permissions.value.pack) }
+  /// Records that a client has opened a file, which tells whether bundles pay off. If so, it may
+  /// prefetch others of the same pack, whose files have the same readers.
+  package func recordOpen(of file: ListedFile, in directory: Directory) {
+    guard let position = file.member?.position else { return }
+    let pack = file.permissions.value.pack
+    let roundTrip = distance.roundTrip(to: file.id.export)
+    let mayPrefetch = demand.withLock {
+      $0.recordOpen(byteCount: Int(file.size), in: pack, roundTrip: roundTrip)
+    }
+    guard mayPrefetch else { return }
+    let starts = directory.entries.filter {
+      $0.permissions.value.pack == pack
+        && $0.member.map { $0.position == $0.files.lowerBound } == true
+    }
+    // The bundles after this file come first.
+    func rank(_ other: ListedFile) -> UInt16 { (other.member?.position ?? 0) &- position }
+    let missing = starts.sorted { rank($0) < rank($1) }
+      .compactMap { $0.bundles.map { bundle($0.shared) } }
+      .filter { next in
+        isMissing(next)
+          && exchange.withAvailability { $0.holders(of: firstBlock(of: next)).isEmpty }
+      }
+    let count = demand.withLock { $0.prefetch(missing.map { Int($0.size) }, in: pack) }
+    for next in missing.prefix(count) {
+      recordClass(file.permissions, of: next)
+      blocks.prefetch(Array(0..<next.blockCount), of: next)
+    }
   }
 
   /// Tells the upload gate an object's permission class, so that it need not ask the MDS for it.

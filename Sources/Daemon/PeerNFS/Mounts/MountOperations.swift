@@ -373,7 +373,8 @@ final class MountOperations: Sendable {
     context.now = now()
     // Check again and record the open under the lock that applies the log, so that the peer cannot
     // acknowledge a later entry without it.
-    let stateid: Stateid4 = try withObjects(context) { [context] view throws(Detour) in
+    let (stateid, source): (Stateid4, Directory) = try withObjects(context) {
+      [context] view throws(Detour) in
       let source = try view.directory(file.source.directory, part: file.source.part, context)
       guard OpenPolicy.confirm(file, in: source, &view.cache, now: context.now) else {
         throw .relay(.changed)
@@ -384,9 +385,9 @@ final class MountOperations: Sendable {
       guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
         throw .relay(.openAtMDS)
       }
-      return stateid
+      return (stateid, source)
     }
-    reader.recordOpen(of: file)
+    reader.recordOpen(of: file, in: source)
     context.set(file.handle, file: file)
     context.access = access
     return stateid
