@@ -262,7 +262,8 @@ package final class ObjectReader: Sendable {
   /// Loads the blocks that a read lacks.
   /// - Parameter completion: called once, on any thread, possibly before this method returns.
   package func load(
-    _ read: ObjectRead, completion: @escaping @Sendable (Result<ObjectRead, BlockFailure>) -> Void
+    _ read: ObjectRead, isDemand: Bool = true,
+    completion: @escaping @Sendable (Result<ObjectRead, BlockFailure>) -> Void
   ) {
     let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
     guard !missing.isEmpty else { return completion(.success(read)) }
@@ -270,7 +271,7 @@ package final class ObjectReader: Sendable {
     let pending = TableLock<ObjectRead?>(read)
     let start = MonotonicClock.now()
     blocks.load(
-      missing.map { first + UInt32($0) }, of: read.file
+      missing.map { first + UInt32($0) }, of: read.file, isDemand: isDemand
     ) { [counters] index, result in
       let outcome = pending.withLock { pending -> Result<ObjectRead, BlockFailure>? in
         if case .success(let block) = result {
@@ -279,7 +280,7 @@ package final class ObjectReader: Sendable {
         }
         return pending.take().map { read in result.map { _ in read } }
       }
-      if case .success(let read)? = outcome {
+      if isDemand, case .success(let read)? = outcome {
         counters.waits.record(since: start, for: read.awaited)
       }
       if let outcome { completion(outcome) }
@@ -302,10 +303,12 @@ package final class ObjectReader: Sendable {
 
   /// Loads an object of unknown size.
   /// - Parameter completion: called once, on any thread, with nil if it is not available.
-  package func loadWhole(_ object: BlockFile, completion: @escaping @Sendable (ByteBuffer?) -> Void)
-  {
+  package func loadWhole(
+    _ object: BlockFile, isDemand: Bool = true,
+    completion: @escaping @Sendable (ByteBuffer?) -> Void
+  ) {
     guard let start = read(object, 0..<1) else { return completion(nil) }
-    load(start) { [self] result in
+    load(start, isDemand: isDemand) { [self] result in
       guard let first = try? result.get().blocks.first??.bytes,
         let size = FramedObject.size(startingWith: first),
         size <= DirectoryObject.limitBytes + FramedObject.headerBytes
@@ -317,7 +320,7 @@ package final class ObjectReader: Sendable {
       whole.blocks = (0..<blockCount).map {
         $0 == 0 ? LoadedBlock(bytes: first, source: .memory) : nil
       }
-      load(whole) { [self] result in
+      load(whole, isDemand: isDemand) { [self] result in
         // No READ returns these bytes, so they would only displace those of files.
         exchange.undelivered.withLock { undelivered in
           for index in 0..<blockCount {

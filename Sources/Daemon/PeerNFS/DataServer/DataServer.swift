@@ -287,6 +287,7 @@ package final class DataServer: RPCService {
   /// Runs a call's remaining operations, until it has a reply or has to wait.
   private func advance(_ call: inout Call) {
     if call.run.remainingOperations > 0 { control.recordActivity() }
+    defer { if let relay = call.relay { mounts.lookAhead(on: relay) } }
     while call.run.remainingOperations > 0 {
       let mark = call.run.mark
       var detour: Detour?
@@ -469,7 +470,7 @@ package final class DataServer: RPCService {
     case .verdict(let question):
       mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
     case .revalidation(let name, let since):
-      mounts.revalidate(name, since: since, for: call) {
+      mounts.revalidate(name, since: since, on: call.relay) {
         resume($0 ? .success(nil) : .failure(.relay(.changed)))
       }
     case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }

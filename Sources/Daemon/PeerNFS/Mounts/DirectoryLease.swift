@@ -95,6 +95,11 @@ package final class DirectoryLease: Sendable {
     }.get()
   }
 
+  /// Calls `body` with the view locked, for anything but answering a call.
+  func withView<Value>(_ body: (inout DirectoryView) -> Value) -> Value {
+    state.withLock { body(&$0.view) }
+  }
+
   /// Calls `body` with the cache locked, whether or not there is a lease.
   func withCache<Value>(_ body: (inout DirectoryCache) -> Value) -> Value {
     state.withLock { body(&$0.view.cache) }

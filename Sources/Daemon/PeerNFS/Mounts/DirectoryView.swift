@@ -1,6 +1,7 @@
 import ClusterWire
 import Coherence
 import NFSv4
+import PeerCache
 import Support
 
 /// Finds names, attributes and a user's rights in a peer's directory objects, under the leases that
@@ -13,6 +14,8 @@ struct DirectoryView: Sendable {
 
   var cache = DirectoryCache(entryLimit: 128 * MountTable.configuredLimit)
   var follower = DirectoryFollower()
+  var lookahead = Lookahead()
+  var distance = StorageDistance()
   /// Whether a call has needed a lease that must be requested or renewed now.
   var isSyncDue = false
   /// Calls do not wait for a lease before this time.
@@ -31,8 +34,12 @@ struct DirectoryView: Sendable {
     let result = query.decide(&cache, &follower, now: context.now, margin: DirectoryLease.margin)
     if result.isSyncDue { isSyncDue = true }
     switch result.decision {
-    case .answer(let directory): return directory
-    case .revalidate(let name, let since): throw .park(.revalidation(name, since: since))
+    case .answer(let directory):
+      if context.use != .none { recordUse(of: directory.name, isWaiting: false, context) }
+      return directory
+    case .revalidate(let name, let since):
+      recordUse(of: name, isWaiting: true, context)
+      throw .park(.revalidation(name, since: since))
     case .noLease: throw context.now < nextWait ? .relay(.noLease) : .park(.lease)
     case .unavailable: throw .relay(.noDirectory)
     case .unchecked: throw .relay(.revalidation)
@@ -45,6 +52,26 @@ struct DirectoryView: Sendable {
       }
       throw .park(.directory(name))
     }
+  }
+
+  private mutating func recordUse(of name: ObjectName, isWaiting: Bool, _ context: Call.Context) {
+    guard distance.isAnyFar, distance.roundTrip(to: name.directory.exportID) > .zero else { return }
+    lookahead.recordUse(
+      of: name, isWaiting: isWaiting, isMDSFar: distance.isMDSFar, &cache, now: context.now)
+  }
+
+  /// Records that the caller lists a part of a directory, and has the rights to.
+  mutating func recordListing(of directory: Directory, _ context: Call.Context) {
+    guard distance.roundTrip(to: directory.handle.exportID) > .zero else { return }
+    lookahead.recordListing(of: directory, by: context.caller, &cache, now: context.now)
+  }
+
+  /// Returns what to ask for ahead of calls.
+  /// - Parameter loaded: an object whose load has just ended.
+  mutating func takeLookahead(after loaded: ObjectName?) -> [Lookahead.Request] {
+    let now = MonotonicClock.now()
+    if let loaded { lookahead.finish(loaded, isMDSFar: distance.isMDSFar, &cache, now: now) }
+    return lookahead.takeRequests(&cache, now: now)
   }
 
   /// Returns an entry if the peer may answer from it.

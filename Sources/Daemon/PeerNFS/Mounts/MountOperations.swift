@@ -287,7 +287,9 @@ final class MountOperations: Sendable {
     let (head, directory) = try withObjects(context) { view throws(Detour) in
       let head = try view.head(allowing: [.READ, .LOOKUP], context)
       guard head.isComplete else { throw .relay(.changed) }
-      return (head, try view.directory(head.handle, part: head.part(after: cookie), context))
+      let directory = try view.directory(head.handle, part: head.part(after: cookie), context)
+      view.recordListing(of: directory, context)
+      return (head, directory)
     }
     let entries = directory.entries
     let part = Int(directory.name.part)

@@ -92,6 +92,7 @@ package final class MountServer: Sendable {
     relayed = Fallbacks(
       "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger
     )
+    lease.withView { $0.distance = reader.distance }
     let folder = RuntimeDirectory.path ?? directory
     store.restore("mounts-\(String(member.rawValue, radix: 16))", in: folder, problems: problems)
     for client in store.withTable({ $0.clients.values }) { accept(client) }
@@ -367,14 +368,14 @@ package final class MountServer: Sendable {
     }
   }
 
-  /// Asks the MDS to check a remote directory, and records the reply. Call it on the call's event
+  /// Asks the MDS to check a remote directory, and records the reply. Call it on the relay's event
   /// loop.
   /// - Parameter completion: called with whether the object is current.
   func revalidate(
-    _ name: ObjectName, since: Instant, for call: Call,
+    _ name: ObjectName, since: Instant, on relay: Relay?,
     completion: @escaping @Sendable (Bool) -> Void
   ) {
-    guard let relay = call.relay, relay.isConnected else { return completion(false) }
+    guard let relay, relay.isConnected else { return completion(false) }
     let sentAt = MonotonicClock.now()
     let arguments = REVALIDATE1args(name, maxAge: sentAt - since)
     _ = relay.send([arguments.xdr], to: .REVALIDATE, as: .none) { [lease] result in
@@ -386,10 +387,24 @@ package final class MountServer: Sendable {
     }
   }
 
+  /// Sends the requests that calls are likely to need soon. Call it on the relay's event loop.
+  func lookAhead(on relay: Relay, after loaded: ObjectName? = nil) {
+    guard reader.distance.isAnyFar || loaded != nil else { return }
+    for request in lease.withView({ $0.takeLookahead(after: loaded) }) {
+      switch request {
+      case .check(let name, let since): revalidate(name, since: since, on: relay) { _ in }
+      case .load(let name):
+        load(name, isDemand: false) { [self] in
+          relay.connection.eventLoop.execute { self.lookAhead(on: relay, after: name) }
+        }
+      }
+    }
+  }
+
   /// Loads a directory object into the cache, or records that it is not available.
   /// - Parameter completion: called on any thread.
-  func load(_ name: ObjectName, completion: @escaping @Sendable () -> Void) {
-    reader.loadWhole(reader.directory(name)) { [self] body in
+  func load(_ name: ObjectName, isDemand: Bool = true, completion: @escaping @Sendable () -> Void) {
+    reader.loadWhole(reader.directory(name), isDemand: isDemand) { [self] body in
       threads.submit { [self] _ in
         defer { completion() }
         // Another call may have waited for the same object.
@@ -433,6 +448,7 @@ package final class MountServer: Sendable {
   package func expire(now: Instant) {
     sessions.expire()
     operations.expire(now: now)
+    lease.withView { $0.lookahead.expire(now: now) }
     lease.reopener.expire(now: now)
     store.maintain(now: now)
     var seen = state.withLock { state in
@@ -477,6 +493,7 @@ package final class MountServer: Sendable {
       TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
       TableSize("mount_pins", pins), TableSize("mount_unsettled", unsettled),
       TableSize("mount_reads", lease.reopener.readCount),
+      TableSize("directory_lookahead", lease.withView { $0.lookahead.count }),
       TableSize("mount_addresses", gate.count),
       TableSize("mount_unavailable_files", operations.unavailableCount),
       TableSize("mount_relayed_exports", counters.relayed.withLock { $0.count }),

@@ -30,6 +30,8 @@ package struct Revalidation: Sendable {
   private let time: Duration
   /// The MDS's last check began no earlier than this.
   private var checkedAt: Instant?
+  /// When the peer last asked for a check that no call waits for.
+  private var askedAt: Instant?
   /// Whether a call has found an entry to be outdated or unstable since then.
   package var isSuspect = false
 
@@ -41,6 +43,19 @@ package struct Revalidation: Sendable {
   package mutating func recordCheck(at start: Instant) {
     checkedAt = max(start, checkedAt ?? start)
     isSuspect = false
+  }
+
+  /// Whether a share of `revalidate_seconds` has passed since the last check, and the peer has not
+  /// just asked for another.
+  package func isDue(after share: Double, now: Instant) -> Bool {
+    time > .zero && checkedAt.map { now - $0 >= time * share } != false
+      && askedAt.map { now - $0 >= time / 3 } != false
+  }
+
+  /// Records that the peer asks for a check ahead of time, and returns how old that may be.
+  package mutating func beginRenewal(now: Instant) -> Instant {
+    askedAt = now
+    return now - time / 3
   }
 
   /// - Parameter point: when the node was last granted a lock or told that a file is stale.
