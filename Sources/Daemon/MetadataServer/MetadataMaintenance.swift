@@ -131,6 +131,9 @@ final class MetadataMaintenance: Sendable {
     diagnostics.tick()
     WriterWatch.remind()
     threads.setHasFilers(operations.fileSystem.definitions.contains { $0.filer != nil })
+    threads.setOutages(
+      operations.fileSystem.exports.filter { $0.filerTraffic?.meter.isOutOfReach == true }.map(\.id)
+    )
     threads.tick()
     checkExports()
     reviewNamedClients()
@@ -264,7 +267,8 @@ final class MetadataMaintenance: Sendable {
 
   /// Releases cache entries and connections that are no longer used.
   private func expireCaches(now: Instant) {
-    operations.expireCaches(now: now)
+    let times = operations.fileSystem.definitions.map(\.revalidateTime)
+    operations.expireCaches(longestRevalidateTime: times.max() ?? .zero, now: now)
     operations.fileSystem.disk.expireCaches(now: now)
     origin.withExchange { $0.expire(now: now) }
     blocks.expire(now: now)

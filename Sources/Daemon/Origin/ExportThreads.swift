@@ -35,6 +35,8 @@ package final class ExportThreads: Sendable {
   private static let smallPoolThreads = 4
   /// The size of the pools while the MDS exports a filer. Each call in flight there takes a thread.
   private static let filerPoolThreads = 64
+  /// The upper half of the queue of an export during an outage.
+  private static let outageQueue = UInt64(UInt32.max) << 32
   /// How long an unused pool keeps its threads.
   private static let idleTime = Duration.seconds(60)
 
@@ -170,6 +172,8 @@ package final class ExportThreads: Sendable {
     var finished: [UInt64: (count: Int, slowCount: Int)] = [:]
     var periodStart = Instant.zero
     var slow: Set<UInt64> = []
+    /// See `setOutages`.
+    var outages: Set<UInt64> = []
 
     mutating func enter(
       _ work: @escaping Work, _ export: UInt64, _ owner: Owner, budget: Int, now: Instant
@@ -225,14 +229,21 @@ package final class ExportThreads: Sendable {
     table.withLock { $0.threadCount = max(threadCount, hasFilers ? Self.filerPoolThreads : 0) }
   }
 
+  /// Sets the exports whose cached state is served while their filers are out of reach. Their new
+  /// work gets other threads, because changes that began earlier keep theirs until the end.
+  package func setOutages(_ exports: [UInt32]) {
+    table.withLock { $0.outages = Set(exports.map { UInt64($0) }) }
+  }
+
   /// Queues work on the threads of an export. If the work is rejected, the closure is called on the
   /// calling thread, with an argument that indicates the rejection.
   /// - Parameter export: the ID of an export, or a result of `MetadataOperations.queue(for:)`.
   package func submit(_ export: UInt64, for owner: Owner = nil, _ work: @escaping Work) {
     let now = now()
     while true {
-      let destination = table.withLock { table in
-        table.enter(work, export, owner, budget: budget, now: now)
+      let (export, destination) = table.withLock { table in
+        let queue = table.outages.contains(export) ? export | Self.outageQueue : export
+        return (queue, table.enter(work, queue, owner, budget: budget, now: now))
       }
       switch destination {
       case .thread(let pool):

@@ -300,9 +300,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// Releases cache entries that are no longer used. Call it about once a second.
-  public func expireCaches(now: Instant) {
+  /// - Parameter longestRevalidateTime: the greatest `revalidate_seconds` of any export.
+  public func expireCaches(longestRevalidateTime: Duration, now: Instant) {
     listings.withLock { $0.expire(now: now) }
-    consistencyPoints.withLock { $0.expire(now: now) }
+    consistencyPoints.withLock { $0.expire(olderThan: longestRevalidateTime, now: now) }
     selector.expireRankings(now: now)
     kerberosReaders.expire(now: now)
   }

@@ -21,6 +21,8 @@ public final class FilerMeter: Sendable {
     var roundTrip = Best<Duration>()
     var rate = Best<Double>()
     var stalledAt: Instant?
+    /// When the last stall ended.
+    var resumedAt: Instant?
     /// The threads that wait for a reply, and those among them for which a job waits.
     var threadCount = 0
     var demandCount = 0
@@ -73,6 +75,9 @@ public final class FilerMeter: Sendable {
   /// When a call had waited for `stallTime`; nil if a reply has arrived since.
   public var stalledAt: Instant? { state.withLock { $0.stalledAt } }
 
+  /// Whether the filer does not reply, and cached state answers in its place.
+  public var isOutOfReach: Bool { servesOutages.load(ordering: .relaxed) && stalledAt != nil }
+
   /// Records the reply to a call.
   /// - Parameter byteCount: all bytes that have arrived on its connection since it was sent.
   package func recordReply(sentAt: Instant, byteCount: Int) {
@@ -90,7 +95,11 @@ public final class FilerMeter: Sendable {
   }
 
   package func setStalled(_ isStalled: Bool) {
-    state.withLock { $0.stalledAt = isStalled ? $0.stalledAt ?? MonotonicClock.now() : nil }
+    state.withLock { state in
+      guard isStalled != (state.stalledAt != nil) else { return }
+      state.stalledAt = isStalled ? MonotonicClock.now() : nil
+      if !isStalled { state.resumedAt = MonotonicClock.now() }
+    }
   }
 
   /// Runs a call that blocks until the filer has replied.
@@ -116,7 +125,10 @@ public final class FilerMeter: Sendable {
   package func mustYield(since start: Instant) -> Bool {
     guard servesOutages.load(ordering: .relaxed) else { return false }
     return state.withLock { state in
-      state.stalledAt.map { start < $0 || state.threadCount > Self.stalledThreadLimit } ?? false
+      guard let stalledAt = state.stalledAt else { return false }
+      // A filer that is merely slow stalls again and again, and its calls must get their replies.
+      let isFirst = state.resumedAt.map { stalledAt - $0 > Self.stallTime * 5 } ?? true
+      return isFirst && start < stalledAt || state.threadCount > Self.stalledThreadLimit
     }
   }
 }

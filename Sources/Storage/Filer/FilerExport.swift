@@ -40,6 +40,7 @@ package final class FilerExport: Sendable {
   private let isWithdrawnFlag = Atomic(false)
   private let mayReclaim = Atomic(true)
   private let isSweepQueued = Atomic(false)
+  private let isProbing = Atomic(false)
   private let queue = DispatchQueue(label: "p2pnfs.FilerExport")
 
   package var definition: ExportDefinition { rules.withLock { $0 } }
@@ -53,7 +54,7 @@ package final class FilerExport: Sendable {
   package var attributes: FilerAttributes { FilerAttributes(export: self) }
   package var contents: FilerContents { FilerContents(export: self) }
   package var locker: FilerLocker { FilerLocker(export: self) }
-  package var visibility: FilerVisibility { FilerVisibility(export: self) }
+  package var visibility: FilerVisibility { FilerVisibility(export: self, since: recently) }
 
   /// Whether clients may still reclaim state of the previous run.
   var isInGrace: Bool { mayReclaim.load(ordering: .acquiring) }
@@ -88,7 +89,8 @@ package final class FilerExport: Sendable {
         longHandles: try LongHandles(
           store: store, document: "filer-handles-\(suffix)", problems: problems))
       versions = try Versions(
-        delegations: watcher.map(ReadDelegations.init), store: store,
+        delegations: watcher.map { ReadDelegations(client: $0, meter: options.meter) },
+        store: store,
         document: "filer-versions-\(suffix)", problems: problems)
       hiddenFiles = try HiddenFiles(
         store: store, document: "filer-hidden-\(suffix)", problems: problems)
@@ -109,6 +111,7 @@ package final class FilerExport: Sendable {
     self.context = context
     let root = try? root()
     rootObject.withLock { $0 = root }
+    adopt(definition)
   }
 
   private static func describeRoot(of client: any FilerClient, as user: AuthsysParms)
@@ -203,10 +206,11 @@ package final class FilerExport: Sendable {
   }
 
   /// The same for a change.
-  /// - Throws: also NFS4ERR_ROFS.
+  /// - Throws: also NFS4ERR_ROFS, and the error of `requireReach`.
   func writer(_ caller: Caller) throws(Nfsstat4) -> AuthsysParms {
     let user = try user(caller)
     guard isWritable(for: caller) else { throw .NFS4ERR_ROFS }
+    try requireReach()
     return user
   }
 
@@ -215,6 +219,9 @@ package final class FilerExport: Sendable {
   /// Applies new rules, and ends all that the filer has decided under the old ones.
   func adopt(_ definition: ExportDefinition) {
     rules.withLock { $0 = definition }
+    // With a shorter time, all state is too old before an outage is noticed.
+    let outlastsStall = definition.revalidateTime > FilerMeter.stallTime + FilerObject.cacheTime
+    meter.servesOutages.store(outlastsStall, ordering: .relaxed)
     invalidateRights()
   }
 
@@ -259,17 +266,29 @@ package final class FilerExport: Sendable {
     queue.async { [self] in
       isSweepQueued.store(false, ordering: .releasing)
       guard !isWithdrawn else { return }
-      hiddenFiles.sweep(in: self)
+      FilerMeter.$isPrefetching.withValue(true) { hiddenFiles.sweep(in: self) }
       hiddenFiles.save()
+    }
+  }
+
+  /// Finds out when a silent filer is back, because cached state may keep all calls away from it.
+  private func probe() {
+    guard !isProbing.exchange(true, ordering: .acquiringAndReleasing) else { return }
+    DispatchQueue(label: "p2pnfs.filer.probe").async { [self] in
+      FilerMeter.$isPrefetching.withValue(true) {
+        _ = client.attributes(of: [client.facts.root], as: readers.likeliest(for: nil))
+      }
+      isProbing.store(false, ordering: .releasing)
     }
   }
 
   /// Releases what is unused. Call it about once a second. Never blocks.
   func expire(now: Instant) {
+    if isOutOfReach { probe() }
     entries.expire(now: now)
     recentOpens.withLock { $0.expire(now: now) }
-    verdicts.expire(now: now)
-    readers.expire(now: now)
+    verdicts.expire(keptFor: definition.revalidateTime, now: now)
+    readers.expire(keptFor: retentionTime, now: now)
     versions.expire(now: now)
     sweepSoon()
   }

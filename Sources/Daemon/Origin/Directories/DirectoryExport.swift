@@ -798,6 +798,8 @@ package final class DirectoryExport: Sendable {
         distribution.name.directory, operations: operations, serveRules: serveRules)
       changed = try scanner.differences(from: distribution.snapshot, entries: entries)
     } catch {
+      // An outage says nothing about the directory, and peers stop using the object in time.
+      if case .status(.NFS4ERR_DELAY) = error, distribution.snapshot.remote != nil { return false }
       changed = [distribution.snapshot.fileid]
       if distribution.snapshot.listed != nil { outdateNames(in: distribution) }
     }

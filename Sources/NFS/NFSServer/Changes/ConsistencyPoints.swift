@@ -17,7 +17,10 @@ struct ConsistencyPoints: Sendable {
     if let evicted = times.insert(now, forKey: host) { forgotten = evicted.value }
   }
 
-  mutating func expire(now: Instant) { times.expire(now: now) }
+  /// - Parameter age: that of the oldest state that may be served during an outage.
+  mutating func expire(olderThan age: Duration, now: Instant) {
+    times.expire(unusedFor: max(age, .seconds(30)), now: now)
+  }
 }
 
 extension MetadataOperations {

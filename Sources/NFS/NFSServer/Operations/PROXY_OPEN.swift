@@ -120,7 +120,8 @@ extension MetadataOperations {
     -> FileSystem.OpenFile
   {
     let wanted: Access4 = [.READ, .EXECUTE]
-    guard (try? fileSystem.revalidate(object, maxAge: .seconds(1))) != nil,
+    let maxAge = max(.seconds(1), fileSystem.revalidateTime(of: object) ?? .zero)
+    guard (try? fileSystem.revalidate(object, maxAge: maxAge)) != nil,
       let granted = try? fileSystem.access(to: object, wanted: wanted.rawValue, for: caller),
       granted != 0,
       let file = try? fileSystem.openUnchecked(object)

@@ -23,8 +23,9 @@ public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   /// Returns nil if its file system reports all changes to this host.
   func revalidateTime(of object: Object) -> Duration?
 
-  /// Ensures that what is known of such an object is no older than `maxAge`, or than one second.
-  /// For a directory, that includes its names. It does nothing for other objects.
+  /// Ensures that what is known of such an object is no older than `maxAge` when it is next used,
+  /// or than the back end's own limit. For a directory, that includes its names. It does nothing for
+  /// other objects.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   func revalidate(_ object: Object, maxAge: Duration) throws(Nfsstat4)
 

@@ -22,14 +22,14 @@ package struct FilerAttributes {
     return Bitmap4(word0, all.word1, all.word2)
   }
 
-  /// - Parameter since: the time of the oldest attributes that may answer; nil for a second ago.
+  /// - Parameter since: the time of the oldest attributes that may answer; nil for the usual one.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   package func attributes(of object: FilerObject, mask: Bitmap4, since: Instant? = nil)
     throws(Nfsstat4) -> FileAttributes
   {
     let seen =
       mask.isSubset(of: Self.constant)
-      ? object.lastSeen : try object.snapshot(since: since ?? FilerObject.recently)
+      ? object.lastSeen : try object.snapshot(since: since)
     return try attributes(of: object, seen, mask: mask)
   }
 
@@ -93,10 +93,19 @@ package struct FilerAttributes {
     return object.summary
   }
 
+  /// Renews the attributes of objects together, as far as they are too old.
+  package func refresh(_ objects: [FilerObject]) {
+    FilerObject.refresh(objects, since: export.recently)
+  }
+
   /// See `LocalWriterDetection.revalidate`.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   package func revalidate(_ object: FilerObject, maxAge: Duration) throws(Nfsstat4) {
-    _ = try object.snapshot(since: MonotonicClock.now() - min(maxAge, FilerObject.cacheTime))
+    // Whatever uses the attributes afterwards renews them if they are not recent.
+    let since = MonotonicClock.now() - maxAge
+    guard object.cached(since: since) == nil else { return }
+    try export.requireReach()
+    _ = try object.snapshot(since: max(since, export.recently))
   }
 
   /// Gives an object a new change attribute, because it may have changed unnoticed.
@@ -116,7 +125,7 @@ package struct FilerAttributes {
     throws(Nfsstat4) -> Access4
   {
     let granted = try export.verdicts.rights(
-      of: export.user(caller), to: object, since: since ?? FilerObject.recently)
+      of: export.user(caller), to: object, since: since)
     let rights = granted.applicable(to: object.type)
     return export.isWritable(for: caller)
       ? rights : rights.subtracting([.MODIFY, .EXTEND, .DELETE, .XAWRITE])

@@ -20,18 +20,22 @@ package struct FilerContents {
   package func open(
     _ object: FilerObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
   ) throws(Nfsstat4) -> FilerFile {
-    // A new open must see what other machines have written before it.
-    let since = ownerOverride ? FilerObject.recently : MonotonicClock.now()
+    let since = ownerOverride ? export.recently : openTime
     return try open(object, access.subtracting(.later), ownerOverride, caller, since: since)
   }
+
+  /// The time of the oldest state that a new open acts on. It must see what other machines have
+  /// written before it, unless the filer is out of reach.
+  private var openTime: Instant { export.isOutOfReach ? export.recently : MonotonicClock.now() }
 
   /// Looks up a file and opens it for reading. The LOOKUP brings its current attributes.
   /// - Throws: the errors of LOOKUP and of `FileReading.open`.
   package func openToRead(_ name: [UInt8], in directory: FilerObject, for caller: Caller)
     throws(Nfsstat4) -> FilerFile
   {
-    let since = MonotonicClock.now()
-    let object = try export.names.lookup(name, in: directory, as: export.user(caller), since: nil)
+    let since = openTime
+    let object = try export.names.lookup(
+      name, in: directory, as: export.user(caller), since: export.isOutOfReach ? since : nil)
     return try open(object, .read, false, caller, since: since)
   }
 
@@ -57,10 +61,7 @@ package struct FilerContents {
         throw .NFS4ERR_ACCESS
       }
     }
-    if open == nil {
-      open = try keeper(of: object, as: user)
-      export.recentOpens.withLock { $0[object.remote] = open }
-    }
+    if open == nil { open = try keeper(of: object, as: user) }
     return FilerFile(object, access: access, user: user, open: open)
   }
 
@@ -68,10 +69,15 @@ package struct FilerContents {
   private func keeper(of object: FilerObject, as user: AuthsysParms) throws(Nfsstat4) -> (
     any FilerOpen
   )? {
-    if let known = object.state.withLock({ $0.keeper }) { return known }
+    let known = object.state.withLock { $0.keeper }
+    guard known != nil || !export.isOutOfReach else { return nil }
     do throws(Nfsstat4) {
-      let open = try export.client.open(object.remote, access: .read, as: user)
+      let open =
+        if let known { known } else {
+          try export.client.open(object.remote, access: .read, as: user)
+        }
       object.state.withLock { $0.keeper = open }
+      export.recentOpens.withLock { $0[object.remote] = open }
       return open
     } catch {
       // An owner may read what it cannot open, and a filer may limit the number of opens.
@@ -129,7 +135,7 @@ package struct FilerContents {
       if opener == user { return true }
     }
     if try export.attributes.isOwner(user, of: file.object) { return true }
-    return try isGranted(access, to: user, file.object, since: FilerObject.recently)
+    return try isGranted(access, to: user, file.object, since: export.recently)
   }
 
   // MARK: Reading
@@ -268,6 +274,7 @@ package struct FilerContents {
     throws(Nfsstat4) -> (count: Int, committed: StableHow4)
   {
     let open = try file.writing()
+    try export.requireReach()
     guard offset <= Int64.max - Int64(data.readableBytes) else { throw .NFS4ERR_FBIG }
     return try file.object.changing(modifies: true) { () throws(Nfsstat4) in
       let done = try export.client.write(data, at: offset, stability: stability, through: open)
@@ -278,6 +285,7 @@ package struct FilerContents {
 
   /// - Throws: the error with which data was lost.
   package func commit(_ file: FilerFile) throws(Nfsstat4) {
+    try export.requireReach()
     file.hasUnstableData.store(false, ordering: .releasing)
     if let open = try? file.writing() { return try export.client.commit(through: open) }
     try export.readers.attempt(on: file.object) { reader throws(Nfsstat4) in

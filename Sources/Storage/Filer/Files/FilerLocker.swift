@@ -48,6 +48,7 @@ package struct FilerLocker {
   }
 
   private func requireLocks() throws(Nfsstat4) {
+    try export.requireReach()
     guard let obstacle = export.client.facts.obstacleToLocks else { return }
     export.problems.report(
       Problem(.filerLocksRefused, subject: export.definition.pseudo, detail: obstacle))

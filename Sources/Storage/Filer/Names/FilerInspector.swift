@@ -12,7 +12,7 @@ package struct FilerInspector {
   package let directory: FilerObject
   package let path: [UInt8]
   package private(set) var classes: [EntryClass] = []
-  private let since = FilerObject.recently
+  private let since: Instant
   private let guards: (own: [UInt64], entries: [UInt64])
   private var indices: [UInt64: Int] = [:]
   private let listed = TableLock<[FilerObject]>([])
@@ -22,6 +22,7 @@ package struct FilerInspector {
   package init(_ directory: FilerObject) throws(Nfsstat4) {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     self.directory = directory
+    since = directory.export.checkTime
     let found = try FilerVisibility(export: directory.export, since: since).guards(of: directory)
     path = found.path
     guards = (found.own, found.entries)

@@ -80,7 +80,7 @@ package struct FilerMutator {
   ) throws(Nfsstat4) -> Created {
     try holding([directory]) { () throws(Nfsstat4) in
       let inherited =
-        directory.cached(since: FilerObject.recently).flatMap(directory.cachedACL) ?? nil
+        directory.cached(since: export.checkTime).flatMap(directory.cachedACL) ?? nil
       let inheritance = ACE4.FILE_INHERIT_ACE | ACE4.DIRECTORY_INHERIT_ACE
       let isPlain = new.acl == nil && inherited?.allSatisfy { $0.flag & inheritance == 0 } == true
       let ticket = Ticket()
@@ -292,7 +292,7 @@ package struct FilerMutator {
   ) throws(Nfsstat4) -> FilerObject? {
     var object: FilerObject?
     do throws(Nfsstat4) {
-      object = try export.names.lookup(name, in: directory, as: user, since: FilerObject.recently)
+      object = try export.names.lookup(name, in: directory, as: user, since: export.checkTime)
     } catch {
       guard error == .NFS4ERR_NOENT else { throw error }
     }

@@ -15,7 +15,7 @@ package struct FilerNames {
   package func lookup(_ name: [UInt8], in directory: FilerObject, for caller: Caller)
     throws(Nfsstat4) -> FilerObject
   {
-    try lookup(name, in: directory, as: export.user(caller), since: FilerObject.recently)
+    try lookup(name, in: directory, as: export.user(caller), since: export.recently)
   }
 
   /// - Parameter since: the time of the oldest cached state that may answer; nil for none.
@@ -48,7 +48,7 @@ package struct FilerNames {
   {
     try directory.requireDirectory()
     try NFS4.checkName(name)
-    if let known = try cached(name, in: directory, since: since ?? FilerObject.recently) {
+    if let known = try cached(name, in: directory, since: since ?? export.recently) {
       return known
     }
     return try export.readers.attempt(on: directory) { user throws(Nfsstat4) in
@@ -139,7 +139,7 @@ package struct FilerNames {
   package func readLink(_ link: FilerObject, since: Instant? = nil) throws(Nfsstat4) -> [UInt8] {
     guard link.type == .NF4LNK else { throw .NFS4ERR_WRONG_TYPE }
     if let known = link.state.withLock({ $0.linkText }) {
-      _ = try link.snapshot(since: since ?? FilerObject.recently)
+      _ = try link.snapshot(since: since)
       return known
     }
     let text = try export.readers.attempt(on: link) { user throws(Nfsstat4) in
@@ -162,7 +162,7 @@ package struct FilerNames {
   ) throws(Nfsstat4) -> Bool {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     let user = try export.user(caller)
-    let since = FilerObject.recently
+    let since = export.recently
     let rights = try export.verdicts.rights(of: user, to: directory, since: since)
     guard rights.contains(.READ) else { throw .NFS4ERR_ACCESS }
     let needsStatus = !mask.isSubset(of: Bitmap4(attributes: [FATTR4.RDATTR_ERROR]))
@@ -191,7 +191,7 @@ package struct FilerNames {
   /// - Throws: I/O errors.
   package func names(in directory: FilerObject) throws(Nfsstat4) -> [[UInt8]] {
     var names: [[UInt8]] = []
-    try list(directory, after: 0, since: FilerObject.recently) { entry in
+    try list(directory, after: 0, since: export.recently) { entry in
       names.append(entry.name)
       return true
     }
@@ -205,7 +205,7 @@ package struct FilerNames {
     var isComplete = true
     func walk(_ directory: FilerObject, _ path: String, depth: Int) throws(Nfsstat4) {
       guard depth < 500 else { throw .NFS4ERR_NAMETOOLONG }
-      try list(directory, after: 0, since: FilerObject.recently) { entry in
+      try list(directory, after: 0, since: export.recently) { entry in
         let below = path + String(decoding: entry.name, as: UTF8.self)
         do throws(Nfsstat4) {
           let object =

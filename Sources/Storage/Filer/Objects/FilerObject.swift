@@ -21,6 +21,8 @@ package final class FilerObject: FileObject {
     var transient = Versions.transient()
     /// Changes with the object, except for the MDS's own atomic changes of a directory's entries.
     var epoch = Ticket.next()
+    /// When the call was sent whose reply began the epoch.
+    var epochStart = Instant.zero
   }
 
   /// A name of the object.
@@ -50,10 +52,8 @@ package final class FilerObject: FileObject {
     var lastHolder = Weak<FilerLockHolder>(nil)
   }
 
-  /// The greatest age of cached attributes that the MDS acts on.
+  /// The greatest age of cached attributes that the MDS normally acts on. See `Freshness`.
   static let cacheTime = Duration.seconds(1)
-  /// The time of the oldest attributes that the MDS acts on now.
-  static var recently: Instant { MonotonicClock.now() - cacheTime }
 
   package let handle: NfsFh4
   package let type: NfsFtype4
@@ -101,8 +101,8 @@ package final class FilerObject: FileObject {
 
   /// Returns attributes that are no older than `since`, from the filer if necessary.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
-  func snapshot(since: Instant = recently) throws(Nfsstat4) -> Snapshot {
-    if let known = cached(since: since) { return known }
+  func snapshot(since: Instant? = nil) throws(Nfsstat4) -> Snapshot {
+    if let known = cached(since: since ?? export.recently) { return known }
     return try export.readers.attempt(on: self) { user throws(Nfsstat4) in
       let ticket = Ticket()
       return try absorb(export.client.attributes(of: [remote], as: user)[0].get(), ticket)
@@ -115,8 +115,7 @@ package final class FilerObject: FileObject {
     let outdated = objects.filter {
       $0.cached(since: since) == nil && seen.insert($0.remote).inserted
     }
-    guard outdated.count > 1 else { return }
-    let export = outdated[0].export
+    guard let export = outdated.first?.export, !export.isOutOfReach else { return }
     let ticket = Ticket()
     let results = export.client.attributes(
       of: outdated.map(\.remote), as: export.readers.likeliest(for: outdated[0]))
@@ -136,7 +135,7 @@ package final class FilerObject: FileObject {
       export.objects.evict(self)
       throw .NFS4ERR_STALE
     }
-    var next = Snapshot(status: status, ticket: ticket)
+    var next = Snapshot(status: status, ticket: ticket, epochStart: ticket.sentAt)
     let (includesOwnChanges, modifiedSerial) = inode.state.withLock {
       ($0.includesOwnChanges(ticket), $0.modifiedSerial)
     }
@@ -163,6 +162,7 @@ package final class FilerObject: FileObject {
       if isEqual && !isModified && isTrusted {
         next.transient = previous.transient
         next.epoch = previous.epoch
+        next.epochStart = previous.epochStart
       } else if keepsEpoch, !status.isCoarse {
         next.epoch = previous.epoch
       }
@@ -217,6 +217,17 @@ package final class FilerObject: FileObject {
     }
   }
 
+  /// The directories under which it was last found, as far as they are cached.
+  var ancestors: [FilerObject] {
+    let chain = sequence(first: self) { [export] child in
+      guard !child.isExportRoot else { return nil }
+      return child.state.withLock { $0.locations.first }.flatMap {
+        export.objects.cached(remote: $0.directory)
+      }
+    }
+    return Array(chain.prefix(FilerVisibility.depthLimit).dropFirst())
+  }
+
   /// Records a name under which the object was just found.
   func record(_ location: Location) {
     state.withLock { state in
@@ -255,8 +266,8 @@ package final class FilerObject: FileObject {
   /// Returns attributes for the reply to a WRITE. Like any server's, they may lack the effects of
   /// other WRITEs that are in progress.
   func snapshotAfterWrite() throws(Nfsstat4) -> Snapshot {
-    if let known = cached(since: Self.recently) { return known }
-    if let known = state.withLock({ $0.overlapped }), known.ticket.sentAt >= Self.recently {
+    if let known = cached(since: export.checkTime) { return known }
+    if let known = state.withLock({ $0.overlapped }), known.ticket.sentAt >= export.checkTime {
       return known
     }
     return try snapshot()

@@ -129,8 +129,9 @@ final class ReadDelegations: Sendable {
   private struct Entry: Sendable {
     /// The part of the change attribute that this class decides.
     var token: UInt64
-    /// Set once contents have been read under that token.
-    var proof: (delegation: (any FilerDelegation)?, end: Instant)?
+    /// Set once contents have been read under that token, with when they were last known to be
+    /// unchanged and for how long that suffices.
+    var proof: (delegation: (any FilerDelegation)?, at: Instant, lifetime: Duration)?
   }
 
   private struct State: Sendable {
@@ -145,9 +146,13 @@ final class ReadDelegations: Sendable {
 
   /// An NFSv4.2 client of the filer, whose handles are the same in all versions of NFS.
   let client: any FilerClient
+  private let meter: FilerMeter
   private let state = Mutex(State())
 
-  init(client: any FilerClient) { self.client = client }
+  init(client: any FilerClient, meter: FilerMeter) {
+    self.client = client
+    self.meter = meter
+  }
 
   var count: Int { state.withLock { $0.entries.count } }
 
@@ -158,9 +163,16 @@ final class ReadDelegations: Sendable {
 
   private func current(_ key: UInt64, _ state: inout State) -> Entry? {
     guard let entry = state.entries.use(key) else { return nil }
-    guard let proof = entry.proof,
-      !(proof.delegation?.isValid ?? (MonotonicClock.now() < proof.end))
-    else { return entry }
+    guard let proof = entry.proof else { return entry }
+    let now = MonotonicClock.now()
+    if proof.delegation?.isValid == true {
+      state.entries.update(key) { $0.proof?.at = now }
+      return entry
+    }
+    // An outage takes the delegation, and must not stop the readers of the file.
+    if proof.delegation == nil || meter.isOutOfReach, now < proof.at + proof.lifetime {
+      return entry
+    }
     state.entries[key] = Entry(token: .random(in: 0...(.max)))
     return state.entries[key]
   }
@@ -185,7 +197,7 @@ final class ReadDelegations: Sendable {
     }
     state.withLock { state in
       var entry = current(key, &state) ?? Entry(token: state.token)
-      entry.proof = entry.proof ?? (delegation, MonotonicClock.now() + lifetime)
+      entry.proof = entry.proof ?? (delegation, MonotonicClock.now(), lifetime)
       // The evicted file must not return to a token that it has had.
       if state.entries.insert(entry, forKey: key) != nil { state.token = .random(in: 0...(.max)) }
     }

@@ -14,11 +14,11 @@ import VFS
 package struct FilerVisibility {
   private static let slash = UInt8(ascii: "/")
   /// Longer chains of parents are cycles that renames at the filer have left in the cache.
-  private static let depthLimit = 1024
+  static let depthLimit = 1024
 
   let export: FilerExport
   /// The time of the oldest attributes that it acts on.
-  var since = FilerObject.recently
+  var since: Instant
 
   // MARK: Paths
 
@@ -37,6 +37,13 @@ package struct FilerVisibility {
         above = export.objects.cached(remote: next.directory)
       }
       return nil
+    }
+  }
+
+  /// Renews the attributes of an object and of the directories above it in one round trip.
+  private func refreshTrail(to object: FilerObject) {
+    if object.cached(since: since) == nil, case let above = object.ancestors, !above.isEmpty {
+      FilerObject.refresh([object] + above, since: since)
     }
   }
 
@@ -118,11 +125,15 @@ package struct FilerVisibility {
   /// - Parameter hint: a path that the object had earlier.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   package func names(of object: FilerObject, hint: [UInt8]?) throws(Nfsstat4) -> [ClassifiedPath] {
+    refreshTrail(to: object)
     let seen = try object.snapshot(since: since)
     guard !export.hiddenFiles.contains(object) else { return [] }
-    return try paths(of: object, hint: hint).map { path, above throws(Nfsstat4) in
+    // A directory may have been closed just before this version was written below it.
+    var view = self
+    view.since = max(since, seen.epochStart - FilerObject.cacheTime)
+    return try view.paths(of: object, hint: hint).map { path, above throws(Nfsstat4) in
       ClassifiedPath(
-        path: path, permissionClass: try classify(object, seen, below: guards(above)))
+        path: path, permissionClass: try view.classify(object, seen, below: view.guards(above)))
     }
   }
 
@@ -206,6 +217,7 @@ package struct FilerVisibility {
   {
     try directory.requireDirectory()
     let user = try export.user(caller)
+    refreshTrail(to: object)
     // This also makes the caller a known reader, as whom the path can be checked.
     _ = try export.verdicts.rights(of: user, to: directory, since: since)
     guard directory.export === export, var above = try paths(of: directory, hint: nil).first?.above

@@ -38,7 +38,7 @@ final class KnownReaders: Sendable {
     }
   }
 
-  func likeliest(for object: FilerObject) -> AuthsysParms { candidates(for: object)[0] }
+  func likeliest(for object: FilerObject?) -> AuthsysParms { candidates(for: object)[0] }
 
   /// Runs `body` as one user after another, while the filer refuses them.
   /// - Parameter object: nil if nothing is known of it yet.
@@ -70,5 +70,8 @@ final class KnownReaders: Sendable {
     } + [Key()]
   }
 
-  func expire(now: Instant) { users.withLock { $0.expire(unusedFor: .seconds(300), now: now) } }
+  /// - Parameter time: for how long the directory objects are kept that the users may have to check.
+  func expire(keptFor time: Duration, now: Instant) {
+    users.withLock { $0.expire(unusedFor: max(time, .seconds(300)), now: now) }
+  }
 }

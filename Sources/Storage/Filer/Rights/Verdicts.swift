@@ -61,13 +61,13 @@ final class Verdicts: Sendable {
   }
 
   private struct State: Sendable {
-    var verdicts = BoundedCache<Key, (rights: Access4, end: Instant)>(capacity: 65_536)
+    var verdicts = BoundedCache<Key, (rights: Access4, sentAt: Instant)>(capacity: 65_536)
     /// The replies to calls before this `Ticket.serial` are not recorded.
     var firstSerial: UInt64 = 0
   }
 
   /// For how long a change of the filer's groups or export options can go unnoticed. Each renewal
-  /// costs one ACCESS for each user and class in use.
+  /// costs one ACCESS for each user and class in use. Only an outage extends it.
   private static let lifetime = Duration.seconds(60)
 
   private let state = Mutex(State())
@@ -76,10 +76,12 @@ final class Verdicts: Sendable {
 
   /// Returns a user's rights to an object whose attributes are no older than `since`.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
-  func rights(of user: AuthsysParms, to object: FilerObject, since: Instant = FilerObject.recently)
+  func rights(of user: AuthsysParms, to object: FilerObject, since: Instant? = nil)
     throws(Nfsstat4) -> Access4
   {
-    let known = object.cached(since: since).flatMap { cached(user, object, $0) }
+    let known = object.cached(since: since ?? object.export.recently).flatMap {
+      cached(user, object, $0)
+    }
     let rights = if let known { known } else { try ask(user, object) }
     if !rights.isDisjoint(with: [.READ, .LOOKUP, .EXECUTE]) {
       object.export.readers.record(user, for: object)
@@ -101,8 +103,12 @@ final class Verdicts: Sendable {
     -> Access4?
   {
     let key = key(user, object, seen)
-    let known = state.withLock { $0.verdicts.use(key) }
-    return known.flatMap { MonotonicClock.now() < $0.end ? $0.rights : nil }
+    guard let known = state.withLock({ $0.verdicts.use(key) }) else { return nil }
+    let age = MonotonicClock.now() - known.sentAt
+    let export = object.export
+    let isValid =
+      age < Self.lifetime || export.isOutOfReach && age < export.definition.revalidateTime
+    return isValid ? known.rights : nil
   }
 
   private func ask(_ user: AuthsysParms, _ object: FilerObject) throws(Nfsstat4) -> Access4 {
@@ -119,7 +125,7 @@ final class Verdicts: Sendable {
     let key = earlier.isNew ? earlier : key(user, object, after)
     state.withLock { state in
       guard ticket.serial >= state.firstSerial else { return }
-      state.verdicts[key] = (rights, ticket.sentAt + Self.lifetime)
+      state.verdicts[key] = (rights, ticket.sentAt)
     }
     return rights
   }
@@ -127,7 +133,8 @@ final class Verdicts: Sendable {
   /// Ends all verdicts.
   func removeAll() { state.withLock { $0 = State(firstSerial: Ticket.next()) } }
 
-  func expire(now: Instant) {
-    state.withLock { $0.verdicts.expire(unusedFor: Self.lifetime, now: now) }
+  /// - Parameter time: for how long a verdict can be used during an outage.
+  func expire(keptFor time: Duration, now: Instant) {
+    state.withLock { $0.verdicts.expire(unusedFor: max(time, Self.lifetime), now: now) }
   }
 }

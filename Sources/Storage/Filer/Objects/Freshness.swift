@@ -1,0 +1,44 @@
+import Exports
+import NFSv4
+import Support
+
+/// How old the cached state of a filer may be that the current thread acts on.
+package enum Freshness: Sendable {
+  /// A second; while the filer is out of reach, `revalidate_seconds`.
+  case standard
+  /// `revalidate_seconds`, for a peer that asks for what it has been told of. Each READ still
+  /// confirms its version.
+  case forPeers
+  /// Whatever the filer has said since this time, however long the work takes.
+  case since(Instant)
+
+  @TaskLocal package static var current = Freshness.standard
+}
+
+extension FilerExport {
+  var isOutOfReach: Bool { meter.isOutOfReach }
+
+  /// The time of the oldest cached state that a call acts on now.
+  var recently: Instant {
+    let isLenient = if case .forPeers = Freshness.current { true } else { isOutOfReach }
+    return isLenient ? min(checkTime, MonotonicClock.now() - definition.revalidateTime) : checkTime
+  }
+
+  /// The same for a check on which peers rely for a further `revalidate_seconds`.
+  var checkTime: Instant {
+    let now = if case .since(let start) = Freshness.current { start } else { MonotonicClock.now() }
+    return now - FilerObject.cacheTime
+  }
+
+  /// For how long the MDS keeps what it has built of a directory that nobody uses. Building it again
+  /// would cost a later job round trips, or fail during an outage.
+  package var retentionTime: Duration {
+    max(definition.revalidateTime, meter.isFar ? .seconds(900) : .zero)
+  }
+
+  /// Refuses to begin what would hold a thread for the rest of an outage.
+  /// - Throws: NFS4ERR_DELAY.
+  func requireReach() throws(Nfsstat4) {
+    guard !isOutOfReach else { throw .NFS4ERR_DELAY }
+  }
+}
