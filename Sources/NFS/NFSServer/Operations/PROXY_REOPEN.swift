@@ -62,6 +62,8 @@ extension MetadataOperations {
   {
     let object = try object(entry.key.handle, for: context.caller, context)
     context.set(object)
+    // The peer keeps its pin only if it learns now that the file was gone before its open.
+    try fileSystem.revalidate(object, maxAge: now() - context.began)
     let request = OPEN4args(
       seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ, shareDeny: OPEN4.SHARE_DENY_NONE,
       owner: StateOwner4(clientid: context.clientid, owner: entry.key.owner), openhow: .nocreate,

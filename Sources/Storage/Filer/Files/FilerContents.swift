@@ -61,6 +61,12 @@ package struct FilerContents {
         throw .NFS4ERR_ACCESS
       }
     }
+    // Nothing keeps a removed file with NFSv3, so a peer that has its contents must keep those.
+    if export.client.facts.version == .v3, object.lastSeen.status.linkCount == 0, !isWriting,
+      !export.isInGrace
+    {
+      throw .NFS4ERR_STALE
+    }
     if open == nil { open = try keeper(of: object, as: user) }
     return FilerFile(object, access: access, user: user, open: open)
   }
