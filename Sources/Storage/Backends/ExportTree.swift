@@ -510,6 +510,14 @@ extension ExportTree: LocalWriterDetection, DescriptorManagement {
     return (ExportedObject(file.object), ExportedFile(file))
   }
 
+  public func prepareToOpen(_ files: [(handle: NfsFh4, caller: Caller)]) {
+    for (id, files) in Dictionary(grouping: files, by: { exportID(of: $0.handle) }) {
+      guard let export = try? filers.export(id: id) else { continue }
+      export.contents.prepareToOpen(
+        files.compactMap { handle, caller in (try? export.object(handle)).map { ($0, caller) } })
+    }
+  }
+
   public func closesWithoutBlocking(_ file: ExportedFile) -> Bool {
     file.disk.map(disk.closesWithoutBlocking) ?? false
   }

@@ -22,19 +22,21 @@ extension MetadataOperations {
       else { continue }
       try? updateAccessTime(of: file, context)
     }
+    func client(of entry: PROXY_REOPEN4args.Entry) -> ClientRecord? {
+      let client = sessions.withTable { $0.client(entry.key.clientid) }
+      return client?.isConfirmed == true && client?.relay?.member == member ? client : nil
+    }
+    fileSystem.prepareToOpen(
+      arguments.entries.compactMap { entry in
+        client(of: entry).flatMap(entry.caller).map { (entry.key.handle, $0) }
+      })
     let results = arguments.entries.map { entry -> PROXY_REOPEN4resok.Result in
-      let clientid = entry.key.clientid
-      guard let client = sessions.withTable({ $0.client(clientid) }), client.isConfirmed,
-        client.relay?.member == member
-      else { return .init(.clientEnded) }
-      guard let credential = entry.opener else { return close(entry.key) }
-      guard let principal = try? RPCPrincipal(credential) else { return .init(.excluded) }
-      var caller = Caller(
-        principal: principal, address: client.address, isPrivileged: client.isPrivileged,
-        transport: client.transport)
-      caller.relay = client.relay
+      guard let client = client(of: entry) else { return .init(.clientEnded) }
+      guard entry.opener != nil else { return close(entry.key) }
+      guard let caller = entry.caller(on: client) else { return .init(.excluded) }
       var asClient = Context(
-        clientid: clientid, caller: caller, ticket: context.ticket, attributes: context.attributes,
+        clientid: entry.key.clientid, caller: caller, ticket: context.ticket,
+        attributes: context.attributes,
         began: context.began)
       asClient.isReopening = true
       defer { dropIfGone(asClient) }
@@ -129,5 +131,17 @@ extension MetadataOperations {
     }
     issue(closed?.1 ?? [])
     return .init(.done)
+  }
+}
+
+extension PROXY_REOPEN4args.Entry {
+  /// Returns the user who has opened the file; nil for a close or an invalid credential.
+  fileprivate func caller(on client: ClientRecord) -> Caller? {
+    guard let opener, let principal = try? RPCPrincipal(opener) else { return nil }
+    var caller = Caller(
+      principal: principal, address: client.address, isPrivileged: client.isPrivileged,
+      transport: client.transport)
+    caller.relay = client.relay
+    return caller
   }
 }

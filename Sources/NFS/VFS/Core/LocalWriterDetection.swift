@@ -32,6 +32,10 @@ public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   /// Looks up a regular file and opens it for reading, if that costs a filer less in one step.
   /// - Returns: nil otherwise, and after any failure. The separate steps then report its cause.
   func openToRead(_ name: [UInt8], in directory: Object, for caller: Caller) -> (Object, OpenFile)?
+
+  /// Announces that files are about to be revalidated and opened for reading, so that a filer is
+  /// asked about all of them at once. Failures show in those steps.
+  func prepareToOpen(_ files: [(handle: NfsFh4, caller: Caller)])
 }
 
 /// The defaults suit a file system that only the server can access.
@@ -49,4 +53,6 @@ extension LocalWriterDetection {
   public func openToRead(_ name: [UInt8], in directory: Object, for caller: Caller)
     -> (Object, OpenFile)?
   { nil }
+
+  public func prepareToOpen(_ files: [(handle: NfsFh4, caller: Caller)]) {}
 }

@@ -21,6 +21,12 @@ package struct FilerContents {
     _ object: FilerObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
   ) throws(Nfsstat4) -> FilerFile {
     let since = ownerOverride ? export.recently : openTime
+    if !access.contains(.write), !ownerOverride, isWorthOpeningEarly(object) {
+      let check: @Sendable () -> Void = { [export] in
+        _ = try? export.attributes.rights(to: object, for: caller, since: since)
+      }
+      concurrently([check, earlyOpen(of: object, for: caller)])
+    }
     return try open(object, access.subtracting(.later), ownerOverride, caller, since: since)
   }
 
@@ -28,15 +34,42 @@ package struct FilerContents {
   /// written before it, unless the filer is out of reach.
   private var openTime: Instant { export.isOutOfReach ? export.recently : MonotonicClock.now() }
 
+  /// Whether it saves a round trip to open a file at the filer while it is being checked.
+  private func isWorthOpeningEarly(_ object: FilerObject) -> Bool {
+    export.meter.isFar && !export.isOutOfReach && object.type == .NF4REG
+      && object.state.withLock({ $0.keeper }) == nil
+  }
+
+  /// See `LocalWriterDetection.prepareToOpen`.
+  package func prepareToOpen(_ files: [(object: FilerObject, caller: Caller)]) {
+    let now = MonotonicClock.now()
+    let opens = files.filter { isWorthOpeningEarly($0.object) }.map(earlyOpen)
+    concurrently([{ FilerObject.refresh(files.map(\.object), since: now) }] + opens)
+  }
+
+  private func earlyOpen(of object: FilerObject, for caller: Caller) -> @Sendable () -> Void {
+    { [export] in _ = try? export.contents.keeper(of: object, as: export.user(caller)) }
+  }
+
   /// Looks up a file and opens it for reading. The LOOKUP brings its current attributes.
   /// - Throws: the errors of LOOKUP and of `FileReading.open`.
   package func openToRead(_ name: [UInt8], in directory: FilerObject, for caller: Caller)
     throws(Nfsstat4) -> FilerFile
   {
     let since = openTime
-    let object = try export.names.lookup(
-      name, in: directory, as: export.user(caller), since: export.isOutOfReach ? since : nil)
-    return try open(object, .read, false, caller, since: since)
+    let user = try export.user(caller)
+    let found = TableLock(Result<FilerObject, Nfsstat4>.failure(.NFS4ERR_DELAY))
+    let lookup: @Sendable () -> Void = { [export] in
+      let result = Result { () throws(Nfsstat4) in
+        try export.names.lookup(
+          name, in: directory, as: user, since: export.isOutOfReach ? since : nil)
+      }
+      found.withLock { $0 = result }
+    }
+    let expected = [export.entries.lastFound(name, in: directory)].compactMap { $0 }
+    concurrently(
+      [lookup] + expected.filter(isWorthOpeningEarly).map { earlyOpen(of: $0, for: caller) })
+    return try open(found.withLock { $0 }.get(), .read, false, caller, since: since)
   }
 
   private func open(
