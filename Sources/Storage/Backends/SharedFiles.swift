@@ -19,6 +19,53 @@ package struct SharedFiles: Sendable {
   private var disk: PosixTree { tree.disk }
   private var reader: PeerReader { PeerReader(tree.disk) }
 
+  // MARK: Saving round trips
+
+  /// Runs `body` for a peer that asks for what it has been told of. A filer's state may then be as
+  /// old as `revalidate_seconds`, as it may at the peer.
+  package func servingPeer<Value, Failure>(_ body: () throws(Failure) -> Value) throws(Failure)
+    -> Value
+  {
+    try Freshness.$current.withValue(.forPeers) { Result(catching: body) }.get()
+  }
+
+  /// Lists directories of one export from a cookie each, if its filer is far. That takes one round
+  /// trip, and `body` can then inspect them without another, as they were when this call began.
+  package func preloading<Value, Failure>(
+    _ listings: [(directory: NfsFh4, cookie: UInt64)], _ body: () throws(Failure) -> Value
+  ) throws(Failure) -> Value {
+    guard let first = listings.first?.directory, let export = farFiler(tree.exportID(of: first))
+    else { return try body() }
+    let start =
+      if case .since(let start) = Freshness.current { start } else { MonotonicClock.now() }
+    return try Freshness.$current.withValue(.since(start)) {
+      export.names.preload(
+        listings.compactMap { handle, cookie in (try? export.object(handle)).map { ($0, cookie) } })
+      return Result(catching: body)
+    }.get()
+  }
+
+  /// Renews the attributes of files of one export together, as far as they are too old.
+  package func refresh(_ files: [NfsFh4]) {
+    guard let first = files.first,
+      let export = try? tree.filers.export(id: tree.exportID(of: first))
+    else { return }
+    export.attributes.refresh(files.compactMap { try? export.object($0) })
+  }
+
+  /// Whether an export is of a filer to which a round trip costs more than a few further requests.
+  /// Never blocks.
+  package func isFar(_ export: UInt32) -> Bool { farFiler(export) != nil }
+
+  private func farFiler(_ id: UInt32) -> FilerExport? {
+    (try? tree.filers.export(id: id)).flatMap { $0.traffic.meter.isFar ? $0 : nil }
+  }
+
+  /// Returns for how long an unused directory object of an export is worth keeping. Never blocks.
+  package func retentionTime(inExport id: UInt32) -> Duration {
+    (try? tree.filers.export(id: id))?.retentionTime ?? .zero
+  }
+
   // MARK: Who may read
 
   /// - Throws: NFS4ERR_ACCESS for a directory of the pseudo file system, or an I/O error.

@@ -62,6 +62,10 @@ package final class BlockAccess: Sendable {
 
   /// Handles ADMIT from the user of a relayed connection. May block.
   package func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
+    tree.shared.servingPeer { decide(arguments, for: caller) }
+  }
+
+  private func decide(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
     guard let peer = caller.relay,
       let object = try? tree.object(arguments.object, for: caller),
       tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
@@ -106,15 +110,17 @@ package final class BlockAccess: Sendable {
     throws(OriginFailure)
     -> Audience
   {
-    let object = file.objectID
-    if let name = object.name {
-      return try admit(name, as: file.version.file, member, caller, isPatient: isPatient)
-    }
-    do throws(Nfsstat4) {
-      return try admit(object.handle, as: file.version, member, caller)
-    } catch {
-      directories?.suspect(file: object.handle)
-      throw OriginFailure(error)
+    try tree.shared.servingPeer { () throws(OriginFailure) in
+      let object = file.objectID
+      if let name = object.name {
+        return try admit(name, as: file.version.file, member, caller, isPatient: isPatient)
+      }
+      do throws(Nfsstat4) {
+        return try admit(object.handle, as: file.version, member, caller)
+      } catch {
+        directories?.suspect(file: object.handle)
+        throw OriginFailure(error)
+      }
     }
   }
 

@@ -116,13 +116,15 @@ package final class BlockExport: Sendable {
   ) throws(Failure) -> Block1 {
     let object = file.objectID
     let key = BlockKey(version: file.version, index: index)
-    let block: StoredBlock
-    if let name = object.name {
-      block = try read(name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
-      if needsData { objectBlocks.add(1) }
-    } else {
+    let block = try tree.shared.servingPeer { () throws(Failure) -> StoredBlock in
+      if let name = object.name {
+        let block = try read(
+          name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
+        if needsData { objectBlocks.add(1) }
+        return block
+      }
       do throws(Failure) {
-        block = try read(
+        return try read(
           object.handle, key, blockBytes: file.blockBytes, following: following,
           needsData: needsData, for: caller)
       } catch {
@@ -182,6 +184,7 @@ package final class BlockExport: Sendable {
       directories?.suspect(file: member.handle)
       return .gone
     }
+    tree.shared.refresh(members.map(\.handle))
     for member in members {
       do throws(Failure) {
         let object = try find(member.handle, for: caller)

@@ -71,7 +71,14 @@ package struct FilerInspector {
 
   /// - Throws: I/O errors.
   package mutating func details(of object: FilerObject) throws(Nfsstat4) -> EntryDetails {
-    FilerObject.fetchACLs(of: listed.withLock { exchange(&$0, with: []) })
+    let entries = listed.withLock { exchange(&$0, with: []) }
+    if !entries.isEmpty {
+      let links = export.meter.isFar ? entries.filter { $0.type == .NF4LNK } : []
+      let reads = links.map { [since] link -> @Sendable () -> Void in
+        { _ = try? link.export.names.readLink(link, since: since) }
+      }
+      concurrently([{ FilerObject.fetchACLs(of: entries) }] + reads)
+    }
     let value = try FilerVisibility(export: export, since: since).classify(
       object, object.snapshot(since: since),
       below: object === directory ? guards.own : guards.entries)

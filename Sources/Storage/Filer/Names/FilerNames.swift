@@ -187,6 +187,19 @@ package struct FilerNames {
     }
   }
 
+  /// Lists directories from a cookie each, and checks those above them, all in one round trip. The
+  /// replies then answer from the cache, and failures show at their use.
+  package func preload(_ listings: [(directory: FilerObject, cookie: UInt64)]) {
+    let since = export.checkTime
+    let above = listings.flatMap(\.directory.ancestors)
+    let lists: [@Sendable () -> Void] = listings.map { directory, cookie in
+      { [export] in
+        _ = try? export.names.list(directory, after: cookie, since: since) { _ in false }
+      }
+    }
+    concurrently([{ FilerObject.refresh(above, since: since) }] + lists)
+  }
+
   /// Returns the names in a directory for the MDS itself.
   /// - Throws: I/O errors.
   package func names(in directory: FilerObject) throws(Nfsstat4) -> [[UInt8]] {
