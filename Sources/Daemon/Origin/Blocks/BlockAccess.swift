@@ -173,6 +173,7 @@ package final class BlockAccess: Sendable {
   ) throws(OriginFailure) -> Audience {
     guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
     else { throw .refused }
+    directories.preload(name)
     let (directory, current): (ExportedObject, PermissionClass?)
     do throws(Nfsstat4) {
       directory = try tree.object(name.directory, for: caller)

@@ -72,6 +72,14 @@ package final class DirectoryExport: Sendable {
       }
     }
 
+    /// The listing that its check needs; nil for the head of a large directory.
+    var listing: (directory: NfsFh4, cookie: UInt64)? {
+      snapshot.paged == nil ? (name.directory, snapshot.start ?? 0) : nil
+    }
+
+    /// Whether its last check began before this time. It is false while a check is running.
+    func isOlder(than time: Instant) -> Bool { checkedAt.withLockIfAvailable { $0 < time } == true }
+
     /// The amount that it counts toward `DirectoryScanner.entryLimit`.
     var weight: Int { snapshot.marks.count + (snapshot.paged?.index.count ?? 0) / 4 }
 
@@ -102,6 +110,10 @@ package final class DirectoryExport: Sendable {
     var reported: Set<UInt64> = []
     var checking: Set<UInt32> = []
     var nextEviction = Instant.zero
+    /// The objects of far filers that are used together, and the exports in which a group of them
+    /// is being checked.
+    var groups = CheckGroups()
+    var checkingGroups: Set<UInt32> = []
     /// The objects whose entries have not been compared since an event, with its serial number.
     var unverified: [UInt64: Int] = [:]
     var lastEvent = 0
@@ -143,6 +155,7 @@ package final class DirectoryExport: Sendable {
   private let evicted: Counter
   private let declined: Counter
   private let directoryLimit: Int
+  private var shared: SharedFiles { operations.fileSystem.shared }
 
   /// - Parameters:
   ///   - directoryLimit: the maximum number of distributed objects.
@@ -206,6 +219,16 @@ package final class DirectoryExport: Sendable {
     }
     if let known = try contents(of: name) { return known }
     return try build(name, head: head?.snapshot)
+  }
+
+  /// Lists a directory of a far filer whose object is about to be built, so that the checks of the
+  /// peer's rights take no further round trip. May block.
+  func preload(_ name: ObjectName) {
+    guard name.kind == .directory, name.part == 0, shared.isFar(name.directory.exportID),
+      current(name.directory) == nil,
+      table.withLock({ $0.refusedUntil[name.key] }) ?? .zero <= operations.currentTime
+    else { return }
+    shared.preloading([(name.directory, 0)]) {}
   }
 
   /// Like `object`, but returns only the class, which needs no bytes that may have been dropped.
@@ -366,7 +389,10 @@ package final class DirectoryExport: Sendable {
     guard let sweep else { throw .gone }
     let (scanned, bytes): (DirectoryScanner.Result, ByteBuffer)
     do throws(DirectoryScanner.Failure) {
-      (scanned, bytes) = try scan(name, head: head)
+      let start = name.part == 0 ? 0 : head?.paged?.pages.dropFirst(Int(name.part) - 1).first
+      (scanned, bytes) = try shared.preloading(start.map { [(name.directory, $0)] } ?? []) {
+        () throws(DirectoryScanner.Failure) in try scan(name, head: head)
+      }
     } catch {
       directories.withLog { $0.cancelBuild(of: key) }
       if case .unsuitable = error {
@@ -381,6 +407,7 @@ package final class DirectoryExport: Sendable {
     }
     guard isValid else { throw .gone }
     built.add(1)
+    if shared.isFar(name.directory.exportID) { table.withLock { $0.groups.expect(key, now: now) } }
     let previous = table.withLock { table -> Distribution? in
       let previous = table.distributed[key]
       if let previous { table.remove(previous) }
@@ -677,14 +704,9 @@ package final class DirectoryExport: Sendable {
       known.name.high == arguments.epoch, known.name.low == arguments.version,
       let remote = known.snapshot.remote
     else { return .outdated }
-    let checkedAt = known.checkedAt.withLock { checkedAt -> Instant? in
-      let isDue = arrival - checkedAt > .milliseconds(arguments.maxAgeMilliseconds)
-      let now = operations.currentTime
-      guard isDue else { return checkedAt }
-      guard validate(known, entries: true) else { return nil }
-      checkedAt = now
-      return now
-    }
+    let since = arrival - .milliseconds(arguments.maxAgeMilliseconds)
+    checkGroup(of: known, since: since)
+    let checkedAt = check(known, since: since, begun: nil)
     guard let checkedAt, current(arguments.directory, part: arguments.part) === known else {
       return .outdated
     }
@@ -692,6 +714,57 @@ package final class DirectoryExport: Sendable {
       of: known.packIDs, inodes: remote.fileids)
     let age = max(0, (arrival - checkedAt) / .milliseconds(1)).rounded(.up)
     return REVALIDATE1res(ageMilliseconds: UInt32(min(age, Double(arguments.maxAgeMilliseconds))))
+  }
+
+  /// Compares a remote directory with its object, unless a check has begun since a time.
+  /// - Parameter begun: when the directory's listing was preloaded, if it was.
+  /// - Returns: when the last check began; nil if this one has failed.
+  private func check(_ known: Distribution, since: Instant, begun: Instant?) -> Instant? {
+    known.checkedAt.withLock { checkedAt in
+      guard checkedAt < since else { return checkedAt }
+      let start = begun ?? operations.currentTime
+      let listings = begun == nil ? [known.listing].compactMap { $0 } : []
+      guard shared.preloading(listings, { validate(known, entries: true) }) else { return nil }
+      checkedAt = start
+      return start
+    }
+  }
+
+  /// If an object of a far filer needs a check, starts to check those that were used with it.
+  private func checkGroup(of known: Distribution, since wanted: Instant) {
+    let export = known.name.directory.exportID
+    guard shared.isFar(export), let served = operations.fileSystem.export(id: export) else {
+      return
+    }
+    let now = operations.currentTime
+    let isDue = known.isOlder(than: wanted)
+    let since = min(
+      now - REVALIDATE1args.cacheTime, max(wanted, now - served.definition.revalidateTime / 3))
+    let group = table.withLock { table -> [Distribution] in
+      let keys = table.groups.recordUse(
+        of: known.key, isDue: isDue && served.isResponsive, now: now)
+      guard !table.checkingGroups.contains(export) else { return [] }
+      let due = keys.compactMap { table.distributed[$0] }.filter {
+        $0.name.directory.exportID == export && $0.isOlder(than: since)
+      }
+      let group = Array(due.prefix(table.groups.allow(due.count)))
+      if !group.isEmpty { table.checkingGroups.insert(export) }
+      return group
+    }
+    guard !group.isEmpty else { return }
+    schedule(export) { [self] mayRun in
+      defer { _ = table.withLock { $0.checkingGroups.remove(export) } }
+      guard mayRun else { return }
+      let start = operations.currentTime
+      FilerMeter.$isPrefetching.withValue(true) {
+        shared.preloading(group.compactMap(\.listing)) {
+          for other in group where other.isOlder(than: since) {
+            guard operations.fileSystem.export(id: export)?.isResponsive == true else { return }
+            _ = check(other, since: since, begun: start)
+          }
+        }
+      }
+    }
   }
 
   /// Invalidates the objects of the remote directories above, at and below a path as clients see
@@ -723,6 +796,7 @@ package final class DirectoryExport: Sendable {
     suspect(takeRemounted())
     let due = table.withLock { table in
       table.refusedUntil.expire(unusedFor: .seconds(600), now: now)
+      table.groups.expire(now: now)
       var due: [UInt32: [(Distribution, isSuspect: Bool)]] = [:]
       for (key, time) in table.due.filter({ $1 <= now }) where table.builds[key] == nil {
         guard let known = table.distributed[key], case let export = known.name.directory.exportID,
@@ -745,8 +819,10 @@ package final class DirectoryExport: Sendable {
 
   private func endIfUnused(_ known: Distribution) -> Bool {
     let now = operations.currentTime
+    let time = shared.retentionTime(inExport: known.name.directory.exportID)
     let isUnused = operations.directories.withLog {
-      known.isCurrent(in: $0) && ($0.holderCount == 0 || $0.isIdle(known.key, now: now))
+      known.isCurrent(in: $0)
+        && ($0.holderCount == 0 || $0.isIdle(known.key, forAtLeast: time, now: now))
     }
     guard isUnused else { return false }
     // Peers drop their copies, so that the MDS need not keep checking who may have them.
@@ -817,7 +893,7 @@ package final class DirectoryExport: Sendable {
   var tableSizes: [TableSize] {
     let count = table.withLock { $0.distributed.count }
     let notes = table.withLock {
-      $0.refusedUntil.count + $0.outdatedPacks.count + $0.outdatedNames.count
+      $0.refusedUntil.count + $0.outdatedPacks.count + $0.outdatedNames.count + $0.groups.count
     }
     return [
       TableSize("directory_objects", count), TableSize("directory_notes", notes),

@@ -458,8 +458,9 @@ public struct DirectoryLog: Sendable {
   public func isDescribed(_ fileid: UInt64) -> Bool { !describers[fileid].isEmpty }
 
   /// Whether no peer has reported the use of a distributed object for a long time.
-  public func isIdle(_ key: UInt64, now: Instant) -> Bool {
-    distributed[key].flatMap { objects[$0] }.map { now - $0.usedAt > Self.idleTime } ?? false
+  public func isIdle(_ key: UInt64, forAtLeast time: Duration = .zero, now: Instant) -> Bool {
+    distributed[key].flatMap { objects[$0] }.map { now - $0.usedAt > max(time, Self.idleTime) }
+      ?? false
   }
 
   /// Whether this version of a directory object has been built and is still valid.
