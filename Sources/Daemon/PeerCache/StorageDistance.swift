@@ -1,11 +1,10 @@
+import ClusterRPC
+import RPC
 import Support
 import Synchronization
 
 /// How long a request takes that no peer can answer, apart from any work and any queue.
 package final class StorageDistance: Sendable {
-  /// The round trip from which a peer spends requests and bytes to save round trips.
-  private static let farRoundTrip = Duration.microseconds(1500)
-
   private let times = Mutex<(mds: Duration, filers: [UInt32: Duration])>((.zero, [:]))
   private let hasFarExport = Atomic(false)
 
@@ -16,7 +15,7 @@ package final class StorageDistance: Sendable {
   ///   - filers: the round trips from the MDS to those of its filers that are far, by export.
   package func update(mds: Duration?, filers: [UInt32: Duration]) {
     times.withLock { times in
-      if let mds { times.mds = mds < Self.farRoundTrip ? .zero : mds }
+      if let mds { times.mds = mds < RPCConnection.farRoundTrip ? .zero : mds }
       times.filers = filers
       hasFarExport.store(times.mds > .zero || !filers.isEmpty, ordering: .relaxed)
     }
