@@ -99,6 +99,16 @@ public struct Prober: Sendable {
     }
   }
 
+  /// Returns whether a server is far, judging by the handshakes of three connections. It counts as
+  /// near if one of them fails.
+  public func isFar(_ address: HostPort) async -> Bool {
+    for _ in 0..<3 {
+      let time = try? await withConnection(to: address) { await $0.shortestRoundTrip() }
+      if time ?? .zero < RPCConnection.farRoundTrip { return false }
+    }
+    return true
+  }
+
   /// Asks a metadata server about this host.
   /// - Throws: ``ConnectionFault/notMember`` for another kind of NFS server;
   ///   ``ConnectionFault/wrongKey`` if no export admits this host.

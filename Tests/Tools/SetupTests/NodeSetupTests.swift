@@ -171,14 +171,16 @@ import Testing
     try await mount(over: line, processors: 2).entry
   }
 
-  private func mount(over line: String, processors: Int, connections: Int? = nil) async throws
+  private func mount(
+    over line: String, processors: Int, connections: Int? = nil, isFar: Bool = false
+  ) async throws
     -> NodeMount
   {
     let wanted = MountEntry(
       server: Endpoint(host: "mds", port: 2049), export: "/a", directory: "/m n")
     return try await NodeMount(
       wanted, table: MountEntry.parse(line), connections: connections,
-      size: NodeSize(processors: processors, memoryBytes: 0)
+      size: NodeSize(processors: processors, memoryBytes: 0), isFar: isFar
     ) { $0.host != "old" }
   }
 
@@ -192,6 +194,13 @@ import Testing
     for line in [small.line, large.line, small.line.replacing("nodev", with: "nconnect=3,nodev")] {
       #expect(try await mount(over: line, processors: 64).entry.line == line)
     }
+  }
+
+  @Test("a mount gets one connection to a far server, unless the operator asks for more")
+  func farServer() async throws {
+    #expect(try await mount(over: "", processors: 64, isFar: true).entry.connections == 1)
+    #expect(
+      try await mount(over: "", processors: 64, connections: 4, isFar: true).entry.connections == 4)
   }
 
   @Test("join says when the site's line or an earlier mount leaves too few connections")

@@ -18,18 +18,21 @@ struct NodeMount {
 
   /// - Parameters:
   ///   - connections: the value of `nconnect`; nil for the listed one, or else that of `size`.
+  ///   - isFar: whether the connections would cross a far link. The default is then one, because
+  ///     each of several would idle between its turns and start slowly again.
   ///   - isCluster: whether an address belongs to the server that is being joined.
   /// - Throws: if the site's line for the mount point cannot be used.
   init(
     _ wanted: MountEntry, table: [MountEntry], connections: Int? = nil, size: NodeSize = .local,
-    isCluster: (Endpoint) async -> Bool
+    isFar: Bool = false, isCluster: (Endpoint) async -> Bool
   ) async throws {
     entry = wanted
     entry.options += "," + MountEntry.marker
     listed = table.last { $0.directory == wanted.directory }
     let isChosen = listed.map { $0.isAdded || $0.options.contains("nconnect=") } ?? false
-    entry.connections = listed?.connections ?? connections ?? size.connections
-    self.connections = connections ?? (isChosen ? entry.connections : size.connections)
+    let fitting = isFar ? 1 : size.connections
+    entry.connections = listed?.connections ?? connections ?? fitting
+    self.connections = connections ?? (isChosen ? entry.connections : fitting)
     guard let listed else { return }
     let hasExport = listed.export.normalizedPath == wanted.export
     if listed.isAdded {

@@ -77,7 +77,15 @@ public struct PeerSetup: Sendable {
     let table = try MountEntry.all()
     var nodeMount: NodeMount?
     if let entry {
-      nodeMount = try await NodeMount(entry, table: table, connections: connections) {
+      // The mount's connections lead to the MDS, unless it is referred to this node's peer.
+      var isFar = false
+      if status.kerberos != nil
+        || !status.exports(shownAt: entry.export).allSatisfy(\.servesMetadata)
+      {
+        isFar = await Prober(group: MultiThreadedEventLoopGroup.singleton)
+          .isFar(HostPort(host: server.host, port: server.port))
+      }
+      nodeMount = try await NodeMount(entry, table: table, connections: connections, isFar: isFar) {
         await self.authority(at: $0) == authority
       }
       try nodeMount?.check()
