@@ -28,6 +28,8 @@ public final class FilerMeter: Sendable {
     var demandCount = 0
     var demandSince = Instant.zero
     var waitTime = Duration.zero
+    /// When a call for which a job waited last began or ended.
+    var demandedAt: Instant?
   }
 
   /// Whether the current thread does work for which no job waits.
@@ -43,6 +45,12 @@ public final class FilerMeter: Sendable {
   private static let rateSampleBytes = 256 << 10
   /// The number of threads that may wait for a stalled filer while others serve cached state.
   private static let stalledThreadLimit = 8
+
+  /// For how long prefetches may occupy a link that no job needs. A longer time lets more of them
+  /// leave together, and delays the first call of the next job.
+  private static let idleLinkTime = Duration.milliseconds(400)
+  /// The range of `prefetchBytes`.
+  private static let prefetchLimits = Double(1 << 20)...Double(32 << 20)
 
   /// The RPCs that were sent, including repeated ones.
   public let requests = Atomic<Int>(0)
@@ -65,6 +73,21 @@ public final class FilerMeter: Sendable {
   /// The highest rate at which replies have recently arrived; nil until much has been read. The link
   /// may allow more than the MDS has asked for.
   public var bytesPerSecond: Double? { state.withLock { $0.rate }.samples.max() }
+
+  /// The number of prefetched bytes that may be in flight. While jobs are calling the filer, it is
+  /// twice the bandwidth-delay product, which fills the link and lets the measured rate grow.
+  public var prefetchBytes: Int { prefetchBytes(at: MonotonicClock.now()) }
+
+  func prefetchBytes(at now: Instant) -> Int {
+    let roundTrip = roundTrip ?? .zero
+    let isNeeded = state.withLock { state in
+      state.demandCount > 0 || state.demandedAt.map { now - $0 < roundTrip * 4 } == true
+    }
+    let time = max(roundTrip * 2, isNeeded ? .zero : Self.idleLinkTime)
+    let limits = Self.prefetchLimits
+    let bytes = bytesPerSecond.map { $0 * time.inSeconds } ?? 2 * limits.lowerBound
+    return Int(min(max(bytes, limits.lowerBound), limits.upperBound))
+  }
 
   /// The total time during which at least one job was waiting for the filer.
   public var waitTime: Duration {
@@ -110,6 +133,7 @@ public final class FilerMeter: Sendable {
         let now = MonotonicClock.now()
         if state.demandCount > 0 { state.waitTime += now - state.demandSince }
         state.demandSince = now
+        if demand > 0 { state.demandedAt = now }
         state.threadCount += sign
         state.demandCount += sign * demand
       }

@@ -57,6 +57,18 @@ import Testing
     #expect(drain() == [1, 2, 4, 8, 3, 6, 7])
   }
 
+  @Test("a prefetch of a whole object goes before other prefetches, and after demand reads")
+  func short() {
+    add(1...3)
+    var upload = UploadScheduler.Upload(
+      token: 4, key: BlockKey(version: version(4), index: 0), member: member(1), isDemand: false,
+      bytes: 100)
+    upload.isShort = true
+    active += scheduler.add([upload], now: now).sends
+    add(5...5, isDemand: true)
+    #expect(drain() == [1, 2, 5, 4, 3])
+  }
+
   @Test("nearby blocks of a file go in block order")
   func blockOrder() {
     for token: UInt64 in 1...6 { add(token...token, block: UInt32(9 - token)) }

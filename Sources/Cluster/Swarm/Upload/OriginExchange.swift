@@ -53,6 +53,9 @@ public struct OriginExchange: Sendable {
   /// The number of blocks that are queued or being sent.
   public var waitingCount: Int { uploads.count }
 
+  /// The size of those blocks.
+  public var waitingBytes: Int { uploads.bytes }
+
   /// A member that downloads many times more slowly than others. Only the MDS can observe this of
   /// a seeder.
   public var slowDownloader: MemberID? { uploads.speeds.slowest }
@@ -77,7 +80,14 @@ public struct OriginExchange: Sendable {
   public mutating func fetchRequested(
     _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Instant
   ) -> [UploadDirective] {
-    let blocks = request.uploads(from: token, to: requester, isFar: neighborhood.isFar(requester))
+    redirect(token, by: requester, request, now: now)
+      ?? upload(token, to: requester, request, now: now)
+  }
+
+  /// The first half of `fetchRequested`. If it returns nil, the MDS has to send the blocks itself.
+  public mutating func redirect(
+    _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Instant
+  ) -> [UploadDirective]? {
     let locate = LocateRequest(
       file: request.file, index: request.indices.lowerBound, rank: request.rank,
       excluded: request.excluded, turn: request.indices.lowerBound / settings.tracker.chunkBlocks)
@@ -85,13 +95,20 @@ public struct OriginExchange: Sendable {
     let replies = tracker.locate(query, in: &neighborhood) { [availability] in
       availability.holders(of: locate.key)
     }
-    guard case .parent(let parent, let rank) = replies.first?.reply else {
-      if blocks.first.map(uploads.hasSpace) == false {
-        tracker.withdraw(requester, from: tracker.chunk(of: locate.key))
-      }
-      return uploads.add(blocks, now: now)
+    guard case .parent(let parent, let rank) = replies.first?.reply else { return nil }
+    return zip(token..., request.indices).map { .refuse($0.0, .elsewhere(parent, rank)) }
+  }
+
+  /// The second half of `fetchRequested`, which queues the blocks for upload slots.
+  public mutating func upload(
+    _ token: ExchangeToken, to requester: MemberID, _ request: FetchRequest, now: Instant
+  ) -> [UploadDirective] {
+    var blocks = request.uploads(from: token, to: requester, isFar: neighborhood.isFar(requester))
+    for index in blocks.indices { blocks[index].isShort = request.file.blockCount == 1 }
+    if let first = blocks.first, !uploads.hasSpace(for: first) {
+      tracker.withdraw(requester, from: tracker.chunk(of: first.key))
     }
-    return blocks.map { .refuse($0.token, .elsewhere(parent, rank)) }
+    return uploads.add(blocks, now: now)
   }
 
   /// Handles CANCEL for the chunk that contains `key`. Uploads that have started continue.

@@ -48,6 +48,9 @@ public struct UploadScheduler: Sendable {
     /// Whether the member is in another rack. Such uploads do not measure the link of either
     /// member, because the link between the racks may be the bottleneck.
     var isFar = false
+    /// Whether the block is a whole object, such as a directory or a bundle. It goes before other
+    /// prefetches, because a call may begin to wait for it without a further request.
+    var isShort = false
     /// How many later requests have gone before this one.
     var overtaken = 0
 
@@ -58,7 +61,8 @@ public struct UploadScheduler: Sendable {
     func precedes(_ other: Upload) -> Bool {
       let distance = Int(other.key.index) - Int(key.index)
       if key.version == other.key.version, abs(distance) < overtakeLimit { return distance > 0 }
-      return isDemand == other.isDemand ? token < other.token : isDemand
+      guard isDemand == other.isDemand else { return isDemand }
+      return isDemand || isShort == other.isShort ? token < other.token : isShort
     }
   }
 

@@ -3,6 +3,7 @@ import BlockCache
 import ClusterNode
 import ClusterWire
 import Dispatch
+import Exports
 import LocalDisk
 import NFSServer
 import NFSv4
@@ -29,6 +30,14 @@ enum OriginFailure: Error, Hashable {
     case .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_INVAL, .NFS4ERR_ISDIR, .NFS4ERR_WRONG_TYPE:
       self = .refused
     default: self = .busy
+    }
+  }
+
+  var wire: FETCH1res {
+    switch self {
+    case .gone: .gone
+    case .refused: .refused
+    case .busy: .busy
     }
   }
 }
@@ -114,14 +123,24 @@ package final class BlockExport: Sendable {
     _ file: ExchangedFile, _ index: UInt32, following: Int = 0, needsData: Bool = true,
     for caller: Caller
   ) throws(Failure) -> Block1 {
+    let block = try prepare(file, index, following: following, needsData: needsData, for: caller)
+    if needsData, file.objectID.name != nil { objectBlocks.add(1) }
+    guard let wire = block.wire(index: index) else { throw .busy }
+    (needsData ? blocks : describedBlocks).add(1)
+    if needsData { prepared.recordSent(BlockKey(version: file.version, index: index)) }
+    return wire
+  }
+
+  /// Does the work of `read` without counting the block as sent.
+  @discardableResult
+  func prepare(
+    _ file: ExchangedFile, _ index: UInt32, following: Int, needsData: Bool, for caller: Caller
+  ) throws(Failure) -> StoredBlock {
     let object = file.objectID
     let key = BlockKey(version: file.version, index: index)
-    let block = try tree.shared.servingPeer { () throws(Failure) -> StoredBlock in
+    return try tree.shared.servingPeer { () throws(Failure) in
       if let name = object.name {
-        let block = try read(
-          name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
-        if needsData { objectBlocks.add(1) }
-        return block
+        return try read(name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
       }
       do throws(Failure) {
         return try read(
@@ -132,11 +151,10 @@ package final class BlockExport: Sendable {
         throw error
       }
     }
-    guard let wire = block.wire(index: index) else { throw .busy }
-    (needsData ? blocks : describedBlocks).add(1)
-    if needsData { prepared.recordSent(key) }
-    return wire
   }
+
+  /// Returns the meter of an export's filer; nil if it has none. Never blocks.
+  func meter(ofExport id: UInt32) -> FilerMeter? { tree.export(id: id)?.filerTraffic?.meter }
 
   /// Returns a block without bytes if its manifest is stored.
   private func described(_ key: BlockKey) -> StoredBlock? {

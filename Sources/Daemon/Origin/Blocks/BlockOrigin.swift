@@ -3,6 +3,7 @@ import Backends
 import ClusterNode
 import ClusterRPC
 import ClusterWire
+import Exports
 import Logging
 import NFSServer
 import NFSState
@@ -30,6 +31,8 @@ package final class BlockOrigin: MemberCallHandler {
     /// For each member, the members that reported corrupt blocks from it.
     var reporters = BoundedCache<MemberID, Set<MemberID>>(capacity: 4096)
     var lenders = Lenders()
+    /// By export. An entry ends with its last read.
+    var filerReads: [UInt32: FilerReads] = [:]
   }
 
   /// Processes a peer's report from an address and returns the reply with the peer's jobs; nil if
@@ -173,6 +176,10 @@ package final class BlockOrigin: MemberCallHandler {
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
+    let unread = state.withLock {
+      $0.filerReads[file.version.file.export]?.cancel(Chunk(of: key), of: call.member) ?? []
+    }
+    for token in unread.flatMap(\.tokens) { refuse(token, .busy) }
     apply(withExchange { $0.cancelRequested(by: call.member, key) })
     call.reply([])
   }
@@ -296,14 +303,83 @@ package final class BlockOrigin: MemberCallHandler {
     }
     access?.recordFetch(request, hasData: !call.isDescribeOnly, from: call.address)
     let now = clock()
-    apply(
-      state.withLock { state in
-        let first = state.nextToken
-        state.nextToken += UInt64(calls.count)
-        for (token, call) in zip(first..., calls) { state.calls[token] = (call, request) }
-        return state.exchange.fetchRequested(first, by: call.member, request, now: now)
-      })
+    let (first, redirects) = state.withLock { state in
+      let first = state.nextToken
+      state.nextToken += UInt64(calls.count)
+      for (token, call) in zip(first..., calls) { state.calls[token] = (call, request) }
+      return (first, state.exchange.redirect(first, by: call.member, request, now: now))
+    }
+    if let redirects { return apply(redirects) }
+    guard let meter = export.meter(ofExport: request.file.version.file.export), meter.isFar,
+      !request.keys.allSatisfy(export.prepared.isReady)
+    else { return apply(withExchange { $0.upload(first, to: call.member, request, now: now) }) }
+    for read in FilerReads.reads(for: request, from: first, by: call.member) { add(read, meter) }
   }
+
+  // MARK: Far filers
+
+  /// Reads blocks before they ask for upload slots, which would limit the reads per round trip.
+  private func add(_ read: FilerReads.Read, _ meter: FilerMeter) {
+    guard !read.request.isDemand else { return submit(read, meter) }
+    let id = read.request.file.version.file.export
+    guard state.withLock({ $0.filerReads[id, default: FilerReads()].add(read) }) else {
+      return read.tokens.forEach { refuse($0, .busy) }
+    }
+    startReads(inExport: id, meter)
+  }
+
+  private func startReads(inExport id: UInt32, _ meter: FilerMeter) {
+    let budgetBytes = meter.prefetchBytes
+    let reads = state.withLock { state in
+      // Blocks that left the cache before their upload would be read from the filer again.
+      let isBehind = state.exchange.waitingBytes > OriginBudget.machine.cacheBytes / 4
+      defer { if state.filerReads[id]?.count == 0 { state.filerReads[id] = nil } }
+      return state.filerReads[id]?.start(budgetBytes: isBehind ? 0 : budgetBytes) ?? []
+    }
+    for read in reads { submit(read, meter) }
+  }
+
+  /// A prefetch counts as the server's own work, so that it takes none of its peer's threads.
+  private func submit(_ read: FilerReads.Read, _ meter: FilerMeter) {
+    let id = read.request.file.version.file.export
+    let isDemand = read.request.isDemand
+    threads.submit(UInt64(id), for: isDemand ? read.member.rawValue : nil) { turn in
+      if turn == .now, isDemand || meter.stalledAt == nil {
+        FilerMeter.$isPrefetching.withValue(!isDemand) { self.prepare(read) }
+      } else {
+        for token in read.tokens { self.refuse(token, .stalled) }
+      }
+      guard !isDemand, turn != .never else { return }
+      self.state.withLock { $0.filerReads[id]?.finish(read) }
+      // Rejected work runs on the submitting thread, which must not recurse through the queue.
+      if turn == .now { return self.startReads(inExport: id, meter) }
+      self.pool.submit { _ in self.startReads(inExport: id, meter) }
+    }
+  }
+
+  private func prepare(_ read: FilerReads.Read) {
+    guard let call = state.withLock({ $0.calls[read.token]?.call }) else { return }
+    let request = read.request
+    let caller = Caller.server(for: call.connection.remoteHost)
+    do throws(BlockExport.Failure) {
+      guard let access else { throw .refused }
+      try access.admit(request.file, member: call.member, caller: caller)
+      for key in request.keys where !export.prepared.isReady(key) {
+        try export.prepare(
+          request.file, key.index, following: Int(request.indices.upperBound - key.index) - 1,
+          needsData: !call.isDescribeOnly, for: caller)
+      }
+    } catch {
+      // The upload finds a refusal again, and replies only for the blocks that it concerns.
+      guard error == .refused else {
+        return read.tokens.forEach { take($0)?.call.reply(error.wire) }
+      }
+    }
+    let now = clock()
+    apply(withExchange { $0.upload(read.token, to: read.member, request, now: now) })
+  }
+
+  // MARK: Uploads
 
   package func apply(_ directives: [UploadDirective]) {
     for directive in directives {
@@ -344,12 +420,24 @@ package final class BlockOrigin: MemberCallHandler {
 
   private func send(_ token: ExchangeToken, _ index: UInt32) {
     guard let (call, request) = take(token) else { return sent(token, bytes: 0) }
+    let meter = export.meter(ofExport: request.file.version.file.export)
+    FilerMeter.$isPrefetching.withValue(!request.isDemand) {
+      send(token, index, of: request, to: call, isFar: meter?.isFar == true)
+    }
+  }
+
+  /// - Parameter isFar: whether the file is on a far filer, which is asked only for wanted blocks.
+  private func send(
+    _ token: ExchangeToken, _ index: UInt32, of request: FetchRequest, to call: MemberCall,
+    isFar: Bool
+  ) {
     let caller = Caller.server(for: call.connection.remoteHost)
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     do throws(BlockExport.Failure) {
       guard let access else { throw .refused }
       let audience = try access.admit(request.file, member: call.member, caller: caller)
-      let following = request.isDemand ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
+      let isExact = request.isDemand || isFar
+      let following = isExact ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
       let block = call.needed(
         of: try export.read(
           request.file, index, following: following, needsData: !call.isDescribeOnly, for: caller))
@@ -369,14 +457,8 @@ package final class BlockOrigin: MemberCallHandler {
       if error == .refused {
         access?.auditRefusal(of: request.file, to: call.caller, mayBlock: true)
       }
-      let result: FETCH1res =
-        switch error {
-        case .gone: .gone
-        case .refused: .refused
-        case .busy: .busy
-        }
       promise.futureResult.whenComplete { _ in self.sent(token, bytes: 0) }
-      call.reply(result, promise: promise)
+      call.reply(error.wire, promise: promise)
     }
   }
 
@@ -418,6 +500,7 @@ extension BlockOrigin {
     let local: [TableSize] = state.withLock { state -> [TableSize] in
       [
         TableSize("member_calls", state.calls.count),
+        TableSize("filer_prefetches", state.filerReads.values.reduce(0) { $0 + $1.count }),
         TableSize("corruption_reports", state.reporters.count),
         TableSize("lenders", state.lenders.count),
       ]

@@ -79,6 +79,8 @@ final class PreparedBlocks: Sendable {
     }
   }
 
+  func isReady(_ key: BlockKey) -> Bool { state.withLock { $0.ready[key] != nil } }
+
   /// Marks a block for early eviction, because other peers will fetch it from its recipient.
   func recordSent(_ key: BlockKey) { state.withLock { $0.ready.recordSent(key) } }
 

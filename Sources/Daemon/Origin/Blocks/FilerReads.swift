@@ -1,0 +1,107 @@
+import DequeModule
+import Support
+import Swarm
+
+/// Decides when the blocks that peers prefetch are read from one far filer.
+///
+/// The reads in progress stay within a budget, because the replies to all other calls queue behind
+/// theirs. Once the budget is spent, the next reads start together when half of it is free again.
+/// Files take turns, so that a small one does not wait for the whole window of a large one.
+struct FilerReads: Sendable {
+  /// Consecutive blocks that one thread reads with one call.
+  struct Read: Hashable, Sendable {
+    /// The token of the first block. The others follow it.
+    let token: ExchangeToken
+    let member: MemberID
+    let request: FetchRequest
+
+    var tokens: Range<ExchangeToken> { token..<token + UInt64(request.indices.count) }
+
+    /// The size of a directory object is not known to the peer that asks for it.
+    var byteCount: Int {
+      request.file.isDirectoryObject
+        ? 0 : request.indices.reduce(0) { $0 + request.file.uncompressedBytes(of: $1) }
+    }
+  }
+
+  /// The maximum number of reads in progress. The export's other threads remain for calls that
+  /// wait.
+  static let runningLimit = 48
+  /// The maximum number of reads that wait.
+  private static let waitingLimit = 16_384
+  /// The maximum size of a read. A larger one could exceed the budget of a slow link.
+  private static let readBytes = 1 << 20
+
+  private var waiting: [FileVersion: Deque<Read>] = [:]
+  /// The keys of `waiting`, in the order of their turns.
+  private var turns = Deque<FileVersion>()
+  private var waitingCount = 0
+  private var running = (count: 0, bytes: 0)
+  private var isSpent = false
+
+  /// The number of reads that wait or are in progress.
+  var count: Int { waitingCount + running.count }
+
+  /// Divides a FETCH, whose blocks have consecutive tokens from `token` on.
+  static func reads(for request: FetchRequest, from token: ExchangeToken, by member: MemberID)
+    -> [Read]
+  {
+    let (first, end) = (request.indices.lowerBound, request.indices.upperBound)
+    let count = max(1, readBytes / request.file.blockBytes)
+    return stride(from: first, to: end, by: count).map { start in
+      var part = request
+      part.indices = start..<start + min(UInt32(count), end - start)
+      return Read(token: token + UInt64(start - first), member: member, request: part)
+    }
+  }
+
+  /// Queues a read, and returns false if too many wait.
+  mutating func add(_ read: Read) -> Bool {
+    guard waitingCount < Self.waitingLimit else { return false }
+    let file = read.request.file
+    if waiting[file.version] == nil {
+      turns.insert(file.version, at: file.isDirectoryObject ? 0 : turns.count)
+    }
+    waiting[file.version, default: []].append(read)
+    waitingCount += 1
+    return true
+  }
+
+  /// Removes and returns a member's reads of a chunk that have not started.
+  mutating func cancel(_ chunk: Chunk, of member: MemberID) -> [Read] {
+    func matches(_ read: Read) -> Bool {
+      read.member == member && Chunk(of: read.request.keys[0]) == chunk
+    }
+    guard let reads = waiting[chunk.version] else { return [] }
+    let kept = reads.filter { !matches($0) }
+    waiting[chunk.version] = kept.isEmpty ? nil : kept
+    if kept.isEmpty { turns.removeAll { $0 == chunk.version } }
+    waitingCount -= reads.count - kept.count
+    return Array(reads).filter(matches)
+  }
+
+  /// Returns the reads to start now. Each must be passed to `finish`. One may run whatever the
+  /// budget is.
+  mutating func start(budgetBytes: Int) -> [Read] {
+    if running.bytes <= budgetBytes / 2 { isSpent = false }
+    var started: [Read] = []
+    while running.count < Self.runningLimit, let file = turns.first, let read = waiting[file]?.first
+    {
+      if read.byteCount > 0, running.bytes > 0 {
+        isSpent = isSpent || running.bytes + read.byteCount > budgetBytes
+        if isSpent { break }
+      }
+      turns.removeFirst()
+      waiting[file]?.removeFirst()
+      if waiting[file]?.isEmpty == true { waiting[file] = nil } else { turns.append(file) }
+      waitingCount -= 1
+      running = (running.count + 1, running.bytes + read.byteCount)
+      started.append(read)
+    }
+    return started
+  }
+
+  mutating func finish(_ read: Read) {
+    running = (running.count - 1, running.bytes - read.byteCount)
+  }
+}
