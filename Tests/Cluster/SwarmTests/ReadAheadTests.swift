@@ -11,6 +11,7 @@ private struct ReadingClient {
   var size = 1 << 30
   var limit: UInt32 = 64
   var isRemote = false
+  var roundTrip = Duration.zero
   private(set) var held: [Int: Set<Int>] = [:]
   private(set) var prefetches: [[UInt32]] = []
   /// The number of times that a READ needed a block that was not loaded.
@@ -29,7 +30,7 @@ private struct ReadingClient {
     let advice = readAhead.access(
       UInt64(offset)..<UInt64(end), of: UInt64(file), size: UInt64(size), blockBytes: blockBytes,
       by: id,
-      windowLimit: limit, isRemote: isRemote)
+      windowLimit: limit, isRemote: isRemote, roundTrip: roundTrip)
     askedBytes += count
     let (first, last) = (offset / blockBytes, (end - 1) / blockBytes)
     for index in first...last where held[file]?.contains(index) != true {
@@ -73,6 +74,36 @@ private struct ReadingClient {
     for start in [0, 9 * mib, 20 * mib] { client.scan(from: start, mib + (128 << 10)) }
     #expect(client.fetchedOverAsked == 1)
     #expect(client.scan(4 * mib, file: 1) == 64)
+  }
+
+  @Test("at a distance, a scan requests each block once, in steps of half a window")
+  func steps() {
+    var client = ReadingClient()
+    client.isRemote = true
+    client.roundTrip = .milliseconds(30)
+    client.size = 96 * mib
+    client.scan(client.size)
+    #expect(Array(client.prefetches.joined()) == Array(UInt32(1)..<384))
+    #expect(client.prefetches.count <= 15 && client.misses == 2)
+  }
+
+  @Test(
+    "a jump loads the bytes around it only if they cost less than a round trip",
+    arguments: [(true, 30, 0), (true, 100, 4), (false, 2, 0), (false, 30, 4)])
+  func around(isRemote: Bool, milliseconds: Int, blockCount: Int) {
+    var client = ReadingClient()
+    client.isRemote = isRemote
+    client.roundTrip = .milliseconds(milliseconds)
+    client.read(9 * mib + 300_000, 16 << 10)
+    #expect(client.held[0, default: []].count == blockCount)
+  }
+
+  @Test("a sparse reader at a distance gets pages once it has left much unused")
+  func farSparse() {
+    var client = ReadingClient()
+    client.roundTrip = .milliseconds(100)
+    for step in 1...200 { client.read(step * 5 * mib, 4096) }
+    #expect(client.held[0]?.count == ReadAhead.farAllowanceBytes / ReadingClient.block)
   }
 
   @Test("each block is prefetched once, in whole chunks and not beyond the end of the file")

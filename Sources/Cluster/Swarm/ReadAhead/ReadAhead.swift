@@ -51,6 +51,15 @@ public struct ReadAhead: Sendable {
   /// needs fewer requests for a mapped library, but makes a filer send more unused bytes.
   static let remoteRunBytes = 2 << 20
 
+  /// The round trip from which a READ also loads the `aroundBytes` that it lies in, because the
+  /// unused bytes take less time than further requests. A filer cannot compress them.
+  static let aroundRoundTrip = (
+    compressed: Duration.milliseconds(8), remote: Duration.milliseconds(50)
+  )
+  static let aroundBytes = 1 << 20
+  /// At that distance, the unused bytes of a file up to which no READ counts as sparse.
+  static let farAllowanceBytes = 16 << 20
+
   private struct Key: FastHashable, Sendable {
     var owner: UInt64
     var item: UInt64
@@ -146,10 +155,11 @@ public struct ReadAhead: Sendable {
   ///   - blockBytes: the size of its blocks.
   ///   - client: a number that identifies the client.
   ///   - windowLimit: the maximum window in blocks, or 0 to disable prefetching.
-  ///   - isRemote: whether the MDS reads the file from a filer.
+  ///   - isRemote: whether the bytes that count are those from a filer to the MDS.
+  ///   - roundTrip: the round trip to the file's storage, or zero if that is near.
   public mutating func access(
     _ bytes: Range<UInt64>, of file: UInt64, size: UInt64, blockBytes: Int, by client: UInt64,
-    windowLimit: UInt32, isRemote: Bool = false
+    windowLimit: UInt32, isRemote: Bool = false, roundTrip: Duration = .zero
   ) -> Advice {
     let size = Int(min(size, UInt64(UInt32.max) * UInt64(blockBytes)))
     guard size > blockBytes, !bytes.isEmpty, bytes.upperBound <= UInt64(size) else {
@@ -157,7 +167,8 @@ public struct ReadAhead: Sendable {
     }
     let access = Access(
       bytes: Int(bytes.lowerBound)..<Int(bytes.upperBound), size: size, blockBytes: blockBytes,
-      baseBytes: baseBytes, windowLimit: Int(windowLimit), isRemote: isRemote)
+      baseBytes: baseBytes, windowLimit: Int(windowLimit),
+      isRemote: isRemote, roundTrip: roundTrip)
     let key = Key(owner: client, item: file)
     if readers.use(key) == nil {
       nextReader += 1
@@ -175,6 +186,7 @@ public struct ReadAhead: Sendable {
       budget.renew(&reader.claim, for: reader.runs.ahead)
       let shareBytes = max(access.blockBytes, budget.share(of: budgetBytes))
       advice.prefetch = access.prefetch(after: &run, atMost: shareBytes, &reader, &ledger)
+      if advice.pageBytes == nil { advice.prefetch += access.around(&reader, &ledger) }
       reader.runs.add(run)
       budget.renew(&reader.claim, for: reader.runs.ahead)
       if run.start == 0, run.end == size, !access.isSmallFile { clients[client] = 0 }
@@ -190,13 +202,30 @@ public struct ReadAhead: Sendable {
     let baseBytes: Int
     let windowLimit: Int
     let isRemote: Bool
+    let roundTrip: Duration
 
     var isSmallFile: Bool { size <= smallFileBytes }
 
+    var readsAround: Bool {
+      roundTrip >= (isRemote ? aroundRoundTrip.remote : aroundRoundTrip.compressed)
+    }
+
     /// Whether nothing is to be loaded for a run beyond what its READs ask for.
     func isExact(_ run: SequentialRuns.Run, _ reader: Reader) -> Bool {
-      isRemote && !isSmallFile && run.end - run.start < remoteRunBytes
-        && (run.start > 0 || reader.unfinishedFiles != 0)
+      // A loader reads a small header and jumps. Waiting for more evidence costs round trips.
+      let isScan = roundTrip > .zero && run.end >= baseBytes && reader.askedBytes == run.end
+      return isRemote && !readsAround && !isSmallFile && run.end - run.start < remoteRunBytes
+        && (run.start > 0 || reader.unfinishedFiles != 0 && !isScan)
+    }
+
+    /// Returns the blocks around the READ that have not been loaded for the reader.
+    func around(_ reader: inout Reader, _ ledger: inout Ledger) -> [UInt32] {
+      guard readsAround, windowLimit > 0, reader.unusedBytes < farAllowanceBytes else { return [] }
+      let start = bytes.lowerBound / aroundBytes * aroundBytes
+      let end = min(size, (bytes.upperBound + aroundBytes - 1) / aroundBytes * aroundBytes)
+      return (start / blockBytes..<blocks(covering: end)).filter {
+        ledger.load($0, bytes: extent(of: $0).count, isPrefetch: true, for: &reader)
+      }.map { UInt32($0) }
     }
 
     func extent(of index: Int) -> Range<Int> {
@@ -212,7 +241,8 @@ public struct ReadAhead: Sendable {
       reader.askedBytes += bytes.count
       let length = run.end - run.start
       let allowance = max(
-        reader.askedBytes / 3, length >= baseBytes / 4 ? unusedAllowanceBytes : 0)
+        reader.askedBytes / 3, length >= baseBytes / 4 ? unusedAllowanceBytes : 0,
+        readsAround ? farAllowanceBytes : 0)
       let needsBlocks =
         isSmallFile || length >= 4 * baseBytes || (run.start == 0 && reader.unfinishedFiles == 0)
         || reader.unusedBytes + blockBytes <= allowance
@@ -251,6 +281,8 @@ public struct ReadAhead: Sendable {
       let window = min(
         shareBytes / blockBytes, windowLimit,
         reader.window(after: run, baseBytes: baseBytes) / blockBytes)
+      // Requests that leave together share their round trip.
+      if roundTrip > .zero, (run.prefetchEnd - run.end) / blockBytes > window / 2 { return [] }
       var end = blocks(covering: run.end) + window
       // A whole chunk costs one LOCATE and one FETCH.
       if window >= Int(Chunk.blockCount) { end -= end % Int(Chunk.blockCount) }

@@ -47,6 +47,8 @@ package final class BlockReader: Sendable {
     readAhead = TableLock(ReadAhead(baseBytes: exchange.geometry.baseBytes))
   }
 
+  package var distance: StorageDistance { exchange.distance }
+
   /// Returns a block if it is in the memory cache.
   package func inMemory(_ index: UInt32, of file: BlockFile) -> ByteBuffer? {
     let plain = memory.get(BlockKey(version: file.version, index: index))
@@ -56,12 +58,18 @@ package final class BlockReader: Sendable {
 
   /// Records a client's READ and returns what to load for it, without the blocks that are in RAM.
   func advise(_ bytes: Range<UInt64>, of file: BlockFile, client: UInt64) -> ReadAhead.Advice {
-    let windowBytes = window(after: bytes.upperBound, of: file)
+    let roundTrip = distance.roundTrip(to: file.id.export)
+    var windowBytes = window(after: bytes.upperBound, of: file)
+    // At a distance, a window is refilled only when half of it has been read.
+    if roundTrip > .zero { windowBytes = min(2 * windowBytes, memory.budget.windowBytes) }
+    // The link from a far MDS carries compressed blocks, and is slower than that from its filer.
+    let isRemote = file.isRemote && !distance.isMDSFar
     var advice = readAhead.withLock {
       $0.budgetBytes = memory.budget.readAheadBytes
       return $0.access(
         bytes, of: file.id.high ^ file.version.change, size: file.size, blockBytes: file.blockBytes,
-        by: client, windowLimit: UInt32(windowBytes / file.blockBytes), isRemote: file.isRemote)
+        by: client, windowLimit: UInt32(windowBytes / file.blockBytes), isRemote: isRemote,
+        roundTrip: roundTrip)
     }
     guard !advice.prefetch.isEmpty else { return advice }
     advice.prefetch.removeAll { memory.contains(BlockKey(version: file.version, index: $0)) }
