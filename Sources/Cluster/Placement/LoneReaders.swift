@@ -25,6 +25,8 @@ public struct LoneReaders: Sendable {
     /// A client bypasses its page cache. Each of its processes would read the file again, and each
     /// refused layout would send a whole read(2) of any size to the MDS.
     case unbuffered
+    /// The client or the file's filer is far, so the link is the limit and must carry one copy.
+    case far
   }
 
   /// A version of a file, with its size in bytes.
@@ -76,12 +78,20 @@ public struct LoneReaders: Sendable {
 
   /// The MDS's traffic to other hosts, in MB/s, up to which it serves a lone reader.
   public var loadLimit = Policy.fields.directLoad.default
+  /// The IDs of the exports whose filers are far.
+  public var farExports: Set<UInt32> = []
+  private var farHosts = BoundedCache<HostAddress, Bool>(capacity: 8192)
   private var streams = BoundedCache<File, Stream>(capacity: 65_536)
   private var lastFetches = BoundedCache<HostAddress, Instant>(capacity: 8192)
   private var traffic = (previous: Traffic(), current: Traffic(), since: Instant.zero)
 
   /// Creates the state of an idle MDS.
   public init() {}
+
+  /// Records whether a host is far from the MDS.
+  public mutating func setFar(_ isFar: Bool, host: HostAddress) {
+    farHosts[host] = isFar ? true : nil
+  }
 
   /// Decides where a client reads a file from now on.
   /// - Parameter isCached: whether any peer has a block of it. It is asked only for a new version.
@@ -103,6 +113,7 @@ public struct LoneReaders: Sendable {
     _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
   ) -> Verdict {
     guard file.size >= Self.fileBytes, loadLimit > 0 else { return .ineligible }
+    if farHosts[host] != nil || farExports.contains(file.version.file.export) { return .far }
     if let stream = streams[file] {
       guard stream.verdict == .direct else { return stream.verdict }
       let hasLeft = stream.byteCount <= Self.headerBytes && now - stream.since > Self.headerMemory
@@ -166,6 +177,6 @@ public struct LoneReaders: Sendable {
 
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    [TableSize("lone_readers", streams.count + lastFetches.count)]
+    [TableSize("lone_readers", streams.count + lastFetches.count + farHosts.count)]
   }
 }

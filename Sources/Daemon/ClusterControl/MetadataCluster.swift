@@ -93,6 +93,7 @@ package final class MetadataCluster: ClusterSource {
       return meter.roundTrip.map { .init(export: export.id, roundTrip: $0) }
     }
     farFilers.withLock { $0 = far }
+    service.operations.loneReaders.withLock { $0.farExports = Set(far.map(\.export)) }
     service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
     service.sharing.tick(now: now)
     tickTuning(now)

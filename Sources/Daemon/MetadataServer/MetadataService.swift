@@ -226,9 +226,21 @@ final class MetadataService: RPCService, ServerParts {
     members.opened(connection)
     maintenance.namedClients.prepare(for: connection.remoteHost)
     // Detect the failure of a peer's host quickly, to redirect its clients.
-    if connection.identity.member != nil { connection.closeWhenHostIsUnresponsive() }
+    if connection.identity.member != nil {
+      connection.closeWhenHostIsUnresponsive()
+      Task { await measureDistance(of: connection) }
+    }
     logger.debug("connection opened", metadata: ["connection": "\(connection.id)"])
     authority.opened(connection)
+  }
+
+  /// Records whether a member's host is far. The kernel has timed the handshakes.
+  private func measureDistance(of connection: RPCConnection) async {
+    guard let roundTrip = await connection.shortestRoundTrip() else { return }
+    let isFar = roundTrip >= RPCConnection.farRoundTrip
+    let host = connection.remoteHost
+    sessions.withTable { $0.setFar(isFar, host: host) }
+    operations.loneReaders.withLock { $0.setFar(isFar, host: host) }
   }
 
   func closed(_ connection: RPCConnection) {

@@ -36,6 +36,16 @@ private struct Origin {
 @Suite struct LoneReadersTests {
   private var origin = Origin()
 
+  @Test("nothing is read directly by a far host or from a far filer")
+  mutating func far() {
+    origin.readers.setFar(true, host: [10, 0, 0, 1])
+    #expect([origin.ask(), origin.ask(1, by: 2)] == [.far, .direct])
+    origin.readers.setFar(false, host: [10, 0, 0, 1])
+    #expect(origin.ask(2) == .direct)
+    origin.readers.farExports = [FileID(high: 1, low: 3).export]
+    #expect(origin.ask(3) == .far)
+  }
+
   @Test("a fast reader reads each file directly once, also after a pause at its header")
   mutating func onePass() {
     origin.read(1, each: .seconds(10))

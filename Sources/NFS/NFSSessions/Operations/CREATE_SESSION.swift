@@ -89,7 +89,12 @@ extension SessionTable {
     guard arguments.flags.isSubset(of: known) else { throw .NFS4ERR_INVAL }
     guard client.sessions.count < limits.sessionsPerClient else { throw .NFS4ERR_NOSPC }
     let wantsBackchannel = arguments.flags.contains(.CONN_BACK_CHAN)
-    let fore = try negotiatedFore(arguments.foreChanAttrs)
+    var fore = try negotiatedFore(arguments.foreChanAttrs)
+    // Linux asks for 64 slots, and uses as many as it is granted (RFC 8881 §18.36.3).
+    if fore.maxrequests == limits.maxSlots, farHosts[client.relay?.address ?? client.address] != nil
+    {
+      fore.maxrequests = max(limits.maxSlots, SessionLimits.farSlots)
+    }
     let back = try negotiatedBack(arguments.backChanAttrs)
     // Without a usable security flavor, the session is created without a backchannel.
     let credential = callbackCredential(arguments.secParms)

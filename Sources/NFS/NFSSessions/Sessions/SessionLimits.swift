@@ -12,6 +12,9 @@ public struct SessionLimits: Sendable {
   public var maxOperations: UInt32 = 64
   /// The maximum number of slots, and therefore of concurrent requests, per session.
   public var maxSlots: UInt32 = 64
+  /// The slots of a client on a far host that asks for `maxSlots` or more. Its requests spend most
+  /// of their time on the link, and a slot takes memory only once it is used.
+  public static let farSlots: UInt32 = 256
   /// The maximum number of concurrent callbacks per session.
   public var maxBackSlots: UInt32 = 16
   /// The maximum number of sessions per client. Further ones get NFS4ERR_NOSPC.

@@ -34,6 +34,7 @@ public struct SessionTable: Sendable {
   /// All clients, and the clients of each address.
   private var allClients = ClientGroup()
   private var byHost: [HostKey: ClientGroup] = [:]
+  private(set) var farHosts = BoundedCache<HostAddress, Bool>(capacity: 8192)
   var nextClient: UInt32 = 1
   /// The bytes of cached replies, per host.
   var cachedReplies: SharedQuota
@@ -43,6 +44,11 @@ public struct SessionTable: Sendable {
     self.identity = identity
     self.limits = limits
     cachedReplies = SharedQuota(limit: limits.cachedReplyBytes)
+  }
+
+  /// Records whether a host is far, which decides on the slots of its later sessions.
+  public mutating func setFar(_ isFar: Bool, host: HostAddress) {
+    farHosts[host] = isFar ? true : nil
   }
 
   /// The number of clients, confirmed or not.
@@ -374,6 +380,7 @@ extension SessionTable {
     [
       TableSize("clients", clients.count),
       TableSize("client_hosts", byHost.count),
+      TableSize("far_hosts", farHosts.count),
       TableSize("sessions", sessions.count),
       TableSize("session_connections", sessionsByConnection.count),
     ]

@@ -142,6 +142,17 @@ import Testing
     #expect(resok.sequence == 1)
   }
 
+  @Test(
+    "a far host gets more slots than it asks for, unless it asks for few",
+    arguments: [(true, 64, 256), (true, 8, 8), (false, 64, 64)] as [(Bool, UInt32, UInt32)])
+  func farSlots(isFar: Bool, wanted: UInt32, granted: UInt32) throws {
+    var table = TestTable()
+    table.table.setFar(isFar, host: [10, 0, 0, 1])
+    var arguments = CREATE_SESSION4args.test(try table.exchange().clientid, sequence: 1)
+    arguments.foreChanAttrs.maxrequests = wanted
+    #expect(try table.create(arguments).foreChanAttrs.maxrequests == granted)
+  }
+
   @Test("a backchannel needs a credential flavor that the server supports")
   func callbackCredential() throws {
     var table = TestTable()
