@@ -21,8 +21,10 @@ struct StripeCount: Sendable {
 
   func value(at now: NIODeadline) -> Int { now < best.until ? best.count : 1 }
 
-  mutating func received(_ byteCount: Int, at now: NIODeadline) {
-    let wanted = value(at: now) == 1 ? Self.firstSampleBytes : Self.sampleBytes
+  /// - Parameter isFar: whether the member is far. Its blocks arrive in bursts, which would cause
+  ///   connections that start slowly and then idle.
+  mutating func received(_ byteCount: Int, at now: NIODeadline, isFar: Bool = false) {
+    let wanted = value(at: now) == 1 && !isFar ? Self.firstSampleBytes : Self.sampleBytes
     // Start again as soon as the sample is too slow to give a second connection.
     let elapsed = max(1, (now - sample.start).nanoseconds)
     let timeAtRate = wanted * 1_000_000_000 / Self.bytesPerSecond

@@ -111,6 +111,7 @@ struct PeerReporter: Sendable {
       status.exchange.distance.update(
         mds: await status.client.session.connection?.shortestRoundTrip(),
         filers: Dictionary(filers, uniquingKeysWith: max))
+      links.isOriginFar.store(status.exchange.distance.isMDSFar, ordering: .relaxed)
       mdsCheck.setAnnounced(reply.mdsAddress)
       if let assignment = reply.assignment,
         let connection = status.client.session.connection

@@ -81,7 +81,7 @@ package final class BlockRequester: Sendable {
     completion: @escaping Completion
   ) {
     var arguments = request.wire
-    let isDescribeOnly = isWorthDescribing(request.file)
+    let isDescribeOnly = isWorthDescribing(request.file, at: member)
     arguments.isDescribeOnly = isDescribeOnly
     ask(member, arguments, stripe: stripe) { [self] index, reply in
       let manifest: Manifest1
@@ -149,8 +149,14 @@ package final class BlockRequester: Sendable {
     ]
   }
 
-  private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
+  private func isWorthDescribing(_ file: ExchangedFile, at member: MemberID) -> Bool {
     guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
+    // A far MDS is asked twice only if the last block was a duplicate.
+    if member == BlockLinks.originLink, links.isOriginFar.load(ordering: .relaxed) {
+      return file.blockCount > Self.newBlockLimit
+        ? newBlocks.withLock { $0[file.version] } == 0
+        : newSmallBlocks.withLock { $0[file.version.file.export] } == 0
+    }
     guard file.blockCount <= Self.newBlockLimit else {
       return newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
     }

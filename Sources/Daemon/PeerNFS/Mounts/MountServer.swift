@@ -228,7 +228,9 @@ package final class MountServer: Sendable {
     relay.isExempt =
       connection.identity.hasReservedPort
       || state.withLock { $0.exempt.count < Self.exemptLimit && $0.exempt.insert(connection.id).0 }
-    if relay.isExempt { connection.setCallsInFlight(RPCConnectionLimits().callsInFlight) }
+    guard relay.isExempt else { return }
+    let slotCount = min(relay.session?.peerSlot ?? 0, SessionLimits.farSlots)
+    connection.setCallsInFlight(max(RPCConnectionLimits().callsInFlight, Int(slotCount) * 3 / 2))
   }
 
   /// Ends a relay, because the client's connection has closed.
@@ -304,7 +306,8 @@ package final class MountServer: Sendable {
       reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
-    return relay.send(compound.arguments, as: credential, over: compound.path(in: relay.session)) {
+    let path = compound.path(in: relay.session, isMDSFar: reader.blocks.distance.isMDSFar)
+    return relay.send(compound.arguments, as: credential, over: path) {
       [self] result in
       let reply = result.map { response in
         if case let export = response.statement.admitted, export != 0 {

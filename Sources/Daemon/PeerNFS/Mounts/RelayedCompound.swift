@@ -114,7 +114,8 @@ struct RelayedCompound: Sendable {
   var sessionid: Sessionid4? { operations.first?.arguments(SEQUENCE.self)?.sessionid }
 
   /// Returns the connection that the COMPOUND should take from a relay of `session`.
-  func path(in session: MountSession?) -> Relay.Path {
+  /// - Parameter isMDSFar: if so, data shares the trunk, because an idle connection starts slowly.
+  func path(in session: MountSession?, isMDSFar: Bool) -> Relay.Path {
     guard let session, session.id == sessionid,
       !operations.contains(where: { $0.opnum == .OP_CREATE_SESSION })
     else { return .own }
@@ -122,7 +123,7 @@ struct RelayedCompound: Sendable {
       let count = $0.arguments(READ.self)?.count ?? $0.arguments(READ_PLUS.self)?.count
       return count.map(Int.init) ?? $0.rest.remainingBytes >= Self.bulkBytes
     }
-    return isBulk ? .preferablyOwn : .any
+    return isBulk && !isMDSFar ? .preferablyOwn : .any
   }
 
   /// Whether the COMPOUND is a change whose reply a new leader can give from its journal of
