@@ -98,6 +98,17 @@ private struct ReadingClient {
     #expect(client.held[0, default: []].count == blockCount)
   }
 
+  @Test("page faults that merge at the start of a far filer's file cause no window")
+  func mergedFaults() {
+    var client = ReadingClient()
+    client.isRemote = true
+    client.roundTrip = .milliseconds(30)
+    client.read(0, 128 << 10)
+    client.scan(from: 9 * mib, 2 * mib)
+    client.scan(from: 128 << 10, 3 * mib)
+    #expect(client.prefetches.isEmpty)
+  }
+
   @Test("a sparse reader at a distance gets pages once it has left much unused")
   func farSparse() {
     var client = ReadingClient()

@@ -212,10 +212,14 @@ public struct ReadAhead: Sendable {
 
     /// Whether nothing is to be loaded for a run beyond what its READs ask for.
     func isExact(_ run: SequentialRuns.Run, _ reader: Reader) -> Bool {
-      // A loader reads a small header and jumps. Waiting for more evidence costs round trips.
-      let isScan = roundTrip > .zero && run.end >= baseBytes && reader.askedBytes == run.end
-      return isRemote && !readsAround && !isSmallFile && run.end - run.start < remoteRunBytes
-        && (run.start > 0 || reader.unfinishedFiles != 0 && !isScan)
+      guard isRemote, !readsAround, !isSmallFile, run.start > 0 || reader.unfinishedFiles != 0
+      else { return false }
+      let length = run.end - run.start
+      guard roundTrip > .zero else { return length < remoteRunBytes }
+      // At a distance, a scan must be recognized early and a mistake costs more. A loader reads a
+      // small header and jumps, and its page faults later merge into runs.
+      let isScan = run.start == 0 && length >= baseBytes && reader.askedBytes - length <= length / 4
+      return !isScan && length < 2 * remoteRunBytes
     }
 
     /// Returns the blocks around the READ that have not been loaded for the reader.
