@@ -152,7 +152,9 @@ public final class FilerMeter: Sendable {
       guard let stalledAt = state.stalledAt else { return false }
       // A filer that is merely slow stalls again and again, and its calls must get their replies.
       let isFirst = state.resumedAt.map { stalledAt - $0 > Self.stallTime * 5 } ?? true
-      return isFirst && start < stalledAt || state.threadCount > Self.stalledThreadLimit
+      // The further calls of an operation that has just met the stall end too.
+      return isFirst && start < stalledAt + .seconds(1)
+        || state.threadCount > Self.stalledThreadLimit
     }
   }
 }

@@ -62,7 +62,13 @@ package final class BlockAccess: Sendable {
 
   /// Handles ADMIT from the user of a relayed connection. May block.
   package func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
-    tree.shared.servingPeer { decide(arguments, for: caller) }
+    tree.shared.servingPeer {
+      let result = decide(arguments, for: caller)
+      // If this call has just revealed an outage, an earlier verdict answers it now.
+      let meter = tree.export(id: tree.exportID(of: arguments.object))?.filerTraffic?.meter
+      return result.admission == .undecided && meter?.isOutOfReach == true
+        ? decide(arguments, for: caller) : result
+    }
   }
 
   private func decide(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
