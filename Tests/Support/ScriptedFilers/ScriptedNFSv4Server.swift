@@ -59,6 +59,8 @@ struct ScriptedNFSv4Server {
   private var boot: UInt64 = 1
   private var current = (node: 0, saved: 0, client: Clientid4(0), stateid: Stateid4.invalid)
   private var refusal = ByteBuffer()
+  /// Whether this COMPOUND has had a READ. As with Linux 7.2, any further one returns wrong bytes.
+  private var hasRead = false
 
   var lockedRanges: [ClosedRange<UInt64>] {
     states.values.flatMap(\.ranges).sorted { $0.lowerBound < $1.lowerBound }
@@ -120,6 +122,7 @@ struct ScriptedNFSv4Server {
       header.minorversion > minorversion ? Nfsstat4.NFS4ERR_MINOR_VERS_MISMATCH : .NFS4_OK
     var results: [ByteBuffer] = []
     var sequence: SEQUENCE4args?
+    hasRead = false
     while status == .NFS4_OK, results.count < header.operationCount {
       let opnum = NfsOpnum4(rawValue: try input.uint32()) ?? .OP_ILLEGAL
       var body: ByteBuffer
@@ -439,7 +442,8 @@ struct ScriptedNFSv4Server {
       guard arguments.count <= transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
       let (data, isEnd) = try tree.read(
         current.node, at: arguments.offset, count: min(Int(arguments.count), shortBytes))
-      return READ4resok(eof: isEnd, data: [ByteBuffer(bytes: data)])
+      let isWrong = exchange(&hasRead, with: true)
+      return READ4resok(eof: isEnd, data: [ByteBuffer(bytes: data.map { isWrong ? ~$0 : $0 })])
     case .OP_WRITE:
       let arguments = try WRITE4args(from: &input)
       try check(arguments.stateid)
