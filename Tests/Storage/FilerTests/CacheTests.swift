@@ -74,6 +74,20 @@ import VFS
     }
   }
 
+  @Test("a file without a name is not opened at an NFSv3 filer, where nothing would keep it")
+  func removedWithNFSv3() async throws {
+    try await Backend.nfsv3.run { mds in
+      try mds.maintain()
+      let file = try mds.create("f").object
+      try mds.filer?.withTree { $0.change(try #require($0.index(of: "f"))) { $0.linkCount = 0 } }
+      try mds.tree.prepareToOpen([(file.handle, rootCaller)])
+      let result = status {
+        try mds.tree.open(file, access: .read, ownerOverride: true, for: rootCaller)
+      }
+      #expect(result == .NFS4ERR_STALE)
+    }
+  }
+
   @Test("an open file stays readable although its mode forbids a delegation")
   func refusedDelegation() async throws {
     try await Backend.nfsv4.run { mds in

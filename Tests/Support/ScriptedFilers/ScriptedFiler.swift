@@ -13,6 +13,9 @@ protocol ScriptedFiler: AnyObject, RPCService {
   @discardableResult
   func withTree<Value>(_ body: (inout ScriptedTree) throws -> Value) rethrows -> Value
 
+  /// Sets whether it closes connections instead of running their calls.
+  func setCutOff(_ isCutOff: Bool)
+
   /// Forgets all clients and their locks, and changes the write verifier.
   func restart(hasGrace: Bool)
 }

@@ -47,6 +47,7 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
     var showsSharedLocks = true
     var fileLimitBytes = Int.max
     var faults: [(procedure: String, fault: Fault)] = []
+    var isCutOff = false
     var mutator: SplitMix64?
 
     var tree = ScriptedTree()
@@ -105,6 +106,8 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
   func withTree<Value>(_ body: (inout ScriptedTree) throws -> Value) rethrows -> Value {
     try with { try body(&$0.tree) }
   }
+
+  func setCutOff(_ isCutOff: Bool) { with { $0.isCutOff = isCutOff } }
 
   /// Waits for what the client does in the background.
   /// - Returns: false if it has not happened after two minutes.
@@ -179,7 +182,9 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
         state.faults.first?.procedure == name && name != nil
         ? state.faults.removeFirst().fault : nil
       if fault == .dropCall { return }
-      if call.prog == 100_003, connection.localAddress?.ipAddress != state.address {
+      if state.isCutOff
+        || call.prog == 100_003 && connection.localAddress?.ipAddress != state.address
+      {
         return connection.eventLoop.execute { connection.close() }
       }
       if fault == .restart { state.restart() }

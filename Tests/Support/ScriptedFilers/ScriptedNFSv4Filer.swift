@@ -58,6 +58,8 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
     try condition.withLock { try body(&server.tree) }
   }
 
+  func setCutOff(_ isCutOff: Bool) { with { $0.isCutOff = isCutOff } }
+
   /// Returns whether calls make something true within two minutes.
   func reaches(_ isReached: (ScriptedNFSv4Server) -> Bool) -> Bool {
     condition.withLock {

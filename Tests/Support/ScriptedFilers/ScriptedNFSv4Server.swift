@@ -42,6 +42,7 @@ struct ScriptedNFSv4Server {
   /// The next reply that contains this operation is lost with its connection.
   var losesReplyTo: NfsOpnum4?
   var dropsSessionsWithReply = false
+  var isCutOff = false
   /// Corrupts a quarter of the replies.
   var fuzzer: SplitMix64?
 
@@ -92,7 +93,7 @@ struct ScriptedNFSv4Server {
   mutating func reply(to call: ByteBuffer, on connection: ConnectionID) -> ByteBuffer? {
     requestCount += 1
     let before = executions
-    guard var reply = try? execute(call, on: connection) else { return nil }
+    guard !isCutOff, var reply = try? execute(call, on: connection) else { return nil }
     if let opnum = losesReplyTo, executions[opnum] != before[opnum] {
       losesReplyTo = nil
       if dropsSessionsWithReply { sessions = [:] }
