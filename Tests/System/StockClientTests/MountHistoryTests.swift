@@ -5,7 +5,7 @@ import Testing
 
 extension StockClients {
   /// The comparison of `DifferentialTests`, with Linux clients and real daemons. Only the long
-  /// form of `history` has all variants, and restarts the MDS.
+  /// form of `history` has all variants, and restarts the MDS. With an odd seed, a filer is far.
   @Suite struct MountHistoryTests {
     @Test(
       "programs get the same results from a peer's mount as on the server",
@@ -31,7 +31,9 @@ extension StockClients {
         let failure = try await HistoryRun.failure(
           seed: seed, episodeCount: 24, isPrivate: true, hasFiler: true
         ) { run in
-          try await Network.temporary { await run(try await TestBed(on: $0, share: share)) }
+          try await Network.temporary {
+            await run(try await TestBed(on: $0, share: share, isFar: seed % 2 == 1))
+          }
         }
         if let failure { Issue.record("\(failure)") }
       }
@@ -39,8 +41,8 @@ extension StockClients {
 
     @Test("a team's programs get the results of plain NFS on local file systems", .needsOtherUsers)
     func team() async throws {
-      try await compareTeam {
-        try await TestBed(on: $0, fileSystems: ["ext4", "tmpfs", "overlay"])
+      try await compareTeam { network, _ in
+        try await TestBed(on: network, fileSystems: ["ext4", "tmpfs", "overlay"])
       }
     }
 
@@ -49,13 +51,15 @@ extension StockClients {
       .needsOtherUsers,
       arguments: ["no_root_squash", "root_squash"])
     func filerTeam(option: String) async throws {
-      try await compareTeam { try await TestBed(on: $0, filerOption: option) }
+      try await compareTeam { try await TestBed(on: $0, filerOption: option, isFar: $1 % 2 == 1) }
     }
 
-    private func compareTeam(on makeBed: (Network) async throws -> TestBed) async throws {
+    private func compareTeam(on makeBed: (Network, _ seed: UInt64) async throws -> TestBed)
+      async throws
+    {
       for seed in TestLength.seeds {
         try await Network.temporary { network in
-          let bed = try await makeBed(network)
+          let bed = try await makeBed(network, seed)
           let mounts = bed.mountPoints
           let history = TeamHistory(
             seed: seed, directoryCount: mounts.count * (TestLength.isLong ? 20 : 6),
@@ -117,8 +121,9 @@ private struct TestBed: HistoryTestBed {
   }
 
   /// Exports a filer. It grants no delegations, which would announce its changes.
-  init(on network: Network, share: FilerTestBed.Share) async throws {
-    let bed = try await FilerTestBed(on: network, shares: [share], nodeCount: 3, delegates: false)
+  init(on network: Network, share: FilerTestBed.Share, isFar: Bool) async throws {
+    let bed = try await FilerTestBed(
+      on: network, shares: [share], nodeCount: 3, delegates: false, isFar: isFar)
     let site = Site(bed: bed)
     self.site = site
     variant = .writable
@@ -179,12 +184,13 @@ private struct TestBed: HistoryTestBed {
 
   /// Exports a filer for a team in all four ways. The nodes also mount the filer itself, which
   /// shows that the comparison demands no more than the kernel's server gives.
-  init(on network: Network, filerOption: String) async throws {
+  init(on network: Network, filerOption: String, isFar: Bool) async throws {
     let shares = Filer.Version.allCases.flatMap { version in
       [false, true].map { FilerTestBed.Share(version, mountsPeers: $0) }
     }
     let bed = try await FilerTestBed(
-      on: network, shares: shares, nodeCount: 3, delegates: false, managesGroups: true)
+      on: network, shares: shares, nodeCount: 3, delegates: false, managesGroups: true, isFar: isFar
+    )
     let control = shares[0].disk + "/control"
     site = Site(bed: bed)
     variant = .writable

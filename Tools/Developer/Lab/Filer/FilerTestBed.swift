@@ -56,6 +56,7 @@ public final class FilerTestBed: Sendable {
   public let clients: [Guest]
   public let shares: [Share]
   private let host: Mutex<Guest>
+  private let line: Wiretap?
 
   /// The guest that runs the MDS. The programs of this package are in its /run/programs.
   public var mds: Guest { host.withLock { $0 } }
@@ -64,13 +65,16 @@ public final class FilerTestBed: Sendable {
   /// - Parameters:
   ///   - delegates: false switches the filer's delegations off.
   ///   - managesGroups: whether the filer looks up groups itself. It knows only ``user`` at first.
+  ///   - isFar: whether a round trip to the filer and the login node takes 4 ms more.
   /// - Throws: ``LabError`` if a guest does not come up.
   public init(
     on network: Network, shares: [Share], nodeCount: Int = 1, delegates: Bool = true,
-    managesGroups: Bool = false
+    managesGroups: Bool = false, isFar: Bool = false
   ) async throws {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
     let site = try await network.node("site")
+    line = isFar ? try await Wiretap(on: site) : nil
+    line?.conditions = Wiretap.Conditions(roundTripMilliseconds: 4)
     let address = try network.reserveAddress()
     async let filer = Filer(on: site, delegates: delegates, managesGroups: managesGroups)
     async let login = Guest.boot("login", on: site, userland: .whole, memoryMiB: 512)
