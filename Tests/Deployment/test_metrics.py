@@ -17,8 +17,19 @@ ADMIN = {"MDS": "127.0.0.1:9701", "peer": "127.0.0.1:9702", "standby": "127.0.0.
 FILE_BYTES = 1 << 20
 # The labels of metrics that have no sample until something fails, or without a filer.
 RARE_LABELS = {"p2pnfs_peer_connection_failures_total": {"peer"}} | {
-    f"p2pnfs_filer_{name}_total": {"export_id"}
-    for name in ("requests", "read_bytes", "written_bytes", "served_requests", "served_bytes")
+    f"p2pnfs_filer_{name}": {"export_id"}
+    for name in (
+        "max_state_age_seconds",
+        "outage_seconds",
+        "rate_bytes_per_second",
+        "read_bytes_total",
+        "requests_total",
+        "round_trip_seconds",
+        "served_bytes_total",
+        "served_requests_total",
+        "wait_seconds_total",
+        "written_bytes_total",
+    )
 }
 INTRODUCTION = """\
 # Metrics reference

@@ -21,6 +21,11 @@ extension Problem.Kind {
   static let exportUnresponsive = Self(
     "export_unresponsive", summary: "the file system of an export does not respond",
     remedy: "check its disk or the server it is mounted from; do not restart the MDS")
+  static let filerUnresponsive = Self(
+    exportUnresponsive.name,
+    summary: "the filer of an export does not respond; cached files are served within "
+      + "revalidate_seconds, and other calls wait",
+    remedy: "check the filer and the network to it; do not restart the MDS")
   static let exportSlow = Self(
     "export_slow", summary: "most requests to the file system of an export take over half a second",
     remedy: "check the load and health of its disk, or of the server it is mounted from")
@@ -292,12 +297,15 @@ final class MetadataMaintenance: Sendable {
     for export in operations.fileSystem.exports {
       let subject = export.definition.pseudo
       let blocked = silent.first { UInt32(truncatingIfNeeded: $0.export) == export.id }?.since
-      if let since = blocked ?? starts[export.id].map({ now - $0 }), since >= .seconds(10) {
+      let meter = export.filerTraffic?.meter
+      let kind: Problem.Kind = meter == nil ? .exportUnresponsive : .filerUnresponsive
+      if let since = meter?.outageTime ?? blocked ?? starts[export.id].map({ now - $0 }),
+        since >= .seconds(10)
+      {
         let detail = "no response for \(Int(since / .seconds(1))) seconds"
-        problems.report(
-          Problem(.exportUnresponsive, subject: subject, detail: detail), for: Problem.recurrence)
+        problems.report(Problem(kind, subject: subject, detail: detail), for: Problem.recurrence)
       } else {
-        problems.resolve(.exportUnresponsive, subject: subject)
+        problems.resolve(kind, subject: subject)
       }
       if slow.contains(UInt64(export.id)) {
         problems.report(Problem(.exportSlow, subject: subject), for: Problem.recurrence)

@@ -27,6 +27,9 @@ package final class StorageDistance: Sendable {
   /// Whether the MDS itself is far.
   package var isMDSFar: Bool { isAnyFar && times.withLock { $0.mds > .zero } }
 
+  /// The round trip to the MDS; nil if it is near.
+  package var mdsRoundTrip: Duration? { times.withLock { $0.mds > .zero ? $0.mds : nil } }
+
   /// Returns the round trip to the storage of an export, or zero if it is near.
   package func roundTrip(to export: UInt32) -> Duration {
     isAnyFar ? times.withLock { $0.mds + ($0.filers[export] ?? .zero) } : .zero

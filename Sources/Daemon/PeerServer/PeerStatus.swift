@@ -89,6 +89,8 @@ struct PeerStatus: AdminSource {
         "name": .string(name), "registered": .bool(client.isRegistered),
         "draining": .bool(client.isDraining), "service": .string(service.reported.rawValue),
         "mds": .string(client.address.description), "mds_epoch": .int(Int(clamping: client.epoch)),
+        "mds_round_trip_seconds": exchange.distance.mdsRoundTrip.map { .double($0.inSeconds) }
+          ?? .null,
         "process": ["pid": .int(Int(getpid()))],
         "reads": [
           "count": .int(load(counters.readCount)), "bytes": .int(load(counters.readBytes)),

@@ -21,6 +21,39 @@ import Testing
     #expect(StatusReport(StatusDocument.sample).counters == "counters\n  reads  7")
   }
 
+  @Test("a filer is shown with its distance and the age of its state, also during an outage")
+  func filer() {
+    var filer = FilerDocument(id: 1, path: "/data", source: "nas:/data")
+    filer.roundTripSeconds = 0.03
+    filer.bytesPerSecond = 12 << 20
+    filer.waitSeconds = 2.5
+    filer.maxStateAgeSeconds = 601
+    func summary(outageSeconds: Int?) -> String {
+      var document = StatusDocument.sample
+      filer.outageSeconds = outageSeconds
+      document.filers = [filer]
+      return StatusReport(document).summary
+    }
+    #expect(
+      summary(outageSeconds: nil).hasSuffix(
+        """
+          round trip    30 ms
+          rate          12.0 MiB/s at the recent peak
+          jobs waited   2.5 s
+          served state  at most 10m 1s old
+        """))
+    #expect(
+      summary(outageSeconds: 61).hasSuffix("1m 1s; cached state is served for at most 9m 0s more"))
+    #expect(summary(outageSeconds: 700).hasSuffix("cached state has expired, so calls wait"))
+  }
+
+  @Test("a peer shows the round trip to a far MDS")
+  func farMDS() {
+    var document = StatusDocument.sample
+    document.detail = ["mds": .string("a:1"), "mds_round_trip_seconds": .double(0.03)]
+    #expect(StatusReport(document).summary.contains("metadata server: a:1, round trip 30 ms\n"))
+  }
+
   @Test("a limit of reads is shown with its remedy, and the node stays healthy")
   func bottlenecks() {
     var document = StatusDocument.sample

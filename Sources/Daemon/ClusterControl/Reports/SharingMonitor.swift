@@ -1,5 +1,6 @@
 import AdminAPI
 import Backends
+import ClusterWire
 import Exports
 import NFSServer
 import NFSSessions
@@ -135,7 +136,7 @@ package final class SharingMonitor: Sendable {
     }
   }
 
-  /// The traffic of the exports of filers.
+  /// The traffic of the exports of filers. It asks no filer.
   package var filers: [FilerDocument] {
     let exports = operations.fileSystem.exports.filter { $0.filerTraffic != nil }
     return exports.compactMap { export in
@@ -147,6 +148,12 @@ package final class SharingMonitor: Sendable {
       document.filerRequests = traffic.meter.requests.load(ordering: .relaxed)
       document.filerReadBytes = traffic.meter.readBytes.load(ordering: .relaxed)
       document.filerWrittenBytes = traffic.meter.writtenBytes.load(ordering: .relaxed)
+      document.roundTripSeconds = traffic.meter.roundTrip?.inSeconds
+      document.bytesPerSecond = traffic.meter.bytesPerSecond.map { Int(min($0, 1e18)) }
+      document.waitSeconds = traffic.meter.waitTime.inSeconds
+      document.maxStateAgeSeconds =
+        Int((export.definition.revalidateTime + REVALIDATE1args.cacheTime).inSeconds)
+      document.outageSeconds = traffic.meter.outageTime.map { Int($0.inSeconds) }
       return document
     }
   }
@@ -195,4 +202,9 @@ package final class SharingMonitor: Sendable {
         "export_id", problems),
     ]
   }
+}
+
+extension FilerMeter {
+  /// For how long the filer has not replied; nil unless it has stalled.
+  package var outageTime: Duration? { stalledAt.map { MonotonicClock.now() - $0 + Self.stallTime } }
 }

@@ -110,7 +110,13 @@ public struct StatusReport: Sendable {
       let values = policy.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value.plainText)" }
       lines.append("placement policy override: " + values.joined(separator: ", "))
     }
-    if case .string(let mds)? = document.detail["mds"] { lines.append("metadata server: \(mds)") }
+    if case .string(let mds)? = document.detail["mds"] {
+      var line = "metadata server: \(mds)"
+      if case .double(let seconds)? = document.detail["mds_round_trip_seconds"] {
+        line += ", round trip \(Quantity.latency(seconds))"
+      }
+      lines.append(line)
+    }
     if let cache = document.detail["cache"], case .int(let used)? = cache["bytes"],
       case .int(let quota)? = cache["quota_bytes"]
     {
@@ -185,7 +191,31 @@ public struct StatusReport: Sendable {
       ],
     ]
     return ["", "\(export.path) from \(export.source), since the export started"]
-      + TextTable.lines(rows, alignedRight: [1, 2, 3])
+      + TextTable.lines(rows, alignedRight: [1, 2, 3]) + distanceLines(of: export)
+  }
+
+  private static func distanceLines(of export: FilerDocument) -> [String] {
+    guard let age = export.maxStateAgeSeconds else { return [] }
+    var state = "at most \(Quantity.duration(age)) old"
+    if let outage = export.outageSeconds, let left = export.cachedSecondsLeft {
+      state =
+        "the filer has been out of reach for \(Quantity.duration(outage)); "
+        + (left > 0
+          ? "cached state is served for at most \(Quantity.duration(left)) more"
+          : "cached state has expired, so calls wait")
+    }
+    let rate = export.bytesPerSecond.map { Quantity.rate(Double($0)) + " at the recent peak" }
+    let wait = export.waitSeconds ?? 0
+    let rows = [
+      ["  round trip", Quantity.latency(export.roundTripSeconds)],
+      ["  rate", rate ?? "not measured yet"],
+      [
+        "  jobs waited",
+        wait < 60 ? Quantity.latency(wait) : Quantity.duration(Int(min(wait, 1e18))),
+      ],
+      ["  served state", state],
+    ]
+    return TextTable.lines(rows, alignedRight: [])
   }
 
   private static func lines(of export: SharingDocument) -> [String] {
