@@ -30,8 +30,11 @@ struct AdminContext: RequestContext {
 struct AdminGate: RouterMiddleware {
   /// The paths that need no credentials: static files, and routes that redact their responses.
   static let publicPaths: Set = ["/", "/v1/openapi.json", "/metrics", "/healthz", "/readyz"]
-  /// The maximum size of a request body in bytes.
-  static let bodyLimit = 1 << 20
+
+  /// Returns the maximum size of a request's body in bytes. A job may list 100,000 paths.
+  static func bodyLimit(of request: Request) -> Int {
+    request.uri.path == "/v1/jobs" ? 32 << 20 : 1 << 20
+  }
 
   let access: AdminAccess
   let logger: Logger
@@ -65,7 +68,8 @@ struct AdminGate: RouterMiddleware {
     var details: Logger.Metadata = [:]
     defer { logger.audit(.adminAction, caller: context.caller, object: object, details: details) }
     let response: Response
-    if let body = try? await request.collectBody(upTo: Self.bodyLimit) {
+    let limit = Self.bodyLimit(of: request)
+    if let body = try? await request.collectBody(upTo: limit) {
       // Compact the JSON, so that indentation does not count toward the audit length limit.
       if let json = try? JSONText.value(Array(body.readableBytesView)).map(JSONText.line) {
         details["body"] = .string(json)
@@ -73,7 +77,7 @@ struct AdminGate: RouterMiddleware {
       response = try await next(request, context)
     } else {
       response = AdminResponses.line(
-        .contentTooLarge, "the request body exceeds \(Self.bodyLimit) bytes")
+        .contentTooLarge, "the request body exceeds \(limit) bytes")
     }
     details["status"] = "\(response.status.code)"
     return response

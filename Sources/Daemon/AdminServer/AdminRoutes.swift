@@ -226,7 +226,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
     try check(
       JSONText.value(bytes),
-      knows: ["action", "paths", "peers", "bytes_per_second", "copies", "within"])
+      knows: ["action", "paths", "listed_paths", "peers", "bytes_per_second", "copies", "within"])
     return job
   }
 
@@ -245,8 +245,9 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
 
   /// Reads a request body of at most `AdminGate.bodyLimit` bytes.
   static func body(of request: Request) async throws(AdminRefusal) -> [UInt8] {
-    guard let body = try? await request.body.collect(upTo: AdminGate.bodyLimit) else {
-      throw .tooLarge("the request body exceeds \(AdminGate.bodyLimit) bytes")
+    let limit = AdminGate.bodyLimit(of: request)
+    guard let body = try? await request.body.collect(upTo: limit) else {
+      throw .tooLarge("the request body exceeds \(limit) bytes")
     }
     return Array(body.readableBytesView)
   }

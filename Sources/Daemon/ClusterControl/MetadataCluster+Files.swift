@@ -60,17 +60,16 @@ extension MetadataCluster {
   /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
   /// been written, because peers cannot fetch a file until that long after its last change.
   func files(of request: JobRequest) async throws(AdminRefusal) -> FileSelection {
-    let paths = request.paths ?? []
-    let action = request.action
+    let paths = (request.paths ?? []) + (request.listedPaths ?? [])
     let serveRules = service.serveRules
     func list() async throws(AdminRefusal) -> FileSelection {
       try await threads.run(for: paths) { () throws(AdminRefusal) in
-        try FileSelection(paths, within: request.within, for: action, under: serveRules)
+        try FileSelection(request, under: serveRules)
       }
       .get()
     }
     let found = try await list()
-    guard action.mayFetch, found.hasUnsettled,
+    guard request.action.mayFetch, found.hasUnsettled,
       (try? await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))) != nil
     else { return found }
     return try await list()

@@ -261,7 +261,9 @@ package final class MetadataCluster: ClusterSource {
       throw .absent("no peer matches \(unknown.joined(separator: ", ")); see 'p2pnfs peers'")
     }
     guard !peers.isEmpty else { throw .conflict("no peers are reporting to this MDS") }
-    let paths = request.paths ?? []
+    // The job keeps these for display, so a list appears only with its length.
+    let listedCount = request.listedPaths?.count ?? 0
+    let paths = (request.paths ?? []) + (listedCount > 0 ? ["(\(listedCount) listed)"] : [])
     guard paths.isEmpty != request.action.takesFiles else {
       throw .invalid(
         request.action.takesFiles

@@ -250,7 +250,7 @@ private struct Source: AdminSource {
     let cluster = Cluster()
     try await serving(cluster) { client in
       let answer = try await client.using(Self.token).post(
-        "/v1/jobs", json: Array(repeating: 32, count: 3 << 20))
+        "/v1/jobs", json: Array(repeating: 32, count: 33 << 20))
       #expect(answer.status == 413)
     }
     #expect(cluster.issued.withLock { $0.isEmpty })

@@ -44,6 +44,20 @@ extension ProcessTests {
       }
     }
 
+    @Test("warm loads the paths in a list, and reports those that lead nowhere")
+    func warmList() async throws {
+      let cluster = try await Cluster.startWithToken()
+      let list = cluster.directory + "/list"
+      try cluster.write("/small\n\n/absent\nrelative\n/large\r\n/small", to: list)
+      for source in [list, "- <" + list] {
+        let result = try await cluster.mdsNode.tool(
+          "p2pnfs warm --token-file \(cluster.tokenFile) --files-from \(source)")
+        #expect(result.status == 1 && result.text.contains("2 of 2"), "\(result.text)")
+        #expect(result.text.contains("export's name):\n  /absent\n"), "\(result.text)")
+        #expect(result.text.contains("with /):\n  relative\n"), "\(result.text)")
+      }
+    }
+
     @Test("jobs warm, locate, verify, pin and evict files, and report accurate results")
     func jobs() async throws {
       let cluster = try await Cluster.startWithToken()

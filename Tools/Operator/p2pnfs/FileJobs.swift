@@ -1,6 +1,7 @@
 import AdminAPI
 import ArgumentParser
 import Commands
+import Foundation
 import Reports
 import Settings
 import Support
@@ -19,7 +20,15 @@ struct Warm: AsyncParsableCommand {
       """)
 
   @OptionGroup var options: JobOptions
-  @OptionGroup var files: PathArguments
+
+  @Argument(help: PathArguments.help)
+  var paths: [String] = []
+
+  @Option(
+    help: ArgumentHelp(
+      "Also load the paths in this file, one on each line; '-' is standard input. Those that do "
+        + "not exist are skipped and reported.", valueName: "FILE"), completion: .file())
+  var filesFrom: String?
 
   @Option(
     help: ArgumentHelp(
@@ -41,6 +50,9 @@ struct Warm: AsyncParsableCommand {
   @OptionGroup var skipping: SkipOption
 
   func validate() throws {
+    guard !paths.isEmpty || filesFrom != nil else {
+      throw ValidationError("Specify at least one path, or --files-from.")
+    }
     guard copies.map({ $0 >= 1 && options.peerList == nil }) ?? true else {
       throw ValidationError("--copies must be at least 1, and cannot be combined with --peers.")
     }
@@ -50,12 +62,25 @@ struct Warm: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let job = try await options.run(.warm, files.paths) { request in
+    let listed = try filesFrom.map(Self.lines)
+    let job = try await options.run(.warm, paths) { request in
+      request.listedPaths = listed
       request.bytesPerSecond = rate.flatMap { ByteSize($0)?.bytes }
       request.copies = copies
       request.within = within.isEmpty ? nil : within
     }
     try skipping.check(job, "loaded")
+  }
+
+  /// Returns the lines of a file that are not empty. On failure, prints the error and exits.
+  private static func lines(of file: String) throws -> [String] {
+    let input = file == "-" ? FileHandle.standardInput : FileHandle(forReadingAtPath: file)
+    guard let bytes = try? input.map({ try $0.readToEnd() ?? Data() }) else {
+      printError("p2pnfs: cannot read \(file); check the path after --files-from")
+      throw Exit.failed
+    }
+    return [UInt8](bytes).split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+      .map { String(decoding: $0, as: UTF8.self) }
   }
 }
 

@@ -61,15 +61,19 @@ struct JobOptions: ParsableArguments {
     var request = JobRequest(action: action, paths: paths, peers: peerList == nil ? nil : peers)
     configure(&request)
     let bytes = try request.json()
+    let isTerminal = isatty(STDERR_FILENO) == 1
     let issued = try await node.body { () throws(AdminClient.Failure) in
-      try await node.client.post("/v1/jobs", json: bytes)
+      if isTerminal, action.takesFiles { show("listing the files") }
+      defer { if isTerminal { show("\r\u{1b}[K") } }
+      // The MDS lists the files before it replies, and allows itself a minute.
+      return try await node.client(of: node.node, timeout: .seconds(60))
+        .post("/v1/jobs", json: bytes)
     }
     var job = try node.decoded(issued) { try JobDocument(json: $0) }
     guard !background else {
       print(json ? String(decoding: try job.json(), as: UTF8.self) : job.id)
       return nil
     }
-    let isTerminal = isatty(STDERR_FILENO) == 1
     while !job.hasEnded, deadline.map({ .now < $0 }) ?? true {
       if isTerminal { show("\r\u{1b}[K\(JobReport(job).progress)") }
       try await Task.sleep(for: .milliseconds(500))
@@ -132,10 +136,13 @@ func formatResult(_ text: String, _ members: [String: String], isJSON: Bool) thr
 
 /// The path arguments of a command: files and directories, named as clients see them.
 struct PathArguments: ParsableArguments {
-  @Argument(
-    help: ArgumentHelp(
+  static var help: ArgumentHelp {
+    ArgumentHelp(
       "Absolute paths as clients see them. Directories are processed recursively, and "
         + "symbolic links are followed within the export.",
-      valueName: "PATH"))
+      valueName: "PATH")
+  }
+
+  @Argument(help: Self.help)
   var paths: [String]
 }

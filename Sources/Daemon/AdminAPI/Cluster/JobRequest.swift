@@ -5,6 +5,8 @@ public struct JobRequest: Codable, Hashable, Sendable {
   public var action: JobAction
   /// The absolute paths of files and directories, as clients see them.
   public var paths: [String]?
+  /// Further paths. One that leads nowhere is skipped, whereas one of `paths` fails the request.
+  public var listedPaths: [String]?
   /// The names, addresses, nodes or racks of the target peers, or nil for all peers.
   public var peers: [String]?
   /// The fetch rate limit per peer, for `warm`.

@@ -22,15 +22,17 @@ struct FileSelection: Sendable {
   private var directories: Set<[UInt8]> = []
 
   /// Lists the files. May block on disk I/O.
-  /// - Parameter within: see `JobRequest.within`.
-  init(_ paths: [String], within: [String]?, for action: JobAction, under serveRules: ServeRules)
-    throws(AdminRefusal)
-  {
+  init(_ request: JobRequest, under serveRules: ServeRules) throws(AdminRefusal) {
     let tree = serveRules.tree
+    let action = request.action
+    let required = request.paths ?? []
+    let paths = required + (request.listedPaths ?? [])
     var seen: Set<NfsFh4> = []
-    let allowed = within?.compactMap { try? tree.paths.follow($0).path }
-    for path in paths {
-      let (top, real) = try Self.object(at: path, in: tree)
+    let allowed = request.within?.compactMap { try? tree.paths.follow($0).path }
+    for (index, path) in paths.enumerated() {
+      let start =
+        try index < required.count ? Self.object(at: path, in: tree) : follow(path, in: tree)
+      guard let (top, real) = start else { continue }
       let isWhole = tree.paths.walk(top, path: real, within: allowed, seen: &seen) { found, path in
         do throws(Nfsstat4) {
           try add(found.get(), at: path, for: action, under: serveRules)
@@ -55,6 +57,23 @@ struct FileSelection: Sendable {
     guard files.isEmpty, !paths.isEmpty else { return }
     let example = skipped.examples.first.map { "\($0.path): \($0.reason)" }
     throw .absent("no cacheable files found: \(example ?? "all are empty")")
+  }
+
+  /// Like `object(at:in:)`, but skips a path that leads nowhere.
+  private mutating func follow(_ path: String, in tree: ExportTree)
+    -> (object: ExportedObject, path: String)?
+  {
+    guard path.hasPrefix("/") else {
+      skipped.add(path, reason: "its path is not absolute, as clients see it (starting with /)")
+      return nil
+    }
+    do throws(Nfsstat4) {
+      return try tree.paths.follow(path)
+    } catch {
+      let absent = "it does not exist (a path starts with the export's name)"
+      skipped.add(path, reason: error == .NFS4ERR_NOENT ? absent : Self.reason(error))
+      return nil
+    }
   }
 
   /// Returns the object to which an operator's path leads, and a path to it without links.
