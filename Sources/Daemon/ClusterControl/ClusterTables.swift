@@ -32,9 +32,14 @@ package struct ClusterTables: Sendable {
   ) -> ReportReply {
     let isRecording = reads.isWanted(now: now)
     let parts = isKnown && hasLoadedJobs ? jobs.reported(report.jobs, by: member) : []
-    let interval = reports.intervalSeconds / (isRecording ? 2 : 1)
+    var interval = reports.intervalSeconds / (isRecording ? 2 : 1)
+    if parts.contains(where: { !$0.isCancelled && $0.firstFile + $0.files.count < $0.fileCount }) {
+      interval = min(interval, reports.partIntervalSeconds)
+    } else if !parts.isEmpty || report.jobs.contains(where: { !$0.hasEnded }) {
+      interval = min(interval, reports.jobIntervalSeconds)
+    }
     var reply = ReportReply(
-      intervalSeconds: parts.isEmpty ? interval : min(interval, reports.jobIntervalSeconds),
+      intervalSeconds: interval,
       jobs: parts, policy: policies.update(for: member, running: report.policy),
       wantsReads: isRecording ? true : nil)
     reply.protocolVersion = reports.protocolVersion

@@ -98,7 +98,7 @@ struct PeerReporter: Sendable {
       }
       lastEventNumber = events.last?.number ?? lastEventNumber
       // Clamp the interval, so that a bad value can neither flood the MDS nor stop the reports.
-      interval = min(60, max(0.5, reply.intervalSeconds))
+      interval = min(60, max(0.05, reply.intervalSeconds))
       if let version = reply.protocolVersion { links.version = version }
       status.exchange.reads.turn(on: reply.wantsReads == true)
       if let update = reply.policy, update.policy != status.exchange.policy { run(update.policy) }

@@ -41,13 +41,19 @@ import Testing
     #expect(first.files.count == 500)
     #expect(first.fileCount == 1250)
     #expect(first.totalBytes == 12_500)
-    #expect(book.reported([progress(known: 500, done: 0)], by: 1).isEmpty)
     let second = try #require(book.reported([progress(known: 500, done: 1)], by: 1).first)
     #expect(second.firstFile == 500)
     #expect(second.files.first?.handle == "500")
     let last = try #require(book.reported([progress(known: 1000, done: 750)], by: 1).first)
     #expect(last.files.count == 250)
     #expect(book.reported([progress(known: 1250, done: 1249)], by: 1).isEmpty)
+  }
+
+  @Test("a peer with many files left is sent no more")
+  func backlog() throws {
+    var book = try book(files: Self.files + Self.files)
+    #expect(book.reported([progress(known: 2000, done: 0)], by: 1).isEmpty)
+    #expect(book.reported([progress(known: 2000, done: 1)], by: 1).first?.firstFile == 2000)
   }
 
   @Test("a job is not sent to a peer that it does not target")

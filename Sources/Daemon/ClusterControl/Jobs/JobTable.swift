@@ -16,6 +16,8 @@ struct JobTable: Sendable {
   /// reply is limited to 64 KiB.
   static let partFiles = 500
   static let partBytes = 48_000
+  /// A peer gets no further files while it has this many left. They last until its next report.
+  private static let backlogFiles = 2000
   /// The encoded size of a file entry, excluding its filehandle.
   private static let numberBytes = 80
 
@@ -172,7 +174,7 @@ struct JobTable: Sendable {
         isCatchingUp = isCatchingUp || hasMissed
       }
       let first = min(max(0, said?.filesKnown ?? 0), job.files.count)
-      let isBehind = first - (said?.filesDone ?? 0) < Self.partFiles
+      let isBehind = first - (said?.filesDone ?? 0) < Self.backlogFiles
       let files = (isBehind ? job.files[first...].prefix(remainingFiles) : []).prefix { file in
         remainingBytes -= file.handle.utf8.count + Self.numberBytes
         return remainingBytes >= 0

@@ -18,6 +18,7 @@ package struct PeerReportTable: Sendable {
   static let reportsPerSecond = 200.0
   static let leastInterval = 2.0
   static let leastJobInterval = 0.5
+  static let leastPartInterval = 0.05
   /// How long an unresponsive peer stays listed.
   static let memory = Duration.seconds(900)
   /// The number of hot files that are listed.
@@ -99,8 +100,13 @@ package struct PeerReportTable: Sendable {
     max(Self.leastInterval, Double(entries.count) / Self.reportsPerSecond)
   }
 
-  /// The shorter report interval for a peer that was just sent work, so that the MDS sees its
-  /// progress and can send the next part promptly.
+  /// The shortest report interval, for a peer that was just sent some of a job's files. A reply
+  /// holds only a few hundred, so a longer interval would limit the rate for small files.
+  var partIntervalSeconds: Double {
+    max(Self.leastPartInterval, Double(entries.count) / Self.reportsPerSecond)
+  }
+
+  /// The shorter report interval for a peer with a job, so that the MDS sees its progress.
   var jobIntervalSeconds: Double {
     max(Self.leastJobInterval, Double(entries.count) / Self.reportsPerSecond)
   }
@@ -128,7 +134,7 @@ package struct PeerReportTable: Sendable {
       heard = now - .seconds(min(report.uptimeSeconds, Int(intervalSeconds) + 1))
     }
     var entry = Entry(report: report, heard: now)
-    entry.seconds = max(0.2, (now - heard) / .seconds(1))
+    entry.seconds = max(Self.leastPartInterval, (now - heard) / .seconds(1))
     let delta = Self.difference(report.counts, before)
     entry.rates.reads = Double(delta.reads) / entry.seconds
     entry.rates.bySource = delta.bytesBySource.mapValues { Double($0) / entry.seconds }
