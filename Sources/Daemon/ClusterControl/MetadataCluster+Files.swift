@@ -60,10 +60,9 @@ extension MetadataCluster {
   /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
   /// been written, because peers cannot fetch a file until that long after its last change.
   func files(of request: JobRequest) async throws(AdminRefusal) -> FileSelection {
-    let paths = (request.paths ?? []) + (request.listedPaths ?? [])
     let serveRules = service.serveRules
     func list() async throws(AdminRefusal) -> FileSelection {
-      try await threads.run(for: paths) { () throws(AdminRefusal) in
+      try await threads.run(for: request.allPaths) { () throws(AdminRefusal) in
         try FileSelection(request, under: serveRules)
       }
       .get()

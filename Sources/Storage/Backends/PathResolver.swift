@@ -6,6 +6,8 @@ import NFSv4
 /// Resolves client-visible paths for admin requests, using the server's own permissions.
 public struct PathResolver: Sendable {
   let tree: ExportTree
+  /// The names in the directories that a `TreeSurvey` has listed.
+  var listings: [NfsFh4: [[UInt8]]] = [:]
 
   /// Returns the path of a filehandle; nil if the file was removed or its path is not known.
   public func path(of handle: NfsFh4) -> String? {
@@ -93,10 +95,7 @@ public struct PathResolver: Sendable {
     seen: inout Set<NfsFh4>,
     _ body: (Result<ExportedObject, Nfsstat4>, String) -> Bool
   ) -> Bool {
-    guard
-      within?.contains(where: { $0 == "/" || (path + "/").utf8.starts(with: ($0 + "/").utf8) })
-        ?? true
-    else {
+    guard within?.contains(where: { Self.isPath(path, within: $0) }) ?? true else {
       return body(.failure(.NFS4ERR_PERM), path)
     }
     if object.type == .NF4REG { return body(.success(object), path) }
@@ -124,6 +123,10 @@ public struct PathResolver: Sendable {
     return true
   }
 
+  static func isPath(_ path: String, within directory: String) -> Bool {
+    directory == "/" || (path + "/").utf8.starts(with: (directory + "/").utf8)
+  }
+
   private func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4)
     -> ExportedObject
   {
@@ -139,7 +142,12 @@ public struct PathResolver: Sendable {
     let names =
       switch directory.kind {
       case .disk(let directory): try tree.disk.lookups.childNames(of: directory)
-      case .filer(let directory): try directory.export.names.names(in: directory)
+      case .filer(let directory):
+        if let known = listings[directory.handle] {
+          known
+        } else {
+          try directory.export.names.names(in: directory)
+        }
       }
     return names.sorted { $0.lexicographicallyPrecedes($1) }
   }

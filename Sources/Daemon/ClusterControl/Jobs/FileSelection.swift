@@ -24,16 +24,29 @@ struct FileSelection: Sendable {
   /// Lists the files. May block on disk I/O.
   init(_ request: JobRequest, under serveRules: ServeRules) throws(AdminRefusal) {
     let tree = serveRules.tree
+    let allowed = request.within?.compactMap { try? tree.paths.follow($0).path }
+    self = try TreeSurvey.run(
+      request.allPaths, within: allowed, limit: JobTable.fileLimit, in: tree
+    ) { survey throws(AdminRefusal) in
+      try FileSelection(request, within: allowed, after: survey, under: serveRules)
+    }
+  }
+
+  private init(
+    _ request: JobRequest, within allowed: [String]?, after survey: TreeSurvey,
+    under serveRules: ServeRules
+  ) throws(AdminRefusal) {
+    let tree = serveRules.tree
     let action = request.action
     let required = request.paths ?? []
-    let paths = required + (request.listedPaths ?? [])
+    let paths = request.allPaths
     var seen: Set<NfsFh4> = []
-    let allowed = request.within?.compactMap { try? tree.paths.follow($0).path }
     for (index, path) in paths.enumerated() {
       let start =
         try index < required.count ? Self.object(at: path, in: tree) : follow(path, in: tree)
       guard let (top, real) = start else { continue }
-      let isWhole = tree.paths.walk(top, path: real, within: allowed, seen: &seen) { found, path in
+      let isWhole = survey.paths.walk(top, path: real, within: allowed, seen: &seen) {
+        found, path in
         do throws(Nfsstat4) {
           try add(found.get(), at: path, for: action, under: serveRules)
         } catch {
@@ -147,4 +160,9 @@ struct FileSelection: Sendable {
         handle: Data(handle).base64EncodedString(), change: version.change,
         size: object.type == .NF4DIR ? 0 : version.size))
   }
+}
+
+extension JobRequest {
+  /// `paths`, followed by `listedPaths`.
+  var allPaths: [String] { (paths ?? []) + (listedPaths ?? []) }
 }

@@ -211,6 +211,24 @@ package struct FilerNames {
     return names
   }
 
+  /// Lists a directory for the MDS itself, and fetches the ACLs of the entries that it needs.
+  /// - Parameter limit: the number of entries after which the listing may end early.
+  /// - Returns: the type of each entry; nil if the filer has withheld it.
+  /// - Throws: I/O errors.
+  package func survey(_ directory: FilerObject, limit: Int, needs: ([UInt8]) -> Bool)
+    throws(Nfsstat4) -> (types: [[UInt8]: NfsFtype4?], isComplete: Bool)
+  {
+    var types: [[UInt8]: NfsFtype4?] = [:]
+    var needed: [FilerObject] = []
+    let isComplete = try list(directory, after: 0, since: export.recently) { entry in
+      types[entry.name] = .some(entry.object?.type)
+      if let object = entry.object, needs(entry.name) { needed.append(object) }
+      return types.count <= limit
+    }
+    FilerObject.fetchACLs(of: needed)
+    return (types, isComplete)
+  }
+
   /// Calls `body` with the handle of every regular file, under each name that `serve` excludes.
   /// - Returns: false if it had to skip something that cannot be read.
   package func forEachExcludedFile(_ body: (NfsFh4) -> Void) -> Bool {
