@@ -158,7 +158,7 @@ struct PeerProcess {
     var worker = JobWorker(
       reader: reader, exchange: exchange, store: store, threads: threads,
       quotaBytes: settings.cache.bytes)
-    worker.warmDirectory = { await server.mounts.warm($0) }
+    worker.warmDirectory = { await server.mounts.warm($0, until: $1) }
     worker.bundledExports = { server.mounts.lease.exports ?? [] }
     worker.registrationAge = {
       guard client.session.connection != nil else { return nil }

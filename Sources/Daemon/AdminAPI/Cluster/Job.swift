@@ -35,6 +35,8 @@ public struct JobFile: Codable, Hashable, Sendable {
   /// The file size in bytes. A size of 0 marks a directory, whose object `warm` loads. For `evict`
   /// and `verify`, it marks one pack of a directory, and `change` is the upper half of its ID.
   public var size: UInt64
+  /// If `warm` should load the file in a bundle, the filehandle of its directory in base64.
+  public var directory: String?
 
   /// Creates a file entry.
   public init(handle: String, change: UInt64, size: UInt64) {

@@ -20,6 +20,8 @@ struct FileSelection: Sendable {
   private var handles: Set<NfsFh4> = []
   /// The directories whose packs belong to the job.
   private var directories: Set<[UInt8]> = []
+  /// The directories whose small files travel in bundles, by their paths.
+  private var bundled: [String: NfsFh4] = [:]
 
   /// Lists the files. May block on disk I/O.
   init(_ request: JobRequest, under serveRules: ServeRules) throws(AdminRefusal) {
@@ -40,6 +42,8 @@ struct FileSelection: Sendable {
     let action = request.action
     let required = request.paths ?? []
     let paths = request.allPaths
+    // Readers of spread files would get a whole bundle from another peer for each of them.
+    if action == .warm, request.copies == nil { bundled = survey.directories }
     var seen: Set<NfsFh4> = []
     for (index, path) in paths.enumerated() {
       let start =
@@ -155,10 +159,16 @@ struct FileSelection: Sendable {
       }
     }
     hasUnsettled = hasUnsettled || !version.isSettled
-    files.append(
-      JobFile(
-        handle: Data(handle).base64EncodedString(), change: version.change,
-        size: object.type == .NF4DIR ? 0 : version.size))
+    var file = JobFile(
+      handle: Data(handle).base64EncodedString(), change: version.change,
+      size: object.type == .NF4DIR ? 0 : version.size)
+    if !bundled.isEmpty, object.isMetadataServedByPeers, file.size > 0,
+      file.size <= DirectoryObject.Pack.fileLimitBytes,
+      let parent = bundled["/" + path.split(separator: "/").dropLast().joined(separator: "/")]
+    {
+      file.directory = Data(parent.bytes.readableBytesView).base64EncodedString()
+    }
+    files.append(file)
   }
 }
 

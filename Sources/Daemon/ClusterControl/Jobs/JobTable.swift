@@ -177,6 +177,7 @@ struct JobTable: Sendable {
       let isBehind = first - (said?.filesDone ?? 0) < Self.backlogFiles
       let files = (isBehind ? job.files[first...].prefix(remainingFiles) : []).prefix { file in
         remainingBytes -= file.handle.utf8.count + Self.numberBytes
+        remainingBytes -= file.directory.map { $0.utf8.count + 16 } ?? 0
         return remainingBytes >= 0
       }
       guard said == nil || !files.isEmpty || job.isCancelled else { continue }

@@ -334,16 +334,18 @@ package final class ObjectReader: Sendable {
 
   /// Describes the first block of a directory object, which states the size of the whole.
   package func directory(_ name: ObjectName) -> BlockFile {
-    named(name, size: exchange.geometry.baseBytes)
+    BlockFile(name, size: exchange.geometry.baseBytes, geometry: exchange.geometry)
   }
 
   package func bundle(_ bundle: ListedFile.Bundle) -> BlockFile {
-    named(bundle.name, size: Int(bundle.byteCount))
+    BlockFile(bundle.name, size: Int(bundle.byteCount), geometry: exchange.geometry)
   }
+}
 
-  private func named(_ name: ObjectName, size: Int) -> BlockFile {
-    BlockFile(
-      .named(name), change: name.low, size: UInt64(size), blockBytes: exchange.geometry.baseBytes)
+extension BlockFile {
+  /// Describes a directory object or a bundle.
+  init(_ name: ObjectName, size: Int, geometry: BlockGeometry) {
+    self.init(.named(name), change: name.low, size: UInt64(size), blockBytes: geometry.baseBytes)
   }
 }
 

@@ -21,8 +21,8 @@ package actor JobRunner {
     let bytes = Counter()
     /// The part of `bytes` that was evicted again before the job ended.
     var lostBytes = 0
-    /// The files that were fetched successfully.
-    var warmed: [BlockFile] = []
+    /// The files that were fetched successfully, each as itself or as its bundle.
+    var warmed: [(object: BlockFile, fileBytes: Int)] = []
     var fileCount: Int
     var files: AsyncStream<JobFile>.Continuation
     var task: Task<Void, Never>?
@@ -151,10 +151,14 @@ package actor JobRunner {
           continue
         }
         let share = worker.share(of: file, for: action)
-        while taken + share > JobWorker.window, let left = await group.next() { taken -= left }
+        let window = action == .warm ? worker.windowBytes : 0
+        while taken + share > window, let left = await group.next() { taken -= left }
         taken += share
+        let directory = entry.directory.flatMap(Self.handle)
         group.addTask {
-          let outcome = await worker.perform(action, file, pace: pace) { bytes.add($0) }
+          let outcome = await worker.perform(action, file, in: directory, pace: pace) {
+            bytes.add($0)
+          }
           await self.finished(id, outcome, warmed: action == .warm ? file : nil)
           return share
         }
@@ -162,7 +166,7 @@ package actor JobRunner {
     }
     let corruptCount = await worker.perform(action, packs: packs) { bytes.add($0) }.blocksCorrupt
     jobs[id]?.progress.blocksCorrupt += corruptCount
-    await worker.waitUntilWritten(jobs[id]?.warmed ?? [])
+    await worker.waitUntilWritten(jobs[id]?.warmed.map(\.object) ?? [])
     if !Task.isCancelled { failEvictedFiles(id, since: evicted, by: worker) }
     end(id, isCancelled: Task.isCancelled)
   }
@@ -170,8 +174,8 @@ package actor JobRunner {
   /// Marks warmed files as failed if they were evicted again before the job ended.
   /// - Parameter evicted: the cache's eviction count when the job started.
   private func failEvictedFiles(_ id: String, since evicted: UInt64, by worker: JobWorker) {
-    for file in jobs[id]?.warmed ?? [] {
-      let lost = worker.missingBytes(file)
+    for (object, fileBytes) in jobs[id]?.warmed ?? [] {
+      let lost = min(fileBytes, worker.missingBytes(object))
       guard lost > 0 else { continue }
       jobs[id]?.lostBytes += lost
       jobs[id]?.progress.filesFailed += 1
@@ -182,13 +186,17 @@ package actor JobRunner {
     jobs[id]?.warmed = []
   }
 
+  private static func handle(_ base64: String) -> NfsFh4? {
+    guard let bytes = Data(base64Encoded: base64), (1...NFS4.FHSIZE).contains(bytes.count) else {
+      return nil
+    }
+    return NfsFh4(ByteBuffer(bytes: bytes))
+  }
+
   private func file(_ entry: JobFile) -> BlockFile? {
-    guard let handle = Data(base64Encoded: entry.handle), !handle.isEmpty,
-      handle.count <= NFS4.FHSIZE
-    else { return nil }
-    return BlockFile(
-      handle: NfsFh4(ByteBuffer(bytes: handle)), change: entry.change, size: entry.size,
-      geometry: geometry)
+    Self.handle(entry.handle).map {
+      BlockFile(handle: $0, change: entry.change, size: entry.size, geometry: geometry)
+    }
   }
 
   private func finished(
@@ -197,7 +205,7 @@ package actor JobRunner {
     jobs[id]?.progress.filesDone += 1
     jobs[id]?.progress.blocksCorrupt += outcome.blocksCorrupt
     guard let failure = outcome.failure else {
-      if let file { jobs[id]?.warmed.append(file) }
+      if let file { jobs[id]?.warmed.append((outcome.bundle ?? file, Int(clamping: file.size))) }
       return
     }
     jobs[id]?.progress.filesFailed += 1

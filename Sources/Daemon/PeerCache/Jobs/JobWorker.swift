@@ -16,10 +16,12 @@ package struct JobWorker: Sendable {
     var blocksCorrupt = 0
     /// The error message for the operator, or nil on success.
     var failure: String?
+    /// The bundle in which `warm` has loaded the file, if any.
+    var bundle: BlockFile?
   }
 
-  /// The maximum number of concurrent block fetches per job.
-  static let window = 16
+  /// The number of concurrent block fetches per job while the storage is near.
+  private static let window = 16
   /// Fetching pauses while more than this many bytes are queued for writing to disk.
   static let waitingBytes = 16 << 20
   /// The maximum number of attempts to fetch a block.
@@ -32,8 +34,10 @@ package struct JobWorker: Sendable {
   let store: BlockStore
   let threads: NIOThreadPool
   let quotaBytes: Int
-  /// Loads the object of a directory, if it has one.
-  package var warmDirectory: @Sendable (NfsFh4) async -> Void = { _ in }
+  /// Loads the object of a directory, if it has one, and returns the entry of a file in it.
+  package var warmDirectory: @Sendable (NfsFh4, _ file: NfsFh4?) async -> ListedFile? = { _, _ in
+    nil
+  }
   /// Returns the exports whose small files are cached in bundles.
   package var bundledExports: @Sendable () -> [UInt32] = { [] }
   /// How long ago the peer registered, or nil if it is not connected to the MDS.
@@ -52,26 +56,43 @@ package struct JobWorker: Sendable {
     self.quotaBytes = quotaBytes
   }
 
-  /// Returns the part of the window that a file occupies. Only `warm` processes files concurrently.
+  /// The bytes that a job may have in flight. At a distance, they follow the rate of the link.
+  var windowBytes: Int {
+    let least = Self.window * exchange.geometry.baseBytes
+    guard exchange.distance.isAnyFar else { return least }
+    return max(least, exchange.windowBytes.load(ordering: .relaxed))
+  }
+
+  /// Returns the bytes of the window that a file occupies. Only `warm` processes files concurrently.
   /// Other actions take the whole window, so that their disk I/O does not delay client reads.
   func share(of file: BlockFile, for action: JobAction) -> Int {
-    guard action == .warm else { return Self.window }
-    return min(Self.window, max(1, Int(file.blockCount)))
+    guard action == .warm else { return windowBytes }
+    guard exchange.distance.roundTrip(to: file.id.export) > .zero else {
+      return min(Self.window, max(1, Int(file.blockCount))) * exchange.geometry.baseBytes
+    }
+    // The next file starts before a large one ends, so that the link is never idle.
+    return min(windowBytes / 2, file.size == 0 ? 32 << 10 : max(Int(clamping: file.size), 4 << 10))
   }
 
   /// Performs `action` on one file.
-  /// - Parameter done: reports progress in bytes, for blocks that are cached or that `warm`
-  ///   fetches.
+  /// - Parameters:
+  ///   - directory: see `JobFile.directory`.
+  ///   - done: reports progress in bytes, for blocks that are cached or that `warm` fetches.
   func perform(
-    _ action: JobAction, _ file: BlockFile, pace: JobThrottle,
+    _ action: JobAction, _ file: BlockFile, in directory: NfsFh4? = nil, pace: JobThrottle,
     done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
     switch action {
     case .warm where file.size == 0:
       await waitForMDS()
-      await warmDirectory(file.handle)
+      _ = await warmDirectory(file.handle, nil)
       return Outcome()
-    case .warm: return await warm(file, pace: pace, done: done)
+    case .warm:
+      if let directory, let bundle = await warmBundle(of: file, in: directory, pace: pace) {
+        done(Int(clamping: file.size))
+        return Outcome(bundle: bundle)
+      }
+      return await warm(file, pace: pace, done: done)
     case .verify:
       let keys = (0..<file.blockCount).lazy.map { BlockKey(version: file.version, index: $0) }
       return await check(keys, done: done)
@@ -146,6 +167,28 @@ package struct JobWorker: Sendable {
       : "the disk of cache.path was too slow or failed; check the peer's log and retry the job"
   }
 
+  /// Loads the bundle from which mounts will read a small file.
+  /// - Returns: nil if the file is cached under its own name, or has to be loaded under it.
+  private func warmBundle(of file: BlockFile, in directory: NfsFh4, pace: JobThrottle) async
+    -> BlockFile?
+  {
+    // A job entitles a peer to private files, but not to their bundles.
+    guard heldBytes(file) == 0, let listed = await warmDirectory(directory, file.handle),
+      listed.change == file.version.change, listed.permissions.value.isPublic,
+      let bundles = listed.bundles
+    else { return nil }
+    let choices = [bundles.shared, bundles.alone].map {
+      BlockFile($0.name, size: Int($0.byteCount), geometry: exchange.geometry)
+    }
+    let cached = choices.first { missingBytes($0) == 0 }
+    let bundle = cached ?? choices[0]
+    exchange.gate.record(0, of: bundle.objectID, version: bundle.version)
+    // All files of a bundle come here, so each counts only with its own size.
+    if cached == nil { await pace.wait(for: Int(clamping: file.size)) }
+    let outcome = await warm(bundle, pace: JobThrottle(bytesPerSecond: nil)) { _ in }
+    return outcome.failure == nil ? bundle : nil
+  }
+
   private func warm(
     _ file: BlockFile, pace: JobThrottle, done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
@@ -175,7 +218,9 @@ package struct JobWorker: Sendable {
           continue
         }
         await pace.wait(for: bytes)
-        if running == Self.window, let arrived = await group.next() {
+        if running >= max(Self.window, windowBytes / file.blockBytes),
+          let arrived = await group.next()
+        {
           isComplete = isComplete && arrived
           running -= 1
         }

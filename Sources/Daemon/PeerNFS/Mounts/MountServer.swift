@@ -428,7 +428,9 @@ package final class MountServer: Sendable {
   }
 
   /// Loads all parts of a directory ahead of their first use. Not every directory has any.
-  package func warm(_ directory: NfsFh4) async {
+  /// - Parameter file: the filehandle of an entry, at whose part to stop.
+  /// - Returns: that entry, if a part lists it.
+  package func warm(_ directory: NfsFh4, until file: NfsFh4?) async -> ListedFile? {
     await lease.catchUp()
     var part = UInt32(0)
     var lastPart = 0
@@ -436,12 +438,16 @@ package final class MountServer: Sendable {
       // If the directory has changed meanwhile, its new head comes first.
       for _ in 0..<2 {
         guard case .missing(let name) = lookup(directory, part: part) else { break }
-        await withCheckedContinuation { done in load(name) { done.resume() } }
+        await withCheckedContinuation { done in
+          load(name, isDemand: !reader.distance.isAnyFar) { done.resume() }
+        }
       }
-      guard case .found(let object) = lookup(directory, part: part) else { return }
+      guard case .found(let object) = lookup(directory, part: part) else { return nil }
+      if let entry = file.flatMap({ object.byHandle[$0] }) { return entry }
       lastPart += object.pages.count + DirectoryObject.shardCount(pageCount: object.pages.count)
       part += 1
     }
+    return nil
   }
 
   // MARK: Maintenance
