@@ -208,8 +208,8 @@ let package = Package(
     .tests(
       "Tests/Daemon/PeerServerTests",
       [
-        "InProcessCluster", "PeerServer", "RawNFS", "ScriptedNFS", "TestBlocks", "TestHistory",
-        "TestMember",
+        "InProcessCluster", "PeerServer", "RawNFS", "ScriptedFilers", "ScriptedNFS", "TestBlocks",
+        "TestHistory", "TestMember",
       ]),
     .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
     .tests("Tests/Daemon/StateStorageTests", ["MetadataServer", "StateStorage", "TestSupport"]),

@@ -15,6 +15,8 @@ public final class InProcessCluster {
     public var peerCount: Int
     /// The exports. Each is served at `/NAME`, from its folder in ``directory``.
     public var exports = [(name: "data", folder: "data", options: "access: rw")]
+    /// The exports of the directory /a/b/c of filers on loopback.
+    public var filers: [(name: String, port: Int, options: String)] = []
     /// Whether the exports admit only callers on reserved ports, which need root.
     public var isSecure = false
     /// The size of each peer's cache in RAM.
@@ -54,11 +56,15 @@ public final class InProcessCluster {
   public init(_ configuration: Configuration, in directory: TemporaryDirectory) throws {
     let base = directory.path
     let open = "clients: [127.0.0.0/8], secure: \(configuration.isSecure), squash: none"
-    let exports = try configuration.exports.map { name, folder, options in
+    var exports = try configuration.exports.map { name, folder, options in
       try FileManager.default.createDirectory(
         atPath: "\(base)/\(folder)", withIntermediateDirectories: true,
         attributes: [.posixPermissions: 0o755])
       return "{path: \(base)/\(folder), pseudo: /\(name), \(open), \(options)}"
+    }
+    exports += configuration.filers.map { name, port, options in
+      "{filer: \"127.0.0.1:/a/b/c\", filer_port: \(port), filer_delegates: false, "
+        + "pseudo: /\(name), \(open), \(options)}"
     }
     self.directory = directory
     mds = InProcessNode(

@@ -78,10 +78,15 @@ public final class InProcessNode {
     try start()
   }
 
+  /// A client of the node's admin API.
+  public var admin: AdminClient {
+    AdminClient(host: address, port: adminPort, timeout: .seconds(60))
+  }
+
   /// Returns what `p2pnfs status` shows. Counters start at zero after a restart.
   /// - Throws: `AdminClient.Failure`.
   public func status() throws -> StatusDocument {
-    let client = AdminClient(host: address, port: adminPort, timeout: .seconds(60))
+    let client = admin
     return try loop.makeFutureWithTask { try await client.status() }.wait()
   }
 
@@ -97,14 +102,14 @@ public final class InProcessNode {
   /// Makes a peer drain.
   /// - Throws: the error of the request.
   public func drain() throws {
-    let client = AdminClient(host: address, port: adminPort, timeout: .seconds(60))
+    let client = admin
     _ = try loop.makeFutureWithTask { try await client.perform(.drain) }.wait()
   }
 
   /// Returns the sum of a metric's samples.
   /// - Throws: the error of the request.
   public func metric(_ name: String) throws -> Int {
-    let client = AdminClient(host: address, port: adminPort, timeout: .seconds(60))
+    let client = admin
     let reply = try loop.makeFutureWithTask { try await client.get("/metrics") }.wait()
     return String(decoding: reply.body, as: UTF8.self).split(separator: "\n")
       .filter { $0.hasPrefix("p2pnfs_" + name) }

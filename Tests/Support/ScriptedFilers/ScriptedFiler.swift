@@ -26,6 +26,15 @@ extension ScriptedFiler {
   static func run(on hosts: [String] = ["127.0.0.1"], _ body: @Sendable (Self) throws -> Void)
     async throws
   {
+    try await serve(on: hosts) { filer in
+      try await onOwnThread { Result { try body(filer) } }.get()
+    }
+  }
+
+  /// Like `run`, for a test that must not block.
+  static func serve(on hosts: [String] = ["127.0.0.1"], _ body: (Self) async throws -> Void)
+    async throws
+  {
     let filer = Self()
     var listeners: [RPCListener] = []
     for host in hosts {
@@ -35,9 +44,10 @@ extension ScriptedFiler {
           service: filer, limits: RPCConnectionLimits(), connectionLimit: 256, logger: quiet))
       filer.port = listeners[0].localAddress?.port ?? 0
     }
-    let result = await onOwnThread { Result { try body(filer) } }
+    var failure: (any Error)?
+    do { try await body(filer) } catch { failure = error }
     for listener in listeners { await listener.close() }
-    try result.get()
+    if let failure { throw failure }
   }
 }
 

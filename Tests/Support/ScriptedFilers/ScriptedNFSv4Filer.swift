@@ -37,6 +37,8 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
   private var server = ScriptedNFSv4Server()
   private var connections: [ConnectionID: RPCConnection] = [:]
   var port = 0
+  /// How long each reply is held back, as on a long link.
+  let delayMilliseconds = Atomic<Int64>(0)
 
   func client(
     _ name: String = "mds", path: String = "/a/b/c", readTimeout: Duration = .seconds(120)
@@ -115,6 +117,11 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
       return server.reply(to: call.arguments, on: connection.id)
     }
     if reply == nil { connection.close() }
-    connection.reply(xid: call.xid, .success, results: reply.map { [$0] } ?? [])
+    let send: @Sendable () -> Void = { [xid = call.xid] in
+      connection.reply(xid: xid, .success, results: reply.map { [$0] } ?? [])
+    }
+    let delay = delayMilliseconds.load(ordering: .relaxed)
+    guard delay > 0 else { return send() }
+    connection.eventLoop.scheduleTask(in: .milliseconds(delay), send)
   }
 }
