@@ -277,7 +277,9 @@ public final class DistanceTestBed: Sendable {
   /// Runs `p2pnfs warm` for the directory of a job, on all peers.
   /// - Throws: ``LabError`` if the command fails.
   public func warm(_ job: DistanceJob, in cluster: Cluster) async throws -> Cost {
-    try await measure {
+    // A new MDS holds a job back for five seconds, until its peers have returned.
+    try await Task.sleep(for: .seconds(5))
+    return try await measure {
       try await cluster.mds.node.run(
         [Daemon.program("p2pnfs"), "warm", "/data/" + job.name], within: Self.limit)
     }
