@@ -46,8 +46,8 @@ public final class FilerMeter: Sendable {
   /// The number of threads that may wait for a stalled filer while others serve cached state.
   private static let stalledThreadLimit = 8
 
-  /// For how long prefetches may occupy a link that no job needs. A longer time lets more of them
-  /// leave together, and delays the first call of the next job.
+  /// For how long prefetches may queue on a link that no job needs. A longer time lets more of
+  /// them leave together, and delays the first call of the next job.
   private static let idleLinkTime = Duration.milliseconds(400)
   /// The range of `prefetchBytes`.
   private static let prefetchLimits = Double(1 << 20)...Double(32 << 20)
@@ -83,7 +83,7 @@ public final class FilerMeter: Sendable {
     let isNeeded = state.withLock { state in
       state.demandCount > 0 || state.demandedAt.map { now - $0 < roundTrip * 4 } == true
     }
-    let time = max(roundTrip * 2, isNeeded ? .zero : Self.idleLinkTime)
+    let time = isNeeded ? roundTrip * 2 : roundTrip * 4 + Self.idleLinkTime
     let limits = Self.prefetchLimits
     let bytes = bytesPerSecond.map { $0 * time.inSeconds } ?? 2 * limits.lowerBound
     return Int(min(max(bytes, limits.lowerBound), limits.upperBound))

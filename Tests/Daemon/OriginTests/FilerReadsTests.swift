@@ -49,6 +49,14 @@ import Testing
     #expect(reads.start(budgetBytes: 2 * mib).contains(small[0]))
   }
 
+  @Test("nearby chunks of a file are read in their order")
+  mutating func order() {
+    let all = add(file: 1, bytes: 4 * mib)
+    reads = FilerReads()
+    for index in [2, 0, 3, 1] { _ = reads.add(all[index]) }
+    #expect(reads.start(budgetBytes: 8 * mib) == all)
+  }
+
   @Test("small files leave threads for calls that wait")
   mutating func threads() {
     for number: UInt64 in 1...100 { add(file: number, bytes: 1000) }

@@ -31,6 +31,8 @@ struct FilerReads: Sendable {
   private static let waitingLimit = 16_384
   /// The maximum size of a read. A larger one could exceed the budget of a slow link.
   private static let readBytes = 1 << 20
+  /// How far ahead in a file the reads that a new one overtakes may be.
+  private static let overtakeBlocks = 128
 
   private var waiting: [FileVersion: Deque<Read>] = [:]
   /// The keys of `waiting`, in the order of their turns.
@@ -62,7 +64,12 @@ struct FilerReads: Sendable {
     if waiting[file.version] == nil {
       turns.insert(file.version, at: file.isDirectoryObject ? 0 : turns.count)
     }
-    waiting[file.version, default: []].append(read)
+    // Peers that read a file together request its chunks out of order, and all wait for the first.
+    let first = read.request.indices.lowerBound
+    let previous = waiting[file.version]?.lastIndex {
+      !(1...Self.overtakeBlocks).contains(Int($0.request.indices.lowerBound) - Int(first))
+    }
+    waiting[file.version, default: []].insert(read, at: previous.map { $0 + 1 } ?? 0)
     waitingCount += 1
     return true
   }
@@ -80,15 +87,15 @@ struct FilerReads: Sendable {
     return Array(reads).filter(matches)
   }
 
-  /// Returns the reads to start now. Each must be passed to `finish`. One may run whatever the
-  /// budget is.
+  /// Returns the reads to start now. Each must be passed to `finish`. The last may exceed the
+  /// budget.
   mutating func start(budgetBytes: Int) -> [Read] {
     if running.bytes <= budgetBytes / 2 { isSpent = false }
     var started: [Read] = []
     while running.count < Self.runningLimit, let file = turns.first, let read = waiting[file]?.first
     {
       if read.byteCount > 0, running.bytes > 0 {
-        isSpent = isSpent || running.bytes + read.byteCount > budgetBytes
+        isSpent = isSpent || running.bytes >= budgetBytes
         if isSpent { break }
       }
       turns.removeFirst()
