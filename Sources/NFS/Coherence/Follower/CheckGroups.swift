@@ -5,8 +5,9 @@ import Support
 ///
 /// Objects are identified by `ObjectName.key`.
 package struct CheckGroups: Sendable {
-  /// Directories that are used within this time belong together.
-  private static let window = Duration.seconds(60)
+  /// Directories that were used within this time of each other belong together. A job that is still
+  /// running is unlikely to return to those that it has left for longer than the second time.
+  private static let windows = (earlierJob: Duration.seconds(60), runningJob: Duration.seconds(8))
   /// The most directories that are checked together.
   private static let groupLimit = 128
   /// The further checks that each check for a call pays for. A higher value saves a job more waits,
@@ -35,10 +36,12 @@ package struct CheckGroups: Sendable {
     guard isDue else { return [] }
     let earned = Self.creditPerUse + Self.creditPerSecond * (now - credit.at).inSeconds
     credit = (min(credit.count + earned, 2 * Double(Self.groupLimit)), now)
+    let isRunning = now - previous.at <= Self.windows.runningJob
+    let window = isRunning ? Self.windows.runningJob : Self.windows.earlierJob
     return uses.compactMap { other, use -> (gap: Duration, key: UInt64)? in
-      let gap = min(now - use.at, max(use.at - previous.at, previous.at - use.at))
+      let gap = isRunning ? now - use.at : max(use.at - previous.at, previous.at - use.at)
       // Only a job that has reached one of the expected objects is likely to reach the others.
-      let isLikely = other != key && gap <= Self.window && (previous.isExpected || !use.isExpected)
+      let isLikely = other != key && gap <= window && (previous.isExpected || !use.isExpected)
       return isLikely ? (gap, other) : nil
     }.sorted { $0.gap < $1.gap }.prefix(2 * Self.groupLimit).map(\.key)
   }
