@@ -56,12 +56,18 @@ final class Relay: @unchecked Sendable {
     let completion: Completion
     /// Whether the MDS may have received the call.
     var wasSent: Bool
-    /// Whether a connection waits for the reply.
-    var isInFlight = false
+    /// The connection that waits for the reply, and since when.
+    var flight: (carrier: RPCConnection, start: Instant)?
+
+    var isInFlight: Bool { flight != nil }
   }
 
-  /// How long a call may take before the connection is replaced, as in Linux's default `timeo`.
-  private static let callTimeout = TimeAmount.seconds(60)
+  /// How long a call may wait for its storage at an MDS that responds; see `watchSlowCalls`.
+  private static let callTimeout = TimeAmount.hours(24)
+  /// How often slow calls are looked for, and the age at which a call is slow.
+  private static let probeInterval = Duration.seconds(15)
+  /// With two intervals, a silent MDS loses the connection within Linux's default `timeo` of 60 s.
+  private static let probeTimeout = TimeAmount.seconds(30)
   /// How long sent data may remain unacknowledged before the connection is replaced.
   private static let silenceLimit = TimeAmount.seconds(10)
   /// How long calls wait for an unreachable MDS on one connection; see `watchForOutage`.
@@ -83,6 +89,7 @@ final class Relay: @unchecked Sendable {
   /// Whether the peer has closed the connection because the MDS is unreachable.
   private(set) var isCutOff = false
   private var isWatching = false
+  private var isWatchingSlowCalls = false
   /// The session that the connection has used last.
   var session: MountSession?
   private let client: MetadataClient
@@ -219,8 +226,9 @@ final class Relay: @unchecked Sendable {
     }
     guard let carrier = upstream ?? shared else { return }
     messages[number]?.wasSent = true
-    messages[number]?.isInFlight = true
     let sentAt = MonotonicClock.now()
+    messages[number]?.flight = (carrier, sentAt)
+    watchSlowCalls()
     // An MDS of another version makes no statements. The peer then relays all calls.
     let isStated = message.procedure == nil && !client.state.withLock { $0.isIncompatible }
     let (program, version, procedure) =
@@ -245,10 +253,31 @@ final class Relay: @unchecked Sendable {
         carrier.close()
         carrier.channel.closeFuture.hop(to: connection.eventLoop).whenComplete { [self] _ in
           forget(carrier)
-          messages[number]?.isInFlight = false
+          messages[number]?.flight = nil
           transmit(number)
         }
       }
+    }
+  }
+
+  /// Replaces the connection of a slow call only if the MDS does not answer a NULL call on it
+  /// either. A new connection has no backchannel, and Linux then holds back all calls of the session
+  /// until the slow one has ended, even those that the peer could answer.
+  private func watchSlowCalls() {
+    guard !messages.isEmpty, !exchange(&isWatchingSlowCalls, with: true) else { return }
+    connection.eventLoop.scheduleTask(in: TimeAmount(Self.probeInterval)) { [weak self] in
+      guard let self else { return }
+      isWatchingSlowCalls = false
+      let limit = MonotonicClock.now() - Self.probeInterval
+      var probed: Set<ObjectIdentifier> = []
+      for (carrier, start) in messages.values.compactMap(\.flight)
+      where start <= limit && probed.insert(ObjectIdentifier(carrier)).inserted {
+        carrier.call(
+          program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_NULL,
+          arguments: ByteBuffer(), timeout: Self.probeTimeout
+        ).whenFailure { if case .timedOut = $0 as? RPCCallError { carrier.close() } }
+      }
+      watchSlowCalls()
     }
   }
 
