@@ -63,7 +63,7 @@ package struct JobWorker: Sendable {
     return max(least, exchange.windowBytes.load(ordering: .relaxed))
   }
 
-  /// Returns the bytes of the window that a file occupies. Only `warm` processes files concurrently.
+  /// Returns the bytes of the window that a file takes. Only `warm` processes files concurrently.
   /// Other actions take the whole window, so that their disk I/O does not delay client reads.
   func share(of file: BlockFile, for action: JobAction) -> Int {
     guard action == .warm else { return windowBytes }
