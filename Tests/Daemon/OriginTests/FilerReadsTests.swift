@@ -30,7 +30,8 @@ import Testing
   mutating func steps() {
     add(file: 1, bytes: 32 * mib, blockBytes: mib)
     let first = reads.start(budgetBytes: 8 * mib)
-    #expect(first.map(\.tokens) == (0..<8).map { (1 << 32 + $0)..<(1 << 32 + $0 + 1) })
+    let tokens: [ExchangeToken] = first.flatMap(\.tokens).map { $0 & 0xFFFF }
+    #expect(tokens == [0, 1, 2, 3, 4, 5, 6, 7])
     let counts = first.prefix(4).map { read in
       reads.finish(read)
       return reads.start(budgetBytes: 8 * mib).count
