@@ -73,8 +73,12 @@ struct LongDistanceTests {
   func manyNodes(lossPercent: Double) async throws {
     // An idle MDS serves a file of 64 MiB itself. With loss, TCP would need minutes for that size.
     let mebibytes = lossPercent == 0 ? 64 : 8
+    // Smaller files would be outweighed by periodic requests if the machine is slow.
+    let small = DistanceJob(
+      "small", files: DistanceJob.tree(directories: 4, files: 50, bytes: 60 << 10),
+      command: "cksum */* | cksum")
     let sizes: [(job: DistanceJob, bytes: Int)] = [
-      (.smallFiles, 300 * (20 << 10)), (.reading(mebibytes: mebibytes), mebibytes << 20),
+      (small, 200 * (60 << 10)), (.reading(mebibytes: mebibytes), mebibytes << 20),
     ]
     try await DistanceTestBed.temporary(jobs: sizes.map(\.job), nodeCount: 16) { bed in
       bed.link.conditions.lossPercent = lossPercent
