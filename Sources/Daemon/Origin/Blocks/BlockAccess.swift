@@ -63,10 +63,11 @@ package final class BlockAccess: Sendable {
   /// Handles ADMIT from the user of a relayed connection. May block.
   package func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
     tree.shared.servingPeer {
+      let meter = tree.export(id: tree.exportID(of: arguments.object))?.filerTraffic?.meter
+      let wasInReach = meter?.isOutOfReach == false
       let result = decide(arguments, for: caller)
       // If this call has just revealed an outage, an earlier verdict answers it now.
-      let meter = tree.export(id: tree.exportID(of: arguments.object))?.filerTraffic?.meter
-      return result.admission == .undecided && meter?.isOutOfReach == true
+      return result.admission == .undecided && wasInReach && meter?.isOutOfReach == true
         ? decide(arguments, for: caller) : result
     }
   }
@@ -179,7 +180,7 @@ package final class BlockAccess: Sendable {
   ) throws(OriginFailure) -> Audience {
     guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
     else { throw .refused }
-    directories.preload(name)
+    try directories.preload(name)
     let (directory, current): (ExportedObject, PermissionClass?)
     do throws(Nfsstat4) {
       directory = try tree.object(name.directory, for: caller)

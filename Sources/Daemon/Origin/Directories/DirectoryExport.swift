@@ -223,12 +223,21 @@ package final class DirectoryExport: Sendable {
 
   /// Lists a directory of a far filer whose object is about to be built, so that the checks of the
   /// peer's rights take no further round trip. May block.
-  func preload(_ name: ObjectName) {
-    guard name.kind == .directory, name.part == 0, shared.isFar(name.directory.exportID),
-      current(name.directory) == nil,
+  /// - Throws: the error of `requireReach`.
+  func preload(_ name: ObjectName) throws(OriginFailure) {
+    guard name.kind == .directory, current(name.directory) == nil else { return }
+    try requireReach(for: name)
+    guard name.part == 0, shared.isFar(name.directory.exportID),
       table.withLock({ $0.refusedUntil[name.key] }) ?? .zero <= operations.currentTime
     else { return }
     shared.preloading([(name.directory, 0)]) {}
+  }
+
+  /// - Throws: `gone` if an object cannot be built because its filer is out of reach. The peer then
+  ///   relays its calls, which cached state may answer. After `busy`, they would all wait.
+  private func requireReach(for name: ObjectName) throws(OriginFailure) {
+    let filer = operations.fileSystem.export(id: name.directory.exportID)?.filerTraffic
+    guard filer?.meter.isOutOfReach != true else { throw .gone }
   }
 
   /// Like `object`, but returns only the class, which needs no bytes that may have been dropped.
@@ -377,6 +386,7 @@ package final class DirectoryExport: Sendable {
     if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .gone }
     // The object would describe a file as stable although its writer may still reclaim it.
     guard !operations.admission.mayReclaimLocks else { throw .gone }
+    try requireReach(for: name)
     guard makeRoom(now: now) else {
       declined.add(1)
       throw .gone
