@@ -53,13 +53,17 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     let now = now()
     let regular = objects.filter { $0.type == .NF4REG }
     let files = regular.flatMap { [$0.handle.detached()] + fileSystem.otherHandles(of: $0) }
+    func checkAll(_ context: Context) throws(Nfsstat4) {
+      if context.mayBlock { try requireReach(of: objects + parents) }
+      try check(context)
+    }
     if withState({ state in
       files.contains { state.delegations.isHeld($0, beside: clientid, in: state.index) }
     }) {
-      try check(context)
+      try checkAll(context)
     }
     if logsDirectories {
-      switch try directories.beginChange(of: objects, in: parents, context, check: check) {
+      switch try directories.beginChange(of: objects, in: parents, context, check: checkAll) {
       case .begun(let logged): begun.logged = logged
       case .blocked(let token): awaited = token
       }
@@ -76,6 +80,17 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     guard let awaited else { return begun }
     endChange(of: begun)
     throw context.parking.park(until: .cleared(awaited))
+  }
+
+  /// Keeps a change that has to wait for its filer from ending what peers have cached. They could
+  /// not get it again during the outage.
+  /// - Throws: NFS4ERR_DELAY. The change itself reports any other failure.
+  private func requireReach(of objects: [FileSystem.Object]) throws(Nfsstat4) {
+    for object in objects {
+      do throws(Nfsstat4) { try fileSystem.revalidate(object, maxAge: .seconds(1)) } catch {
+        if error == .NFS4ERR_DELAY { throw error }
+      }
+    }
   }
 
   /// Recalls other clients' delegations on a file that is about to get an idle open.
