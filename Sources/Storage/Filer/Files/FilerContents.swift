@@ -338,6 +338,7 @@ package struct FilerContents {
     throws(Nfsstat4)
   {
     let (open, extensions) = (try file.writing(), try extensions())
+    try export.requireReach()
     try file.object.changing(modifies: !allocates) { () throws(Nfsstat4) in
       if allocates {
         try extensions.allocate(at: offset, count: count, through: open)

@@ -130,6 +130,7 @@ final class FilerLockHolder: RangeLockHolder {
 
   func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {
     guard !locks.isLost else { throw .NFS4ERR_IO }
+    try object.export.requireReach()
     guard !isExclusive || locks.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     // The file's mode may have forbidden an open for both reading and writing.
     let isExclusive = isExclusive || !locks.access.contains(.read)

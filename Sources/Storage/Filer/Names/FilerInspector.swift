@@ -18,9 +18,12 @@ package struct FilerInspector {
   private let listed = TableLock<[FilerObject]>([])
   private var export: FilerExport { directory.export }
 
-  /// - Throws: NFS4ERR_NOTDIR; NFS4ERR_ACCESS if the directory's path is not known; I/O errors.
+  /// - Throws: NFS4ERR_NOTDIR; NFS4ERR_ACCESS if the directory's path is not known; NFS4ERR_DELAY
+  ///   at once during an outage, because the peers that wait for one inspection each hold a thread;
+  ///   I/O errors.
   package init(_ directory: FilerObject) throws(Nfsstat4) {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
+    try directory.export.requireReach()
     self.directory = directory
     since = directory.export.checkTime
     let found = try FilerVisibility(export: directory.export, since: since).guards(of: directory)

@@ -190,6 +190,7 @@ package struct FilerNames {
   /// Lists directories from a cookie each, and checks those above them, all in one round trip. The
   /// replies then answer from the cache, and failures show at their use.
   package func preload(_ listings: [(directory: FilerObject, cookie: UInt64)]) {
+    guard !export.isOutOfReach else { return }
     let since = export.checkTime
     let above = listings.flatMap(\.directory.ancestors)
     let lists: [@Sendable () -> Void] = listings.map { directory, cookie in
