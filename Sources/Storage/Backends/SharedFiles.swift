@@ -53,6 +53,12 @@ package struct SharedFiles: Sendable {
     export.attributes.refresh(files.compactMap { try? export.object($0) })
   }
 
+  /// Keeps what filers have said before a time about the objects above, at and below a path from
+  /// answering a peer, or any call during an outage.
+  package func invalidate(_ path: String, seenBefore time: Instant) {
+    for export in tree.filers.served { export.invalidate(path, seenBefore: time) }
+  }
+
   /// Whether an export is of a filer to which a round trip costs more than a few further requests.
   /// Never blocks.
   package func isFar(_ export: UInt32) -> Bool { farFiler(export) != nil }

@@ -2,6 +2,7 @@ import Backends
 import Foundation
 import NFSv4
 import NIOCore
+import Support
 import Testing
 import VFS
 
@@ -40,6 +41,38 @@ import VFS
       #expect(
         status { try mds.tree.revalidate(mds.walk("f", as: alice), maxAge: .seconds(1)) }
           == .NFS4ERR_DELAY)
+    }
+  }
+
+  @Test("nothing else holds a thread during an outage", arguments: filers)
+  func refusals(backend: Backend) async throws {
+    try await backend.run { mds in
+      mds.definition.revalidateTime = .seconds(3600)
+      try mds.place("locked", "old")
+      let holder = try mds.locking.makeLockHolder(on: mds.open("locked", .read), owner: 1)
+      try cutOff(mds)
+      let meter = try #require(mds.tree.exports[0].filerTraffic?.meter)
+      let waitTime = meter.waitTime
+      let range = LockRange(offset: 0, count: 1)
+      #expect(status { try holder.lock(range, isExclusive: false) } == .NFS4ERR_DELAY)
+      let root = try mds.walk("", as: alice)
+      #expect(status { try DirectoryInspector(root, in: mds.tree) } == .NFS4ERR_DELAY)
+      #expect(meter.waitTime == waitTime)
+    }
+  }
+
+  @Test("what was refreshed is not served during a later outage", arguments: filers)
+  func refreshed(backend: Backend) async throws {
+    try await backend.run { mds in
+      mds.definition.revalidateTime = .seconds(3600)
+      mds.filer?.withTree { tree in
+        for name in ["d", "e"] { tree.add("g", .init(), in: tree.add(name, .init(type: .NF4DIR))) }
+      }
+      let (below, beside, tree) = try (mds.walk("d/g"), mds.walk("e/g"), mds.tree)
+      try cutOff(mds)
+      tree.shared.invalidate(mds.definition.pseudo + "/d", seenBefore: MonotonicClock.now())
+      #expect(status { try tree.revalidate(below, maxAge: .seconds(3600)) } == .NFS4ERR_DELAY)
+      try tree.revalidate(beside, maxAge: .seconds(3600))
     }
   }
 

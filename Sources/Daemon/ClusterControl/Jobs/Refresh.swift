@@ -4,6 +4,7 @@ import ClusterWire
 import NFSServer
 import NFSState
 import NFSv4
+import Support
 
 /// Carries out `p2pnfs refresh`. See `ClusterSource.refresh`.
 struct Refresh {
@@ -13,6 +14,7 @@ struct Refresh {
   func run(_ path: String) async throws(AdminRefusal) {
     guard path.hasPrefix("/") else { throw .invalid("\(path): not an absolute path") }
     let operations = service.operations
+    let arrival = MonotonicClock.now()
     // Wait until the kernel's cached attributes are newer than this request.
     try? await Task.sleep(for: REVALIDATE1args.cacheTime)
     let (real, file) = try await threads.run(for: [path]) {
@@ -35,7 +37,11 @@ struct Refresh {
       guard found.object.type == .NF4REG else { return (found.path, nil) }
       return (found.path, try Self.endVersion(of: found.object, in: operations))
     }.get()
-    let entries = Set([path, real]).flatMap { service.blocks.directories?.refresh($0) ?? [] }
+    let paths = Set([path, real])
+    try await threads.run { () throws(AdminRefusal) in
+      for path in paths { operations.fileSystem.shared.invalidate(path, seenBefore: arrival) }
+    }.get()
+    let entries = paths.flatMap { service.blocks.directories?.refresh($0) ?? [] }
     // This outlasts a short lease, and ends before the command gives up.
     for _ in 0..<70 {
       let now = operations.currentTime

@@ -36,6 +36,28 @@ extension FilerExport {
     max(definition.revalidateTime, meter.isFar ? .seconds(900) : .zero)
   }
 
+  /// Ends the use of what was seen before a time above, at and below a path as clients see it, and
+  /// of objects without a known path. Never blocks.
+  package func invalidate(_ path: String, seenBefore time: Instant) {
+    func names(_ path: [UInt8]) -> [[UInt8]] {
+      path.split(separator: UInt8(ascii: "/")).map(Array.init)
+    }
+    let (wanted, root) = (names(Array(path.utf8)), names(Array(definition.pseudo.utf8)))
+    guard zip(root, wanted).allSatisfy(==) else { return }
+    var directories: [NfsFh4: [[UInt8]]?] = [:]
+    func isAffected(_ location: FilerObject.Location) -> Bool {
+      let above =
+        directories[location.directory]
+        ?? objects.cached(remote: location.directory).flatMap(visibility.lastPath).map(names)
+      directories[location.directory] = .some(above)
+      return above.map { zip(root + $0 + [location.name], wanted).allSatisfy(==) } ?? true
+    }
+    for object in objects.all where object.lastSeen.ticket.sentAt < time {
+      let locations = object.state.withLock { $0.locations }
+      if locations.isEmpty || locations.contains(where: isAffected) { object.inode.invalidate() }
+    }
+  }
+
   /// Refuses to begin what would hold a thread for the rest of an outage.
   /// - Throws: NFS4ERR_DELAY.
   func requireReach() throws(Nfsstat4) {

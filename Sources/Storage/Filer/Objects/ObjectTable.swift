@@ -145,6 +145,7 @@ final class ObjectTable: Sendable {
     withExtendedLifetime(dropped) {}
   }
 
+  var all: [FilerObject] { state.withLock { $0.objects }.values.compactMap(\.value) }
   var count: Int { state.withLock { $0.objects.count } }
   var longHandleCount: Int { longHandles.count }
 }
