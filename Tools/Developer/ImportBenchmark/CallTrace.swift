@@ -11,8 +11,9 @@ public final class CallTrace: Sendable {
   /// The observer for the wiretap.
   public var observer: Wiretap.Observer { { [log] in log.observe($0, at: $1) } }
 
-  /// Returns a line for each call since the last use of this method: the milliseconds at which it left and
-  /// until its reply left, the round trips in which it was sent and answered, and what it asked for.
+  /// Returns a line for each call since the last use of this method: the milliseconds at which it
+  /// left and until its reply left, the round trips in which it was sent and answered, and what it
+  /// asked for.
   /// - Throws: `LabError` if some of the traffic could not be decoded.
   @discardableResult
   public func take() throws -> [String] {

@@ -3,8 +3,8 @@ import Glibc
 import NIOCore
 import Synchronization
 
-/// A delay line in a ``Node``'s link. It can also limit the rate, lose packets and cut the link, and
-/// it shows every Ethernet frame to an observer.
+/// A delay line in a ``Node``'s link. It can also limit the rate, lose packets and cut the link,
+/// and it shows every Ethernet frame to an observer.
 ///
 /// Unlike a ``Capture``, it cannot miss a frame that was delivered, and it works on kernels without
 /// netem. Each direction is a queue that holds whatever is in flight, so the delay does not limit

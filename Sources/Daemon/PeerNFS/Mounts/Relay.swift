@@ -261,8 +261,8 @@ final class Relay: @unchecked Sendable {
   }
 
   /// Replaces the connection of a slow call only if the MDS does not answer a NULL call on it
-  /// either. A new connection has no backchannel, and Linux then holds back all calls of the session
-  /// until the slow one has ended, even those that the peer could answer.
+  /// either. A new connection has no backchannel, and Linux then holds back all calls of the
+  /// session until the slow one has ended, even those that the peer could answer.
   private func watchSlowCalls() {
     guard !messages.isEmpty, !exchange(&isWatchingSlowCalls, with: true) else { return }
     connection.eventLoop.scheduleTask(in: TimeAmount(Self.probeInterval)) { [weak self] in

@@ -108,7 +108,8 @@ public struct DistanceJob: Sendable {
     source = random.Random(os.path.basename(os.getcwd()))
     def write(name, size):
       with open(name, "wb") as file:
-        for start in range(0, size, 1 << 20): file.write(source.randbytes(min(size - start, 1 << 20)))
+        for start in range(0, size, 1 << 20):
+          file.write(source.randbytes(min(size - start, 1 << 20)))
     \(program)'
     """
   }
