@@ -50,8 +50,10 @@ extension ProcessTests {
       let list = cluster.directory + "/list"
       try cluster.write("/small\n\n/absent\nrelative\n/large\r\n/small", to: list)
       for source in [list, "- <" + list] {
-        let result = try await cluster.mdsNode.tool(
-          "p2pnfs warm --token-file \(cluster.tokenFile) --files-from \(source)")
+        let command = try "\(Daemon.program("p2pnfs")) warm --token-file \(cluster.tokenFile)"
+        let result = try await cluster.mdsNode.attempt([
+          "sh", "-c", "\(command) --files-from \(source)",
+        ])
         #expect(result.status == 1 && result.text.contains("2 of 2"), "\(result.text)")
         #expect(result.text.contains("export's name):\n  /absent\n"), "\(result.text)")
         #expect(result.text.contains("with /):\n  relative\n"), "\(result.text)")
