@@ -46,7 +46,7 @@ package final class DirectoryExport: Sendable {
   private static let packCheckDelay = Duration.seconds(3)
 
   /// A directory object that peers may be using, with the data needed to revalidate it.
-  private final class Distribution: Sendable {
+  final class Distribution: Sendable {
     let name: ObjectName
     let key: UInt64
     let snapshot: DirectorySnapshot
@@ -71,14 +71,6 @@ package final class DirectoryExport: Sendable {
         return FileID(hashing: ObjectID.named(bundle).wire).high
       }
     }
-
-    /// The listing that its check needs; nil for the head of a large directory.
-    var listing: (directory: NfsFh4, cookie: UInt64)? {
-      snapshot.paged == nil ? (name.directory, snapshot.start ?? 0) : nil
-    }
-
-    /// Whether its last check began before this time. It is false while a check is running.
-    func isOlder(than time: Instant) -> Bool { checkedAt.withLockIfAvailable { $0 < time } == true }
 
     /// The amount that it counts toward `DirectoryScanner.entryLimit`.
     var weight: Int { snapshot.marks.count + (snapshot.paged?.index.count ?? 0) / 4 }
@@ -110,10 +102,6 @@ package final class DirectoryExport: Sendable {
     var reported: Set<UInt64> = []
     var checking: Set<UInt32> = []
     var nextEviction = Instant.zero
-    /// The objects of far filers that are used together, and the exports in which a group of them
-    /// is being checked.
-    var groups = CheckGroups()
-    var checkingGroups: Set<UInt32> = []
     /// The objects whose entries have not been compared since an event, with its serial number.
     var unverified: [UInt64: Int] = [:]
     var lastEvent = 0
@@ -146,6 +134,7 @@ package final class DirectoryExport: Sendable {
   private let serveRules: ServeRules
   private let problems: ProblemTracker
   private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
+  private let remoteChecks: RemoteChecks
   private let watch: InodeWatch
   private let watchLimit: @Sendable () -> Int
   private let table = Mutex(Table())
@@ -172,6 +161,7 @@ package final class DirectoryExport: Sendable {
     self.watchLimit = watchLimit
     watch = InodeWatch(for: .changesInDirectories, limit: watchLimit)
     self.schedule = schedule
+    remoteChecks = RemoteChecks(operations: operations, schedule: schedule)
     self.directoryLimit = directoryLimit
     self.contentLimitBytes = contentLimitBytes
     declined = metrics.counter(
@@ -417,7 +407,7 @@ package final class DirectoryExport: Sendable {
     }
     guard isValid else { throw .gone }
     built.add(1)
-    if shared.isFar(name.directory.exportID) { table.withLock { $0.groups.expect(key, now: now) } }
+    remoteChecks.recordBuild(of: name)
     let previous = table.withLock { table -> Distribution? in
       let previous = table.distributed[key]
       if let previous { table.remove(previous) }
@@ -715,8 +705,11 @@ package final class DirectoryExport: Sendable {
       let remote = known.snapshot.remote
     else { return .outdated }
     let since = arrival - .milliseconds(arguments.maxAgeMilliseconds)
-    checkGroup(of: known, since: since)
-    let checkedAt = check(known, since: since, begun: nil)
+    let checkedAt = remoteChecks.check(known, since: since) { [self] keys in
+      table.withLock { table in keys.compactMap { table.distributed[$0] } }
+    } validate: { [self] in
+      validate($0, entries: true)
+    }
     guard let checkedAt, current(arguments.directory, part: arguments.part) === known else {
       return .outdated
     }
@@ -724,57 +717,6 @@ package final class DirectoryExport: Sendable {
       of: known.packIDs, inodes: remote.fileids)
     let age = max(0, (arrival - checkedAt) / .milliseconds(1)).rounded(.up)
     return REVALIDATE1res(ageMilliseconds: UInt32(min(age, Double(arguments.maxAgeMilliseconds))))
-  }
-
-  /// Compares a remote directory with its object, unless a check has begun since a time.
-  /// - Parameter begun: when the directory's listing was preloaded, if it was.
-  /// - Returns: when the last check began; nil if this one has failed.
-  private func check(_ known: Distribution, since: Instant, begun: Instant?) -> Instant? {
-    known.checkedAt.withLock { checkedAt in
-      guard checkedAt < since else { return checkedAt }
-      let start = begun ?? operations.currentTime
-      let listings = begun == nil ? [known.listing].compactMap { $0 } : []
-      guard shared.preloading(listings, { validate(known, entries: true) }) else { return nil }
-      checkedAt = start
-      return start
-    }
-  }
-
-  /// If an object of a far filer needs a check, starts to check those that were used with it.
-  private func checkGroup(of known: Distribution, since wanted: Instant) {
-    let export = known.name.directory.exportID
-    guard shared.isFar(export), let served = operations.fileSystem.export(id: export) else {
-      return
-    }
-    let now = operations.currentTime
-    let isDue = known.isOlder(than: wanted)
-    let since = min(
-      now - REVALIDATE1args.cacheTime, max(wanted, now - served.definition.revalidateTime / 3))
-    let group = table.withLock { table -> [Distribution] in
-      let keys = table.groups.recordUse(
-        of: known.key, isDue: isDue && served.isResponsive, now: now)
-      guard !table.checkingGroups.contains(export) else { return [] }
-      let due = keys.compactMap { table.distributed[$0] }.filter {
-        $0.name.directory.exportID == export && $0.isOlder(than: since)
-      }
-      let group = Array(due.prefix(table.groups.allow(due.count)))
-      if !group.isEmpty { table.checkingGroups.insert(export) }
-      return group
-    }
-    guard !group.isEmpty else { return }
-    schedule(export) { [self] mayRun in
-      defer { _ = table.withLock { $0.checkingGroups.remove(export) } }
-      guard mayRun else { return }
-      let start = operations.currentTime
-      FilerMeter.$isPrefetching.withValue(true) {
-        shared.preloading(group.compactMap(\.listing)) {
-          for other in group where other.isOlder(than: since) {
-            guard operations.fileSystem.export(id: export)?.isResponsive == true else { return }
-            _ = check(other, since: since, begun: start)
-          }
-        }
-      }
-    }
   }
 
   /// Invalidates the objects of the remote directories above, at and below a path as clients see
@@ -802,11 +744,11 @@ package final class DirectoryExport: Sendable {
     let now = operations.currentTime
     let sweep = operations.directories.withLog { $0.sweepInterval }
     releaseLogged(now: now)
+    remoteChecks.expire(now: now)
     checkUnwatched()
     suspect(takeRemounted())
     let due = table.withLock { table in
       table.refusedUntil.expire(unusedFor: .seconds(600), now: now)
-      table.groups.expire(now: now)
       var due: [UInt32: [(Distribution, isSuspect: Bool)]] = [:]
       for (key, time) in table.due.filter({ $1 <= now }) where table.builds[key] == nil {
         guard let known = table.distributed[key], case let export = known.name.directory.exportID,
@@ -903,10 +845,11 @@ package final class DirectoryExport: Sendable {
   var tableSizes: [TableSize] {
     let count = table.withLock { $0.distributed.count }
     let notes = table.withLock {
-      $0.refusedUntil.count + $0.outdatedPacks.count + $0.outdatedNames.count + $0.groups.count
+      $0.refusedUntil.count + $0.outdatedPacks.count + $0.outdatedNames.count
     }
     return [
-      TableSize("directory_objects", count), TableSize("directory_notes", notes),
+      TableSize("directory_objects", count),
+      TableSize("directory_notes", notes + remoteChecks.count),
       TableSize("directory_watches", watch.count),
     ]
   }
