@@ -70,8 +70,8 @@ public final class FilerMeter: Sendable {
   /// Whether `roundTrip` is at least `farRoundTrip`.
   public var isFar: Bool { roundTrip ?? .zero >= Self.farRoundTrip }
 
-  /// The highest rate at which replies have recently arrived; nil until much has been read. The link
-  /// may allow more than the MDS has asked for.
+  /// The highest rate at which replies have recently arrived; nil until much has been read. The
+  /// link may allow more than the MDS has asked for.
   public var bytesPerSecond: Double? { state.withLock { $0.rate }.samples.max() }
 
   /// The number of prefetched bytes that may be in flight. While jobs are calling the filer, it is
@@ -153,7 +153,12 @@ public final class FilerMeter: Sendable {
       // A filer that is merely slow stalls again and again, and its calls must get their replies.
       let isFirst = state.resumedAt.map { stalledAt - $0 > Self.stallTime * 5 } ?? true
       // The further calls of an operation that has just met the stall end too.
-      return isFirst && start < stalledAt + .seconds(1)
+      let isRevealing = isFirst && start < stalledAt + .seconds(1)
+      // If a program is killed during a call, Linux holds back its node's other calls until that
+      // ends.
+      let now = MonotonicClock.now()
+      let isLasting = now - stalledAt > Self.stallTime * 5 && now - start > Self.stallTime
+      return isRevealing || isLasting
         || state.threadCount > Self.stalledThreadLimit
     }
   }
