@@ -162,7 +162,8 @@ package struct FilerNames {
   ) throws(Nfsstat4) -> Bool {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     let user = try export.user(caller)
-    let since = export.recently
+    // The directory has been checked since the caller's last lock, and its entries must be too.
+    let since = max(export.recently, directory.lastSeen.ticket.sentAt - FilerObject.cacheTime)
     let rights = try export.verdicts.rights(of: user, to: directory, since: since)
     guard rights.contains(.READ) else { throw .NFS4ERR_ACCESS }
     let needsStatus = !mask.isSubset(of: Bitmap4(attributes: [FATTR4.RDATTR_ERROR]))
