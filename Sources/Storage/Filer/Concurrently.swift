@@ -6,8 +6,9 @@ import Synchronization
 /// has 255 for the whole process, and connecting to a filer needs one of them.
 private let threadCount = Atomic(0)
 
-/// Runs jobs that block on a filer side by side, so that they share their round trips, and waits for
-/// all of them. The calling thread takes part, so they also end if no further thread is available.
+/// Runs jobs that block on a filer side by side, so that they share their round trips, and waits
+/// for all of them. The calling thread takes part, so they also end if no further thread is
+/// available.
 package func concurrently(_ jobs: [@Sendable () -> Void]) {
   let (limitPerCall, limit) = (48, 128)
   final class Cursor: Sendable { let next = Atomic(0) }

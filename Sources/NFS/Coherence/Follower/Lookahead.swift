@@ -7,8 +7,9 @@ import VFS
 /// them.
 ///
 /// A program that lists a directory often enters its subdirectories next. Each listing pays for a
-/// few of them. A program that lists most of what was loaded for it is a walker, and soon has the rest of its tree in flight.
-/// The peer loads only what the listing user may read, according to the verdicts that it has.
+/// few of them. A program that lists most of what was loaded for it is a walker, and soon has the
+/// rest of its tree in flight. The peer loads only what the listing user may read, according to the
+/// verdicts that it has.
 package struct Lookahead: Sendable {
   /// What to ask for in the background.
   package enum Request: Hashable, Sendable {

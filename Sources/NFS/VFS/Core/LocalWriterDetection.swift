@@ -24,8 +24,8 @@ public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   func revalidateTime(of object: Object) -> Duration?
 
   /// Ensures that what is known of such an object is no older than `maxAge` when it is next used,
-  /// or than the back end's own limit. For a directory, that includes its names. It does nothing for
-  /// other objects.
+  /// or than the back end's own limit. For a directory, that includes its names. It does nothing
+  /// for other objects.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   func revalidate(_ object: Object, maxAge: Duration) throws(Nfsstat4)
 

@@ -30,8 +30,8 @@ extension FilerExport {
     return now - FilerObject.cacheTime
   }
 
-  /// For how long the MDS keeps what it has built of a directory that nobody uses. Building it again
-  /// would cost a later job round trips, or fail during an outage.
+  /// For how long the MDS keeps what it has built of a directory that nobody uses. Building it
+  /// again would cost a later job round trips, or fail during an outage.
   package var retentionTime: Duration {
     max(definition.revalidateTime, meter.isFar ? .seconds(900) : .zero)
   }

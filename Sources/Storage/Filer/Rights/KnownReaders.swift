@@ -70,7 +70,8 @@ final class KnownReaders: Sendable {
     } + [Key()]
   }
 
-  /// - Parameter time: for how long the directory objects are kept that the users may have to check.
+  /// - Parameter time: for how long the directory objects are kept that the users may have to
+  ///   check.
   func expire(keptFor time: Duration, now: Instant) {
     users.withLock { $0.expire(unusedFor: max(time, .seconds(300)), now: now) }
   }
