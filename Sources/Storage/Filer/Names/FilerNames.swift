@@ -271,7 +271,13 @@ package struct FilerNames {
     var starts = Set<UInt64>()
     // A filer whose cookies repeat would otherwise be listed for ever.
     while starts.insert(position).inserted {
-      let page = try page(of: directory, after: position, since: since, as: user)
+      func next() throws(Nfsstat4) -> EntryCache.Page {
+        try self.page(of: directory, after: position, since: since, as: user)
+      }
+      // Peers that start at once share one reply.
+      let isShared = user == nil && export.meter.isFar && export.isResponsive
+      let page =
+        try isShared ? directory.listing.withLock { _ in Result(catching: next) }.get() : next()
       for var entry in page.entries {
         position = entry.cookie
         entry.cookie = min(entry.cookie, .max - Self.cookieOffset) + Self.cookieOffset

@@ -62,6 +62,8 @@ package final class FilerObject: FileObject {
   let remote: NfsFh4
   let inode: FilerInode
   let state: Mutex<State>
+  /// Held while the MDS lists a directory of a far filer for itself.
+  let listing = Mutex(())
 
   package var exportID: UInt32 { export.id }
   package var fileid: UInt64 { inode.key.fileid }
