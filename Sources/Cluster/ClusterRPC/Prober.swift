@@ -104,7 +104,7 @@ public struct Prober: Sendable {
   public func isFar(_ address: HostPort) async -> Bool {
     for _ in 0..<3 {
       let time = try? await withConnection(to: address) { await $0.shortestRoundTrip() }
-      if time ?? .zero < RPCConnection.farRoundTrip { return false }
+      if time ?? .zero < .farRoundTrip { return false }
     }
     return true
   }

@@ -3,9 +3,6 @@ import NIOCore
 import RPC
 
 extension RPCConnection {
-  /// The round trip from which the other end counts as far.
-  public static let farRoundTrip = Duration.microseconds(1500)
-
   /// Returns the shortest round trip that the kernel has measured in the last five minutes, which
   /// busy processes at either end do not lengthen; nil if it has none.
   public func shortestRoundTrip() async -> Duration? {

@@ -237,7 +237,7 @@ final class MetadataService: RPCService, ServerParts {
   /// Records whether a member's host is far. The kernel has timed the handshakes.
   private func measureDistance(of connection: RPCConnection) async {
     guard let roundTrip = await connection.shortestRoundTrip() else { return }
-    let isFar = roundTrip >= RPCConnection.farRoundTrip
+    let isFar = roundTrip >= .farRoundTrip
     let host = connection.remoteHost
     sessions.withTable { $0.setFar(isFar, host: host) }
     operations.loneReaders.withLock { $0.setFar(isFar, host: host) }

@@ -1,5 +1,3 @@
-import ClusterRPC
-import RPC
 import Support
 import Synchronization
 
@@ -15,7 +13,7 @@ package final class StorageDistance: Sendable {
   ///   - filers: the round trips from the MDS to those of its filers that are far, by export.
   package func update(mds: Duration?, filers: [UInt32: Duration]) {
     times.withLock { times in
-      if let mds { times.mds = mds < RPCConnection.farRoundTrip ? .zero : mds }
+      if let mds { times.mds = mds < .farRoundTrip ? .zero : mds }
       times.filers = filers
       hasFarExport.store(times.mds > .zero || !filers.isEmpty, ordering: .relaxed)
     }

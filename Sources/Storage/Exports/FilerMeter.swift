@@ -35,8 +35,6 @@ public final class FilerMeter: Sendable {
   /// Whether the current thread does work for which no job waits.
   @TaskLocal public static var isPrefetching = false
 
-  /// The round trip from which the MDS and the peers spend requests and bytes to save round trips.
-  public static let farRoundTrip = Duration.microseconds(1500)
   /// For how long a filer may be silent before it counts as out of reach.
   package static let stallTime = Duration.seconds(2)
   /// A shorter period follows a new route sooner, and mistakes more queues for distance.
@@ -67,8 +65,8 @@ public final class FilerMeter: Sendable {
   /// The shortest time that a call has recently taken; nil before the first reply.
   public var roundTrip: Duration? { state.withLock { $0.roundTrip }.samples.min() }
 
-  /// Whether `roundTrip` is at least `farRoundTrip`.
-  public var isFar: Bool { roundTrip ?? .zero >= Self.farRoundTrip }
+  /// Whether `roundTrip` is at least `Duration.farRoundTrip`.
+  public var isFar: Bool { roundTrip ?? .zero >= .farRoundTrip }
 
   /// The highest rate at which replies have recently arrived; nil until much has been read. The
   /// link may allow more than the MDS has asked for.
