@@ -26,8 +26,8 @@ struct Warm: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Also load the paths in this file, one on each line; '-' is standard input. Those that do "
-        + "not exist are skipped and reported.", valueName: "FILE"), completion: .file())
+      "Load the paths in this file, one per line and written like PATH; '-' is standard input. "
+        + "Missing paths are skipped and reported.", valueName: "FILE"), completion: .file())
   var filesFrom: String?
 
   @Option(
@@ -63,6 +63,10 @@ struct Warm: AsyncParsableCommand {
 
   func run() async throws {
     let listed = try filesFrom.map(Self.lines)
+    guard !paths.isEmpty || listed?.isEmpty == false else {
+      printError("p2pnfs: the list of --files-from is empty; write one path on each line")
+      throw Exit.failed
+    }
     let job = try await options.run(.warm, paths) { request in
       request.listedPaths = listed
       request.bytesPerSecond = rate.flatMap { ByteSize($0)?.bytes }

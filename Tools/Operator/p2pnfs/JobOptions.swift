@@ -138,8 +138,8 @@ func formatResult(_ text: String, _ members: [String: String], isJSON: Bool) thr
 struct PathArguments: ParsableArguments {
   static var help: ArgumentHelp {
     ArgumentHelp(
-      "Absolute paths as clients see them. Directories are processed recursively, and "
-        + "symbolic links are followed within the export.",
+      "Absolute paths that start with the export's name, not with a mount point. Directories are "
+        + "processed recursively, and symbolic links are followed within the export.",
       valueName: "PATH")
   }
 
