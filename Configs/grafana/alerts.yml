@@ -59,7 +59,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Unresponsive exports on {{ $labels.instance }}: {{ printf `%.0f` $value }}."
-          action: "Run p2pnfs status to list them, then check their disks or the server that they are mounted from. Do not restart p2pnfs; requests resume when the file systems do."
+          action: "Run p2pnfs status to list them, then check their disks or filers. Do not restart p2pnfs; requests resume when the file systems do."
 
       - alert: P2pnfsRecoveryNotRecorded
         expr: p2pnfs_recovery_store_failing == 1

@@ -108,7 +108,8 @@ exports:
     atime: noatime
     # At a filer, or if the path is on a network file system: for how long peers answer before they
     # have a directory checked again, 0 to 86400. 0 checks at each open. A long time suits software
-    # and data sets, and "p2pnfs refresh" ends it. Default 3.
+    # and data sets, and "p2pnfs refresh" ends it. Above 3, cached files also stay readable for this
+    # time while a filer does not reply. Default 3.
     # revalidate_seconds: 3
     # The files that peers may cache and serve. Clients read all others from the MDS. An admitted
     # peer can fetch the allowed public files. Each list has at most 256 patterns, relative
@@ -230,7 +231,8 @@ placement:
   origin_slots_per_member: 3
   # The metadata server itself serves the first, fast reader of an uncached file of 64 MiB or more,
   # unless it sends more than this many MB/s to other hosts (0 to 10000). That reader does not wait
-  # for hashing and compression, but a second one costs another copy. 0 disables it. Default 10.
+  # for hashing and compression, but a second one costs another copy. It never applies to far
+  # storage. 0 disables it. Default 10.
   direct_load: 10
 
 # The location of this server. The peers nearest to it are preferred as seeders, so that each block

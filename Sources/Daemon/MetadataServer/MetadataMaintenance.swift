@@ -23,7 +23,7 @@ extension Problem.Kind {
     remedy: "check its disk or the server it is mounted from; do not restart the MDS")
   static let filerUnresponsive = Self(
     exportUnresponsive.name,
-    summary: "the filer of an export does not respond; cached files are served within "
+    summary: "the filer of an export does not respond; cached files are served for up to "
       + "revalidate_seconds, and other calls wait",
     remedy: "check the filer and the network to it; do not restart the MDS")
   static let exportSlow = Self(

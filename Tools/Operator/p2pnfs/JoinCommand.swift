@@ -57,7 +57,7 @@ struct JoinCommand: AsyncParsableCommand {
   @Option(
     help: ArgumentHelp(
       "The mount's number of connections, 1 to 16. (default: the last value, or else a quarter of "
-        + "the processors, at most 8; 1 if they lead to a far server)", valueName: "COUNT"))
+        + "the processors, at most 8; 1 for a mount of a far MDS)", valueName: "COUNT"))
   var nconnect: Int?
 
   @Option(

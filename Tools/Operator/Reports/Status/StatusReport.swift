@@ -199,7 +199,7 @@ public struct StatusReport: Sendable {
     var state = "at most \(Quantity.duration(age)) old"
     if let outage = export.outageSeconds, let left = export.cachedSecondsLeft {
       state =
-        "the filer has been out of reach for \(Quantity.duration(outage)); "
+        "the filer has not replied for \(Quantity.duration(outage)); "
         + (left > 0
           ? "cached state is served for at most \(Quantity.duration(left)) more"
           : "cached state has expired, so calls wait")
