@@ -1,7 +1,7 @@
 import Support
 import Synchronization
 
-/// How long a request takes that no peer can answer, apart from any work and any queue.
+/// A peer's network round trip to the storage of each export, through the MDS.
 package final class StorageDistance: Sendable {
   private let times = Mutex<(mds: Duration, filers: [UInt32: Duration])>((.zero, [:]))
   private let hasFarExport = Atomic(false)

@@ -21,16 +21,16 @@ package struct SharedFiles: Sendable {
 
   // MARK: Saving round trips
 
-  /// Runs `body` for a peer that asks for what it has been told of. A filer's state may then be as
-  /// old as `revalidate_seconds`, as it may at the peer.
+  /// Runs `body` for a peer's request about a file or directory that it already knows. A filer's
+  /// state may then be as old as `revalidate_seconds`, as it may at the peer.
   package func servingPeer<Value, Failure>(_ body: () throws(Failure) -> Value) throws(Failure)
     -> Value
   {
     try Freshness.$current.withValue(.forPeers) { Result(catching: body) }.get()
   }
 
-  /// Lists directories of one export from a cookie each, if its filer is far. That takes one round
-  /// trip, and `body` can then inspect them without another, as they were when this call began.
+  /// If an export's filer is far, lists these directories of it concurrently, each from its cookie.
+  /// `body` can then inspect them without another round trip, as they were when this call began.
   package func preloading<Value, Failure>(
     _ listings: [(directory: NfsFh4, cookie: UInt64)], _ body: () throws(Failure) -> Value
   ) throws(Failure) -> Value {
@@ -45,7 +45,7 @@ package struct SharedFiles: Sendable {
     }.get()
   }
 
-  /// Renews the attributes of files of one export together, as far as they are too old.
+  /// Fetches the expired attributes of files of one export in one batch.
   package func refresh(_ files: [NfsFh4]) {
     guard let first = files.first,
       let export = try? tree.filers.export(id: tree.exportID(of: first))
@@ -53,8 +53,8 @@ package struct SharedFiles: Sendable {
     export.attributes.refresh(files.compactMap { try? export.object($0) })
   }
 
-  /// Keeps what filers have said before a time about the objects above, at and below a path from
-  /// answering a peer, or any call during an outage.
+  /// Invalidates what was cached before `time` of a path's object, its ancestors and its
+  /// descendants. Peers, and all calls during an outage, could otherwise still be answered from it.
   package func invalidate(_ path: String, seenBefore time: Instant) {
     for export in tree.filers.served { export.invalidate(path, seenBefore: time) }
   }

@@ -23,8 +23,8 @@ package struct TreeSurvey: Sendable {
     var budget: Int
   }
 
-  /// The number of entries that may be listed for each wanted one. They take about as long on a
-  /// link as a share of a round trip for its LOOKUP.
+  /// The number of entries that may be listed for each wanted one. In a larger directory, a LOOKUP
+  /// for each wanted name is faster than the listing.
   private static let entriesPerName = 16
 
   /// Resolves and walks paths with what the survey has found.
@@ -32,8 +32,8 @@ package struct TreeSurvey: Sendable {
   /// The directories of far filers of which most entries are wanted, by their paths without links.
   package private(set) var directories: [String: NfsFh4] = [:]
 
-  /// Surveys some paths, and then runs `body`. Until it returns, its thread takes the state of
-  /// filers for as current as it was at the start, and does not count as a job that waits.
+  /// Surveys some paths, and then runs `body`. Until it returns, cached state that was fresh at the
+  /// start does not expire for this thread, and its calls count as prefetches.
   /// - Parameters:
   ///   - within: see `PathResolver.walk`.
   ///   - limit: about the maximum number of entries to list.

@@ -370,7 +370,7 @@ package final class BlockOrigin: MemberCallHandler {
           needsData: !call.isDescribeOnly, for: caller)
       }
     } catch {
-      // The upload finds a refusal again, and replies only for the blocks that it concerns.
+      // A refusal may concern only some blocks, so the upload reports it for each one.
       guard error == .refused else {
         return read.tokens.forEach { take($0)?.call.reply(error.wire) }
       }

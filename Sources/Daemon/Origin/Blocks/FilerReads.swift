@@ -31,7 +31,7 @@ struct FilerReads: Sendable {
   private static let waitingLimit = 16_384
   /// The maximum size of a read. A larger one could exceed the budget of a slow link.
   private static let readBytes = 1 << 20
-  /// How far ahead in a file the reads that a new one overtakes may be.
+  /// A new read is queued before those of its file that start at most this many blocks later.
   private static let overtakeBlocks = 128
 
   private var waiting: [FileVersion: Deque<Read>] = [:]

@@ -7,8 +7,8 @@ import NFSv4
 import Support
 import Synchronization
 
-/// Has remote directories compared with their objects when peers ask, once for all of them. At a
-/// far filer, the directories that were used together are compared in the same round trip.
+/// Compares remote directories with their objects when peers ask, once for all peers. At a far
+/// filer, the directories that were used together are compared in the same round trip.
 final class RemoteChecks: Sendable {
   typealias Distribution = DirectoryExport.Distribution
   /// Compares a directory with its object, and returns whether that is still valid.

@@ -6,8 +6,8 @@ import Support
 /// A bundle saves requests if clients go on to read its other files, and wastes bytes otherwise. So
 /// the peer fetches single files until they have cost a quarter of their bundle, or until the
 /// earlier bundles of the same pack have proved useful. A request to far storage costs as much as
-/// the bytes that could have arrived during its round trip, so bundles pay at once, and even ahead
-/// of their use.
+/// the bytes that could have arrived during its round trip, so even the first file comes in a
+/// bundle, and further bundles are prefetched.
 package struct BundleDemand: Sendable {
   /// The cost of a request, as a number of bytes. A higher value fetches bundles sooner.
   static let requestBytes = 4096
@@ -15,7 +15,7 @@ package struct BundleDemand: Sendable {
   /// It is not measured, because all nodes must decide alike in order to share what they fetch.
   private static let bytesPerSecond = 12e6
 
-  /// The most bundles that one open fetches ahead.
+  /// The maximum number of bundles that one open prefetches.
   private static let prefetchLimit = 4
 
   private struct Account {

@@ -5,13 +5,13 @@ import Support
 ///
 /// Objects are identified by `ObjectName.key`.
 package struct CheckGroups: Sendable {
-  /// Directories that were used within this time of each other belong together. A job that is still
-  /// running is unlikely to return to those that it has left for longer than the second time.
+  /// Directories that an earlier job used within `earlierJob` of each other form a group. For a job
+  /// that is still running, the group is those that it has used in the last `runningJob`.
   private static let windows = (earlierJob: Duration.seconds(60), runningJob: Duration.seconds(8))
   /// The most directories that are checked together.
   private static let groupLimit = 128
-  /// The further checks that each check for a call pays for. A higher value saves a job more waits,
-  /// and multiplies the requests of one that picks its directories at random.
+  /// The number of background checks that each check for a call allows. A higher value saves a job
+  /// more waits, and multiplies the requests of one that picks its directories at random.
   private static let creditPerUse = 8.0
   private static let creditPerSecond = 2.0
 
@@ -22,7 +22,7 @@ package struct CheckGroups: Sendable {
 
   package var count: Int { uses.count }
 
-  /// Records that an object was fetched, perhaps ahead of a use that never comes.
+  /// Records that an object was fetched, perhaps by a prefetch that no call will use.
   package mutating func expect(_ key: UInt64, now: Instant) {
     if uses[key]?.isExpected != false { uses[key] = (now, true) }
   }

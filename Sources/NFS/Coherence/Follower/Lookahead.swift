@@ -6,10 +6,10 @@ import VFS
 /// Decides which directory objects of far storage a peer loads or has checked before a call needs
 /// them.
 ///
-/// A program that lists a directory often enters its subdirectories next. Each listing pays for a
-/// few of them. A program that lists most of what was loaded for it is a walker, and soon has the
-/// rest of its tree in flight. The peer loads only what the listing user may read, according to the
-/// verdicts that it has.
+/// A program that lists a directory often enters its subdirectories next. Each listing allows a few
+/// of them to be prefetched. A program that lists most of what was loaded for it is a walker, and
+/// soon has the rest of its tree in flight. The peer loads only what the listing user may read,
+/// according to the verdicts that it has.
 package struct Lookahead: Sendable {
   /// What to ask for in the background.
   package enum Request: Hashable, Sendable {
@@ -26,8 +26,9 @@ package struct Lookahead: Sendable {
     var isDeep = false
   }
 
-  /// The loads that the first listing pays for, and each further one. Higher values get ahead of a
-  /// walker sooner, and waste more on a program that lists a directory to search it.
+  /// The number of prefetches that the first listing allows, and that each further one adds. Higher
+  /// values get ahead of a walker sooner, and waste more on a program that lists a directory to
+  /// search it.
   private static let credits = (first: 16, further: 4, limit: 64)
   /// The MDS gives one peer no more threads than this.
   private static let loadLimit = 24
@@ -35,7 +36,7 @@ package struct Lookahead: Sendable {
   /// After this time without a listing, the walk has ended.
   private static let pause = Duration.seconds(3)
 
-  /// The likeliest is last.
+  /// The directories that may be prefetched, with the likeliest one last.
   private var candidates: [Candidate] = []
   private var loading: [ObjectName: Caller] = [:]
   private var checks: [Request] = []

@@ -93,7 +93,7 @@ package struct FilerAttributes {
     return object.summary
   }
 
-  /// Renews the attributes of objects together, as far as they are too old.
+  /// Fetches the expired attributes of objects in one batch.
   package func refresh(_ objects: [FilerObject]) {
     FilerObject.refresh(objects, since: export.recently)
   }

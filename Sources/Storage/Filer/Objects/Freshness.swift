@@ -6,8 +6,8 @@ import Support
 package enum Freshness: Sendable {
   /// A second; while the filer is out of reach, `revalidate_seconds`.
   case standard
-  /// `revalidate_seconds`, for a peer that asks for what it has been told of. Each READ still
-  /// confirms its version.
+  /// `revalidate_seconds`, for a peer's request about an object that it already knows. Each READ
+  /// still confirms its version.
   case forPeers
   /// Whatever the filer has said since this time, however long the work takes.
   case since(Instant)
@@ -30,14 +30,14 @@ extension FilerExport {
     return now - FilerObject.cacheTime
   }
 
-  /// For how long the MDS keeps what it has built of a directory that nobody uses. Building it
-  /// again would cost a later job round trips, or fail during an outage.
+  /// For how long the MDS keeps what it has built of an unused directory. Building it again would
+  /// cost a later job round trips, or fail during an outage.
   package var retentionTime: Duration {
     max(definition.revalidateTime, meter.isFar ? .seconds(900) : .zero)
   }
 
-  /// Ends the use of what was seen before a time above, at and below a path as clients see it, and
-  /// of objects without a known path. Never blocks.
+  /// Invalidates what was cached before `time` of a path's object, its ancestors, its descendants
+  /// and all objects without a known path. The path starts with the export's name. Never blocks.
   package func invalidate(_ path: String, seenBefore time: Instant) {
     func names(_ path: [UInt8]) -> [[UInt8]] {
       path.split(separator: UInt8(ascii: "/")).map(Array.init)
