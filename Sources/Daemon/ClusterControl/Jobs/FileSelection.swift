@@ -88,7 +88,8 @@ struct FileSelection: Sendable {
       return try tree.paths.follow(path)
     } catch {
       let absent = "it does not exist (a path starts with the export's name)"
-      skipped.add(path, reason: error == .NFS4ERR_NOENT ? absent : Self.reason(error))
+      let isAbsent = error == .NFS4ERR_NOENT || error == .NFS4ERR_NOTDIR
+      skipped.add(path, reason: isAbsent ? absent : Self.reason(error))
       return nil
     }
   }
@@ -132,6 +133,7 @@ struct FileSelection: Sendable {
       "it is a dangling symbolic link, or has just been removed"
     case .NFS4ERR_PERM: "it is outside the directories of --within"
     case .NFS4ERR_SYMLINK: "its symbolic links form a loop"
+    case .NFS4ERR_DELAY: "its file system or filer is busy or does not reply; see 'p2pnfs status'"
     default: "the server cannot read it (\(status))"
     }
   }
