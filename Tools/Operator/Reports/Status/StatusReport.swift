@@ -215,7 +215,7 @@ public struct StatusReport: Sendable {
       ],
       ["  served state", state],
     ]
-    return TextTable.lines(rows, alignedRight: [])
+    return [""] + TextTable.lines(rows, alignedRight: [])
   }
 
   private static func lines(of export: SharingDocument) -> [String] {
