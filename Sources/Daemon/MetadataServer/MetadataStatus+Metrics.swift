@@ -62,7 +62,7 @@ extension MetadataStatus {
     func samples(_ value: (FilerDocument) -> Int) -> [(String, Int)] {
       filers.map { ("\($0.id)", value($0)) }
     }
-    func family(
+    func metric(
       _ name: String, _ help: String, _ kind: MetricFamily.Kind, _ value: (FilerDocument) -> Double?
     ) -> MetricFamily {
       let samples = filers.compactMap { filer in
@@ -70,7 +70,7 @@ extension MetadataStatus {
           MetricFamily.Sample(labels: [.init("export_id", "\(filer.id)")], value: $0)
         }
       }
-      return MetricFamily(name: "p2pnfs_" + name, help: help, kind: kind, samples: samples)
+      return MetricFamily(name: name, help: help, kind: kind, samples: samples)
     }
     return [
       .family(
@@ -82,10 +82,12 @@ extension MetadataStatus {
       .family(
         "filer_rate_bytes_per_second", "Highest recent rate of replies, or 0.", .gauge,
         "export_id", samples { $0.bytesPerSecond ?? 0 }),
-      family(
-        "filer_round_trip_seconds", "Shortest recent round trip.", .gauge, \.roundTripSeconds),
-      family(
-        "filer_wait_seconds_total", "Time during which a job waited for the filer.", .counter,
+      metric(
+        "p2pnfs_filer_round_trip_seconds", "Shortest recent round trip.", .gauge, \.roundTripSeconds
+      ),
+      metric(
+        "p2pnfs_filer_wait_seconds_total", "Time during which a job waited for the filer.",
+        .counter,
         \.waitSeconds),
       .family(
         "filer_read_bytes_total", "Bytes read from the filer for an export.",
