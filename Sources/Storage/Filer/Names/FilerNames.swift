@@ -274,8 +274,8 @@ package struct FilerNames {
       func next() throws(Nfsstat4) -> EntryCache.Page {
         try self.page(of: directory, after: position, since: since, as: user)
       }
-      // Peers that start at once share one reply.
-      let isShared = user == nil && export.meter.isFar && export.isResponsive
+      // Peers that start at once share one reply. Further pages are read side by side.
+      let isShared = user == nil && position == 0 && export.meter.isFar && export.isResponsive
       let page =
         try isShared ? directory.listing.withLock { _ in Result(catching: next) }.get() : next()
       for var entry in page.entries {

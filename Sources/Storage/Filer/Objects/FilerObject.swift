@@ -62,7 +62,7 @@ package final class FilerObject: FileObject {
   let remote: NfsFh4
   let inode: FilerInode
   let state: Mutex<State>
-  /// Held while the MDS lists a directory of a far filer for itself.
+  /// Held while the MDS reads the first page of a directory of a far filer for itself.
   let listing = Mutex(())
 
   package var exportID: UInt32 { export.id }
