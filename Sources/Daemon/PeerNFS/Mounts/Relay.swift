@@ -260,9 +260,9 @@ final class Relay: @unchecked Sendable {
     }
   }
 
-  /// Replaces the connection of a slow call only if the MDS does not answer a NULL call on it
-  /// either. A new connection has no backchannel, and Linux then holds back all calls of the
-  /// session until the slow one has ended, even those that the peer could answer.
+  /// Replaces the connection of a slow call only if the MDS sends nothing on it, even after a NULL
+  /// call. A new connection has no backchannel, and Linux then holds back all calls of the session
+  /// until the slow one has ended, even those that the peer could answer.
   private func watchSlowCalls() {
     guard !messages.isEmpty, !exchange(&isWatchingSlowCalls, with: true) else { return }
     connection.eventLoop.scheduleTask(in: TimeAmount(Self.probeInterval)) { [weak self] in
@@ -272,10 +272,15 @@ final class Relay: @unchecked Sendable {
       var probed: Set<ObjectIdentifier> = []
       for (carrier, start) in messages.values.compactMap(\.flight)
       where start <= limit && probed.insert(ObjectIdentifier(carrier)).inserted {
+        // On a slow link, the probe can queue behind the data of all slots.
+        let heardBytes = carrier.lastHeard?.byteCount
         carrier.call(
           program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_NULL,
           arguments: ByteBuffer(), timeout: Self.probeTimeout
-        ).whenFailure { if case .timedOut = $0 as? RPCCallError { carrier.close() } }
+        ).whenFailure {
+          guard case .timedOut = $0 as? RPCCallError else { return }
+          if carrier.lastHeard?.byteCount == heardBytes { carrier.close() }
+        }
       }
       watchSlowCalls()
     }
