@@ -14,8 +14,8 @@ import Testing
     file number: UInt64, bytes: Int, blockBytes: Int = 256 << 10, isDirectory: Bool = false
   ) -> [FilerReads.Read] {
     var file = ExchangedFile(
-      version: FileVersion(file: FileID(high: 1, low: number), change: 1), handle: [],
-      size: UInt64(bytes), blockBytes: blockBytes)
+      version: FileVersion(file: FileID(high: 1, low: number), change: 1),
+      handle: Array("\(number)".utf8), size: UInt64(bytes), blockBytes: blockBytes)
     file.isDirectoryObject = isDirectory
     let all = stride(from: 0, to: file.blockCount, by: 4).flatMap { first in
       let request = FetchRequest(
@@ -48,6 +48,19 @@ import Testing
     #expect(first.count == 1 && reads.start(budgetBytes: 0) == directory)
     reads.finish(first[0])
     #expect(reads.start(budgetBytes: 2 * mib).contains(small[0]))
+  }
+
+  @Test("a file that a call has asked for gets half of the link", arguments: [false, true])
+  mutating func inUse(isAskedForFirst: Bool) {
+    let large = add(file: 1, bytes: 32 * mib)
+    reads = FilerReads()
+    for number: UInt64 in 2...100 { add(file: number, bytes: 256 << 10) }
+    if isAskedForFirst { reads.recordDemand(for: large[0].request.file) }
+    add(file: 1, bytes: 32 * mib)
+    if !isAskedForFirst { reads.recordDemand(for: large[0].request.file) }
+    let started = reads.start(budgetBytes: 8 * mib)
+    #expect(started.filter(large.contains) == Array(large.prefix(4)))
+    #expect(started.count == 4 + 16)
   }
 
   @Test("nearby chunks of a file are read in their order")

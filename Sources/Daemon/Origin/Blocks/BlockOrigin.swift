@@ -320,8 +320,11 @@ package final class BlockOrigin: MemberCallHandler {
 
   /// Reads blocks before they ask for upload slots, which would limit the reads per round trip.
   private func add(_ read: FilerReads.Read, _ meter: FilerMeter) {
-    guard !read.request.isDemand else { return submit(read, meter) }
     let id = read.request.file.version.file.export
+    guard !read.request.isDemand else {
+      state.withLock { $0.filerReads[id]?.recordDemand(for: read.request.file) }
+      return submit(read, meter)
+    }
     guard state.withLock({ $0.filerReads[id, default: FilerReads()].add(read) }) else {
       return read.tokens.forEach { refuse($0, .busy) }
     }

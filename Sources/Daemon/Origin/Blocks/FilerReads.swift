@@ -1,4 +1,7 @@
+import ClusterNode
+import ClusterWire
 import DequeModule
+import NFSv4
 import Support
 import Swarm
 
@@ -7,6 +10,9 @@ import Swarm
 /// The reads in progress stay within a budget, because the replies to all other calls queue behind
 /// theirs. Once the budget is spent, the next reads start together when half of it is free again.
 /// Files take turns, so that a small one does not wait for the whole window of a large one.
+///
+/// A call that catches up with a prefetch sends no further request. Files that a call has asked for
+/// therefore have a line of their own, which gets half of the link however many files `warm` wants.
 struct FilerReads: Sendable {
   /// Consecutive blocks that one thread reads with one call.
   struct Read: Hashable, Sendable {
@@ -33,10 +39,16 @@ struct FilerReads: Sendable {
   private static let readBytes = 1 << 20
   /// A new read is queued before those of its file that start at most this many blocks later.
   private static let overtakeBlocks = 128
+  /// The least that a read counts towards the share of its line, because it takes a thread.
+  private static let leastShareBytes = 32 << 10
 
   private var waiting: [FileVersion: Deque<Read>] = [:]
   /// The keys of `waiting`, in the order of their turns.
-  private var turns = Deque<FileVersion>()
+  private var turns = (inUse: Deque<FileVersion>(), others: Deque<FileVersion>())
+  /// How many more bytes the files in use have had than the others, while both were waiting.
+  private var leadBytes = 0
+  /// The files that calls have asked for. A directory stands for its bundles.
+  private var demanded = BoundedCache<NfsFh4, Bool>(capacity: 1024)
   private var waitingCount = 0
   private var running = (count: 0, bytes: 0)
   private var isSpent = false
@@ -57,12 +69,28 @@ struct FilerReads: Sendable {
     }
   }
 
+  /// Records that a call waits for a block of a file.
+  mutating func recordDemand(for file: ExchangedFile) {
+    demanded[file.objectID.handle] = true
+    guard waiting[file.version] != nil, let index = turns.others.firstIndex(of: file.version) else {
+      return
+    }
+    turns.inUse.append(turns.others.remove(at: index))
+  }
+
   /// Queues a read, and returns false if too many wait.
   mutating func add(_ read: Read) -> Bool {
     guard waitingCount < Self.waitingLimit else { return false }
     let file = read.request.file
     if waiting[file.version] == nil {
-      turns.insert(file.version, at: file.isDirectoryObject ? 0 : turns.count)
+      if file.isDirectoryObject {
+        turns.inUse.prepend(file.version)
+        leadBytes = min(leadBytes, 0)
+      } else if demanded.use(file.objectID.handle) != nil {
+        turns.inUse.append(file.version)
+      } else {
+        turns.others.append(file.version)
+      }
     }
     // Peers that read a file together request its chunks out of order, and all wait for the first.
     let first = read.request.indices.lowerBound
@@ -82,7 +110,10 @@ struct FilerReads: Sendable {
     guard let reads = waiting[chunk.version] else { return [] }
     let kept = reads.filter { !matches($0) }
     waiting[chunk.version] = kept.isEmpty ? nil : kept
-    if kept.isEmpty { turns.removeAll { $0 == chunk.version } }
+    if kept.isEmpty {
+      turns.inUse.removeAll { $0 == chunk.version }
+      turns.others.removeAll { $0 == chunk.version }
+    }
     waitingCount -= reads.count - kept.count
     return Array(reads).filter(matches)
   }
@@ -92,15 +123,25 @@ struct FilerReads: Sendable {
   mutating func start(budgetBytes: Int) -> [Read] {
     if running.bytes <= budgetBytes / 2 { isSpent = false }
     var started: [Read] = []
-    while running.count < Self.runningLimit, let file = turns.first, let read = waiting[file]?.first
-    {
+    while running.count < Self.runningLimit {
+      if turns.inUse.isEmpty || turns.others.isEmpty { leadBytes = 0 }
+      let isInUse = !turns.inUse.isEmpty && leadBytes <= 0
+      guard let file = (isInUse ? turns.inUse : turns.others).first, let read = waiting[file]?.first
+      else { break }
       if read.byteCount > 0, running.bytes > 0 {
         isSpent = isSpent || running.bytes >= budgetBytes
         if isSpent { break }
       }
-      turns.removeFirst()
       waiting[file]?.removeFirst()
-      if waiting[file]?.isEmpty == true { waiting[file] = nil } else { turns.append(file) }
+      if waiting[file]?.isEmpty == true { waiting[file] = nil }
+      func advance(_ line: inout Deque<FileVersion>, hasMore: Bool) {
+        line.removeFirst()
+        if hasMore { line.append(file) }
+      }
+      let hasMore = waiting[file] != nil
+      isInUse ? advance(&turns.inUse, hasMore: hasMore) : advance(&turns.others, hasMore: hasMore)
+      let shareBytes = read.byteCount == 0 ? 0 : max(read.byteCount, Self.leastShareBytes)
+      leadBytes += isInUse ? shareBytes : -shareBytes
       waitingCount -= 1
       running = (running.count + 1, running.bytes + read.byteCount)
       started.append(read)
