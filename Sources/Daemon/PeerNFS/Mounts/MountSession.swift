@@ -1,4 +1,5 @@
 import Coherence
+import NFSSessions
 import NFSv4
 import Support
 import VFS
@@ -31,6 +32,8 @@ final class MountSession: Sendable {
     var relay: Relay?
     var trunk: Relay.Trunk?
     var waitingCount = 0
+    /// The size of the large calls in flight.
+    var dataBytes = 0
     var progressedAt = Instant.zero
     /// The sequence ID of the peer's slot. An earlier process may have left it at any value.
     var sequenceid = UInt32.random(in: 0...(.max))
@@ -143,6 +146,20 @@ final class MountSession: Sendable {
     else { return nil }
     return known.values
   }
+
+  // MARK: Large calls
+
+  /// The data that a far node may have in flight. All later calls wait behind it on the link. It
+  /// exceeds the 24 WRITEs that one hung export can hold.
+  private static let farDataBytes = 32 << 20
+
+  /// Whether further large calls should wait. Only a far node has the slots to need that.
+  var isFullOfData: Bool {
+    peerSlot > SessionLimits().maxSlots && state.withLock { $0.dataBytes } >= Self.farDataBytes
+  }
+
+  /// - Parameter byteCount: the size of a large call that is sent; negative when it has ended.
+  func addData(_ byteCount: Int) { state.withLock { $0.dataBytes += byteCount } }
 
   // MARK: Stalled calls
 

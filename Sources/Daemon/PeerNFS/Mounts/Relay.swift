@@ -76,6 +76,9 @@ final class Relay: @unchecked Sendable {
   /// a program that writes in bursts more handshakes.
   private static let idleLimit = TimeAmount.seconds(10)
 
+  /// The size from which a call counts towards `MountSession.isFullOfData`.
+  private static let largeCallBytes = 64 << 10
+
   /// The client's connection.
   let connection: RPCConnection
   /// The client's calls that are parked or relayed.
@@ -100,6 +103,9 @@ final class Relay: @unchecked Sendable {
   private var connecting: Task<Void, Never>?
   private var messages: [UInt64: Message] = [:]
   private var lastMessage: UInt64 = 0
+  /// The number of large calls in flight, and those that wait here so that small ones can overtake.
+  private var largeCount = 0
+  private var heldBack: [UInt64] = []
   private var isClosed = false
   /// Whether the MDS has answered any call. Sending one proves nothing, because the trunk may have
   /// closed unnoticed.
@@ -225,6 +231,14 @@ final class Relay: @unchecked Sendable {
       if upstream == nil { connect() }
     }
     guard let carrier = upstream ?? shared else { return }
+    let byteCount = message.arguments.reduce(0) { $0 + $1.readableBytes }
+    let charged = byteCount >= Self.largeCallBytes ? session : nil
+    if let charged {
+      // Only the end of one of its own calls makes a relay try again.
+      guard largeCount == 0 || !charged.isFullOfData else { return heldBack.append(number) }
+      largeCount += 1
+      charged.addData(byteCount)
+    }
     messages[number]?.wasSent = true
     let sentAt = MonotonicClock.now()
     messages[number]?.flight = (carrier, sentAt)
@@ -244,20 +258,31 @@ final class Relay: @unchecked Sendable {
       if !isStated { statement.hasRun = SessionService.isOutsideSession(message.arguments[0]) }
       return Response(statement: statement, results: decoder.remainder, sentAt: sentAt)
     }.hop(to: connection.eventLoop).whenComplete { [self] result in
+      if let charged {
+        largeCount -= 1
+        charged.addData(-byteCount)
+      }
       let result = result.mapError { $0 as? RPCCallError ?? .closed }
       switch result {
       case .success, .failure(.refused):
         hasHadReply = true
         messages.removeValue(forKey: number)?.completion(result)
+        transmitHeldBack()
       case .failure:
         carrier.close()
         carrier.channel.closeFuture.hop(to: connection.eventLoop).whenComplete { [self] _ in
           forget(carrier)
           messages[number]?.flight = nil
           transmit(number)
+          transmitHeldBack()
         }
       }
     }
+  }
+
+  private func transmitHeldBack() {
+    guard !heldBack.isEmpty else { return }
+    for number in Set(exchange(&heldBack, with: [])).sorted() { transmit(number) }
   }
 
   /// Replaces the connection of a slow call only if the MDS sends nothing on it, even after a NULL
