@@ -358,8 +358,8 @@ extension NFSv3Client {
     }
   }
 
-  @Test("the next run inherits a reclaimed lock that the filer cannot show")
-  func bothRestart() async throws {
+  @Test("the next run inherits a reclaimed lock that the filer cannot show", arguments: [0, 3])
+  func bothRestart(statFailures: Int) async throws {
     try await ScriptedNFSv3Filer.run { filer in
       filer.with { $0.showsSharedLocks = false }
       let old = try filer.client()
@@ -372,6 +372,7 @@ extension NFSv3Client {
       filer.with { $0.isInGrace = false }
       _ = try old.contents(of: locks)
       withExtendedLifetime(locks) { old.shutDown(keepsLocks: true) }
+      filer.with { $0.statFailures = statFailures }
       #expect(try filer.client().locks(of: 1, through: open).isInherited)
     }
   }

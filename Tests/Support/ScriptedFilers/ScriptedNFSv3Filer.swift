@@ -59,6 +59,8 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
     var failedWrites: UInt32 = 0
     /// What SM_STAT reports instead of `boots`, as Linux's statd does until it restarts too.
     var staleState: UInt32?
+    /// The number of the next SM_STATs that fail.
+    var statFailures = 0
     var hostState: UInt32 = 3
     var callbackPort = 0
     var cookie: ByteBuffer?
@@ -257,7 +259,9 @@ private struct Script {
       words(state.mountStatus)
       handle(try name() == [47] && !state.ignoresPaths ? 0 : ScriptedTree.root)
       results.array(state.flavors) { $1.uint32($0) }
-    case (100_024, 1): words(0, state.staleState ?? state.boots)
+    case (100_024, 1):
+      words(state.statFailures > 0 ? 1 : 0, state.staleState ?? state.boots)
+      state.statFailures -= 1
     case (100_024, _):
       let bytes = call.arguments
       state.cookie = call.proc == 2 ? bytes.getSlice(at: bytes.writerIndex - 16, length: 16) : nil

@@ -515,6 +515,11 @@ final class NFSv3LockManager: Sendable {
   /// Whether the filer has kept an owner's locks since the previous run.
   private func hasOutlasted(_ record: NFSv3LockRecord, _ deadline: DispatchTime) throws -> Bool {
     let finding = try examine(record, deadline)
+    // A statd that has replied to the previous run may only be slow.
+    for _ in 0..<4 where finding == .unknown && record.filerState != 0 {
+      state.withLock { if $0.statedNumber == nil { $0.filerStateEpoch = 0 } }
+      askForFilerState()
+    }
     guard finding == .unknown, state.withLock({ $0.statedNumber }) == record.filerState else {
       return finding == .held
     }
