@@ -47,8 +47,6 @@ package final class BlockReader: Sendable {
     readAhead = TableLock(ReadAhead(baseBytes: exchange.geometry.baseBytes))
   }
 
-  package var distance: StorageDistance { exchange.distance }
-
   /// Returns a block if it is in the memory cache.
   package func inMemory(_ index: UInt32, of file: BlockFile) -> ByteBuffer? {
     let plain = memory.get(BlockKey(version: file.version, index: index))
@@ -58,12 +56,12 @@ package final class BlockReader: Sendable {
 
   /// Records a client's READ and returns what to load for it, without the blocks that are in RAM.
   func advise(_ bytes: Range<UInt64>, of file: BlockFile, client: UInt64) -> ReadAhead.Advice {
-    let roundTrip = distance.roundTrip(to: file.id.export)
+    let roundTrip = exchange.distance.roundTrip(to: file.id.export)
     var windowBytes = window(after: bytes.upperBound, of: file)
     // At a distance, a window is refilled only when half of it has been read.
     if roundTrip > .zero { windowBytes = min(2 * windowBytes, memory.budget.windowBytes) }
     // The link from a far MDS carries compressed blocks, and is slower than that from its filer.
-    let isRemote = file.isRemote && !distance.isMDSFar
+    let isRemote = file.isRemote && !exchange.distance.isMDSFar
     var advice = readAhead.withLock {
       $0.budgetBytes = memory.budget.readAheadBytes
       return $0.access(

@@ -502,7 +502,7 @@ package final class DataServer: RPCService {
       var deadline = earliest
       if case .data(let read) = awaited {
         // Lost packets can stall a far link for seconds, and a relayed READ would cross it too.
-        let isFar = reader.blocks.distance.roundTrip(to: read.file.id.export) > .zero
+        let isFar = reader.distance.roundTrip(to: read.file.id.export) > .zero
         if isFar, !reader.isLocal(read) { return latest }
         deadline = max(deadline, reader.lastProgress(of: read) + limits.preparation)
         if reader.awaitsPeers(read) { deadline += limits.chainWait }

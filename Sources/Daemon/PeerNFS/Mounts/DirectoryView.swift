@@ -55,7 +55,7 @@ struct DirectoryView: Sendable {
   }
 
   private mutating func recordUse(of name: ObjectName, isWaiting: Bool, _ context: Call.Context) {
-    guard distance.isAnyFar, distance.roundTrip(to: name.directory.exportID) > .zero else { return }
+    guard distance.roundTrip(to: name.directory.exportID) > .zero else { return }
     lookahead.recordUse(
       of: name, isWaiting: isWaiting, isMDSFar: distance.isMDSFar, &cache, now: context.now)
   }

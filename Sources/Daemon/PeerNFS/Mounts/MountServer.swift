@@ -306,7 +306,7 @@ package final class MountServer: Sendable {
       reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
-    let path = compound.path(in: relay.session, isMDSFar: reader.blocks.distance.isMDSFar)
+    let path = compound.path(in: relay.session, isMDSFar: reader.distance.isMDSFar)
     return relay.send(compound.arguments, as: credential, over: path) {
       [self] result in
       let reply = result.map { response in
