@@ -103,15 +103,15 @@ public final class FilerMeter: Sendable {
   /// - Parameter byteCount: all bytes that have arrived on its connection since it was sent.
   package func recordReply(sentAt: Instant, byteCount: Int) {
     let now = MonotonicClock.now()
+    let time = now - sentAt
+    guard time > .zero else { return }
     state.withLock { state in
-      // After an outage, the time of a call that has outlasted it says nothing.
-      guard now > sentAt, now - sentAt < Self.stallTime || byteCount >= Self.rateSampleBytes else {
-        return
+      if byteCount >= Self.rateSampleBytes {
+        state.rate.record(Double(byteCount) / time.inSeconds, now: now, by: max)
+      } else if time < Self.stallTime {
+        // A longer call has outlasted an outage, and says nothing about the distance.
+        state.roundTrip.record(time, now: now, by: min)
       }
-      guard byteCount >= Self.rateSampleBytes else {
-        return state.roundTrip.record(now - sentAt, now: now, by: min)
-      }
-      state.rate.record(Double(byteCount) / (now - sentAt).inSeconds, now: now, by: max)
     }
   }
 
