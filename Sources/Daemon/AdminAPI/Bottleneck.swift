@@ -1,20 +1,47 @@
-/// What has recently limited the reads through a peer. It is not a problem, because a program that
-/// reads as fast as it can always meets some limit.
+/// What has recently limited reads. That alone is not a problem, because a program that reads as
+/// fast as it can always meets some limit. It is one if the entry names a ``Culprit``.
 public struct Bottleneck: Codable, Hashable, Sendable {
-  /// The name of the peer.
+  /// The part of an entry that says that a node or a rack is far slower than the others, and has
+  /// delayed them.
+  public struct Culprit: Codable, Hashable, Sendable {
+    /// What ``Bottleneck/node`` names.
+    public enum Kind: String, Codable, Hashable, Sendable { case peer, rack, mds }
+
+    public var kind: Kind
+    /// The rate of a typical transfer between the other nodes.
+    public var usualBytesPerSecond: Int
+    /// How much longer its transfers took than they would have at the usual rate. Transfers that
+    /// overlap count once.
+    public var delaySeconds: Double
+    /// The number of nodes that waited for it directly. Others may have waited for those.
+    public var delayedNodes: Int
+
+    /// Creates the description.
+    public init(kind: Kind, usualBytesPerSecond: Int, delaySeconds: Double, delayedNodes: Int) {
+      self.kind = kind
+      self.usualBytesPerSecond = usualBytesPerSecond
+      self.delaySeconds = delaySeconds
+      self.delayedNodes = delayedNodes
+    }
+  }
+
+  /// The name of the peer. A culprit can also be the MDS, or a rack as `zone/rack`.
   public var node = ""
-  /// `link`, `cache_disk`, `cpu` or `connection`.
+  /// For a culprit `uplink`, `downlink`, `rack_link`, `packet_loss`, `cache_disk`, `storage` or
+  /// `cpu`. Otherwise `link`, `cache_disk`, `cpu` or `connection`.
   public var limit: String
   /// The measurement that shows the limit.
   public var detail: String
   /// How to raise the limit.
   public var remedy: String
-  /// The rate at which clients read meanwhile.
+  /// The rate at which clients read meanwhile, or the rate of a culprit's transfers.
   public var bytesPerSecond: Int
   /// The peer's uptime when it last met the limit.
   public var uptimeSeconds: Int
   /// The time since then. Reports omit it, so that those of an idle peer do not change.
   public var secondsAgo: Int?
+  /// Nil if the limit concerns only the peer's own clients.
+  public var culprit: Culprit?
 
   /// Creates an entry without a node and an age.
   public init(

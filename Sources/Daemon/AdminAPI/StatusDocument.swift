@@ -98,7 +98,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var detail: JSONValue
   /// The current problems. The MDS also lists those that its peers reported.
   public var problems: [Problem] = []
-  /// What has limited reads in the last ten minutes. The MDS lists its peers, the slowest first.
+  /// What has limited reads in the last ten minutes. The MDS lists the culprits by the delay that
+  /// they caused, and then its peers' own limits, the slowest first.
   public var bottlenecks: [Bottleneck]?
   /// The state of the election; nil unless the node is an MDS with a `failover` section.
   public var failover: Failover?
