@@ -81,10 +81,15 @@ public final class BlockCalls: Sendable {
   /// calls are small and concurrent uploads are limited elsewhere.
   static let callsInFlight = 4096
 
+  /// How long a connection that its member has left may make no progress. Until it is closed, its
+  /// uploads hold that member's slots.
+  private static let leftLimit = TimeAmount.milliseconds(400)
+
   private let handler: any MemberCallHandler
   private let identity: IDENTIFY1res
   private let connectionLimit: Int?
-  private let connections = Mutex<[ConnectionID: RPCConnection]>([:])
+  private let connections = Mutex<[ConnectionID: (connection: RPCConnection, hasFetched: Bool)]>([:]
+  )
 
   /// - Parameters:
   ///   - identity: the reply to IDENTIFY.
@@ -106,11 +111,12 @@ public final class BlockCalls: Sendable {
     connection.setCallsInFlight(Self.callsInFlight)
     guard let connectionLimit else { return }
     connections.withLock { connections -> RPCConnection? in
-      defer { connections[connection.id] = connection }
+      defer { connections[connection.id] = (connection, false) }
       guard connections.count >= connectionLimit else { return nil }
       // Spare new connections, whose first call has not arrived yet.
-      let heard = connections.mapValues { $0.lastHeard?.at ?? .distantFuture }
-      return heard.min { $0.value < $1.value }.flatMap { connections.removeValue(forKey: $0.key) }
+      let heard = connections.mapValues { $0.connection.lastHeard?.at ?? .distantFuture }
+      return heard.min { $0.value < $1.value }
+        .flatMap { connections.removeValue(forKey: $0.key)?.connection }
     }?.closeWhenIdle()
   }
 
@@ -148,12 +154,27 @@ public final class BlockCalls: Sendable {
     handler.closed(connection)
   }
 
+  /// A member fetches at one address at a time. If it has moved because a network has failed, it
+  /// could not close its earlier connections.
+  private func recordFetch(on connection: RPCConnection, by member: MemberID) {
+    let others = connections.withLock { connections -> [RPCConnection] in
+      guard connections[connection.id]?.hasFetched == false else { return [] }
+      connections[connection.id]?.hasFetched = true
+      return connections.values.filter(\.hasFetched).map(\.connection)
+    }
+    for other in others
+    where other.identity.member?.id == member && other.localAddress != connection.localAddress {
+      other.resetUnlessConfirmed(within: Self.leftLimit)
+    }
+  }
+
   private func dispatch(
     _ call: RPCCall, _ procedure: BlockProtocol.Procedure, on connection: RPCConnection
   ) {
     guard let caller = connection.identity.member else {
       return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
     }
+    if procedure == .FETCH { recordFetch(on: connection, by: caller.id) }
     handler.received(
       MemberCall(
         procedure: procedure, version: call.vers, caller: caller, body: call.arguments,

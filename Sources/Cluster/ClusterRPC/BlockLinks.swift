@@ -58,8 +58,8 @@ public final class BlockLinks: Sendable {
   /// Maximum number of failing members that one call of `retryFailing` connects to.
   static let retryLimit = 8
   static let connectTimeout = TimeAmount.milliseconds(1500)
-  /// The connect timeout if the member has another address. It must end before a reader gives up on
-  /// the member and turns to the MDS.
+  /// The connect timeout if the member has another address. It must end well before a reader gives
+  /// up on the member and turns to the MDS.
   static let alternativeTimeout = TimeAmount.milliseconds(300)
   /// How long a connection must receive nothing to be considered dead, because the member is
   /// unresponsive or this host's address changed.
@@ -287,6 +287,13 @@ public final class BlockLinks: Sendable {
   /// The failed connections to live members so far.
   public var failures: LinkFailures { state.withLock { $0.failures } }
 
+  /// Returns whether the last attempt to connect to a member failed at all of its addresses. A call
+  /// that has failed otherwise may succeed on a new connection.
+  public func isUnreachable(_ member: MemberID) -> Bool {
+    guard let entry = failures.entries[member] else { return false }
+    return entry.failingSince != nil && entry.fault != .stalled
+  }
+
   /// Discounts the failed connections to members that are down, which are not a network fault.
   public func discountDowntime(of members: [MemberID]) {
     state.withLock { $0.failures.discountDowntime(of: members) }
@@ -436,6 +443,18 @@ public final class BlockLinks: Sendable {
     return Array(diversions.values)
   }
 
+  /// Moves the links to an unresponsive member to another address, if it replies only there. A
+  /// member that was merely busy replies on its existing connections first.
+  public func reroute(_ member: MemberID) {
+    guard let route = routes.withLock({ $0[member] }), route.addresses.count > 1 else { return }
+    let since = NIODeadline.now()
+    Task {
+      let (reached, _) = await identify(member, at: Array(route.candidates.dropFirst()))
+      guard let reached, lastHeard(from: member)?.at ?? since <= since else { return }
+      leave(route.current, of: member, for: reached)
+    }
+  }
+
   private func linksWithAlternatives() -> [(Name, Link, MemberRoute)] {
     let links = state.withLock { $0.links }
     return routes.withLock { routes in
@@ -449,6 +468,13 @@ public final class BlockLinks: Sendable {
   }
 
   private func probe(_ addresses: [HostPort], of member: MemberID) async {
+    let (reached, fault) = await identify(member, at: addresses)
+    routes.withLock { $0[member]?.endProbe(reached: reached, fault: fault, now: .now()) }
+  }
+
+  /// Returns the first address at which a member replies, and the first fault before it.
+  private func identify(_ member: MemberID, at addresses: [HostPort]) async -> (HostPort?, String?)
+  {
     var reached: HostPort?
     var faults: [String] = []
     for address in addresses where reached == nil && !state.withLock({ $0.isClosed }) {
@@ -462,7 +488,7 @@ public final class BlockLinks: Sendable {
       case .inconclusive: break
       }
     }
-    routes.withLock { $0[member]?.endProbe(reached: reached, fault: faults.first, now: .now()) }
+    return (reached, faults.first)
   }
 
   /// Stops using a member's address if it has another. The whole network may be down, so the idle
