@@ -138,6 +138,8 @@ public enum ExchangeDirective: Hashable, Sendable {
   case cancel(ExchangedFile, index: UInt32, at: FetchSource)
   /// Send STATUS, and pass the reply to `statusReplied`.
   case askStatus(of: MemberID)
+  /// Move the connections to an unresponsive member to another of its addresses, if that replies.
+  case reroute(MemberID)
   /// Reply to a LOCATE.
   case replyToLocate(ExchangeToken, LocateReply)
   /// Reply to a FETCH.

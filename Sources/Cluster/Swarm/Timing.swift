@@ -11,6 +11,10 @@ enum Timing {
   /// The longest wait for a reply that carries no data. A higher limit tolerates fuller queues on
   /// a link, and stalls readers for longer when the source behind that link fails.
   static let replyLimit = Duration.milliseconds(900)
+  /// How long a source may make no progress before the MDS sends the blocks that no other peer has.
+  /// A longer time outlasts longer pauses of a busy node, and stalls readers for longer when the
+  /// only holder has died without closing its connections.
+  static let busyLimit = Duration.seconds(3)
   /// How long a reader waits for a parent that claims to be waiting itself. This is the delay that
   /// a dishonest parent can cause. It must exceed the time that a block takes through a chain.
   static let waitLimit = Duration.seconds(15)

@@ -212,6 +212,7 @@ final class Mesh {
     case .upload(let upload): reply([upload], from: one)
     case .fail(let key, let failure): failures[key] = failure
     case .reportCorrupt(let other): reportedCorrupt.insert(other)
+    case .reroute: break
     }
   }
 

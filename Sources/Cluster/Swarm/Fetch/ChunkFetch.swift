@@ -38,6 +38,8 @@ struct ChunkFetch: Sendable {
   /// Whether a member has been asked without a tracker's assignment: the chunk's home, or the one
   /// that hands it off. Such a request has the lowest rank, so it gets only blocks that are cached.
   var hasProbed = false
+  /// Whether the parent was skipped when the MDS named it. No other peer has the blocks then.
+  var isLastResort = false
   /// When the state was entered.
   private(set) var since = Instant.zero
   private(set) var state = State.backingOff(until: .zero)
@@ -68,6 +70,11 @@ struct ChunkFetch: Sendable {
     }
   }
 
+  /// The first block that is missing.
+  var firstWanted: BlockKey {
+    BlockKey(version: chunk.version, index: chunk.firstIndex + UInt32(wanted.trailingZeroBitCount))
+  }
+
   /// The current rank. A fetch without a parent waits for no other peer's blocks.
   var rank: Rank { if case .fetching(_, let rank) = state { rank } else { .lowest } }
 
@@ -84,6 +91,7 @@ struct ChunkFetch: Sendable {
     state = next
     self.call = call
     since = now
+    isLastResort = false
     if case .fetching(let parent, let rank) = next {
       state = .fetching(parent: parent, min(rank, rankLimit))
     }

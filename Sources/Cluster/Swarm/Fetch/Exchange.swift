@@ -14,8 +14,9 @@ import Support
 ///                  ▼
 ///               LOCATE at the next tier's tracker … ─▶ FETCH from the home, or else the MDS
 ///
-/// After any failure, the peer excludes the source and starts again. ``Rank`` rules out wait
-/// cycles, so every chain of waits ends at a cached block or at the MDS.
+/// After any failure, the peer excludes the source and starts again, but it prefers a source that
+/// may only be busy to the MDS (see `Sources`). ``Rank`` rules out wait cycles, so every chain of
+/// waits ends at a cached block or at the MDS.
 public struct Exchange: Sendable {
   public struct Settings: Hashable, Sendable {
     /// The maximum number of blocks being fetched. Further blocks fail as unavailable.
@@ -70,8 +71,7 @@ public struct Exchange: Sendable {
 
   private var fetches: [Chunk: ChunkFetch] = [:]
   private var waiterCount = 0
-  private var health = BoundedCache<MemberID, SourceHealth>(capacity: 4096)
-  private var skipped: [MemberID: (fault: SourceHealth.Fault, until: Instant)] = [:]
+  private var sources = Sources()
   private var tracker: Tracker
   private var uploads: UploadScheduler
   private var window = FetchWindow()
@@ -152,7 +152,9 @@ public struct Exchange: Sendable {
       abandon(member, .corrupt, now: now)
     case (.refused(.gone), .origin): return forget(chunk.version)
     case _ where fetches[chunk]?.call != call: break
-    case (.failed, .peer(let member)): abandon(member, .failed, now: now)
+    case (.failed, .peer(let member)):
+      fetches[chunk]?.isLastResort = false
+      abandon(member, .failed, now: now)
     case (.refused(let refusal), .peer(let member)):
       if refusal == .missing { availability.disproved(member, key, now: now) }
       if fetches[chunk]?.isProbing == true {
@@ -210,7 +212,7 @@ public struct Exchange: Sendable {
   private mutating func start(_ chunk: Chunk, now: Instant) {
     guard let fetch = fetches[chunk] else { return }
     guard fetch.attempts < ChunkFetch.attemptLimit else { return fail(chunk, .unavailable) }
-    let tiers = neighborhood.trackers(of: chunk, avoiding: Set(skipped.keys))
+    let tiers = neighborhood.trackers(of: chunk, avoiding: Set(sources.skipped))
     guard fetch.rankLimit > .lowest,
       let tier = tiers.first(where: { tier in fetch.seederWithin.map { tier.reach > $0 } ?? true })
     else {
@@ -228,8 +230,8 @@ public struct Exchange: Sendable {
     }
     let call = enter(.locating(tier), for: chunk, now: now)
     let request = LocateRequest(
-      file: fetch.file, index: chunk.firstIndex + UInt32(fetch.wanted.trailingZeroBitCount),
-      rank: fetch.rankLimit, excluded: excluded(for: fetch), turn: fetch.turn)
+      file: fetch.file, index: fetch.firstWanted.index, rank: fetch.rankLimit,
+      excluded: excluded(for: fetch), turn: fetch.turn)
     guard tier.trackerID == neighborhood.local else {
       return directives.append(.locate(call, at: tier.trackerID, request))
     }
@@ -238,9 +240,7 @@ public struct Exchange: Sendable {
 
   /// Asks a member for a chunk in case it has it. Returns false if that member cannot be asked.
   private mutating func probe(_ member: MemberID, for chunk: Chunk, now: Instant) -> Bool {
-    guard member != neighborhood.local, neighborhood.members[member] != nil, skipped[member] == nil,
-      fetches[chunk]?.excluded.contains(member) == false
-    else { return false }
+    guard member != neighborhood.local, isUsable(member, for: chunk) else { return false }
     fetches[chunk]?.hasProbed = true
     enter(.fetching(parent: member, .lowest), for: chunk, now: now)
     return true
@@ -274,22 +274,36 @@ public struct Exchange: Sendable {
 
   private mutating func follow(_ parent: MemberID, _ rank: Rank, for chunk: Chunk, now: Instant) {
     guard parent != neighborhood.local else { return retry(chunk, excluding: nil, now: now) }
-    guard neighborhood.members[parent] != nil, skipped[parent] == nil,
-      fetches[chunk]?.excluded.contains(parent) == false
-    else { return retry(chunk, excluding: parent, now: now) }
+    var isLastResort = false
+    if sources.isExcused(parent), let fetch = fetches[chunk], !fetch.excluded.contains(parent) {
+      // A tracker may have replied before it was told to avoid the member.
+      guard fetch.source == .origin else { return retry(chunk, excluding: nil, now: now) }
+      isLastResort = !availability.holders(of: fetch.firstWanted).contains {
+        neighborhood.isServing($0) && isUsable($0, for: chunk)
+      }
+    }
+    guard isLastResort || isUsable(parent, for: chunk) else {
+      return retry(chunk, excluding: parent, now: now)
+    }
     enter(.fetching(parent: parent, rank), for: chunk, now: now)
+    fetches[chunk]?.isLastResort = isLastResort
+  }
+
+  private func isUsable(_ member: MemberID, for chunk: Chunk) -> Bool {
+    neighborhood.members[member] != nil && !sources.isSkipped(member)
+      && fetches[chunk]?.excluded.contains(member) == false
   }
 
   private mutating func arrived(
     _ key: BlockKey, bytes: Int, from source: FetchSource, by call: ExchangeCall, now: Instant
   ) {
     uploads.speeds.incoming.count(bytes, now: now)
-    if case .peer(let member) = source { health[member, default: .init()].progressed(at: now) }
     let chunk = tracker.chunk(of: key)
     let bit = chunk.bit(of: key.index)
-    guard let fetch = fetches[chunk], fetch.wanted & bit != 0 else { return }
+    let isWanted = (fetches[chunk]?.wanted ?? 0) & bit != 0
+    if case .peer(let id) = source { sources.arrived(from: id, isWanted: isWanted, now: now) }
+    guard isWanted, let fetch = fetches[chunk] else { return }
     window.record(blockBytes: fetch.file.blockBytes, now: now)
-    if case .peer(let member) = source { health.update(member) { $0.deliveredAt = now } }
     if fetch.call == call {
       window.record(latency: now - fetch.since, now: now)
     } else if fetch.wanted == bit {
@@ -315,33 +329,31 @@ public struct Exchange: Sendable {
     Set(fetches.values.lazy.compactMap(\.awaited)).subtracting([neighborhood.local])
   }
 
-  /// Returns whether a block is expected from a peer. That peer is responsive, because others are
-  /// abandoned.
+  /// Returns whether a block is expected from a peer. An unresponsive one is abandoned within
+  /// seconds.
   public func awaitsPeer(for key: BlockKey) -> Bool {
     fetches[tracker.chunk(of: key)]?.awaited != nil
   }
 
   /// Records when data of any kind last arrived from a member, and the total bytes so far.
   public mutating func heard(from member: MemberID, at time: Instant, byteCount: UInt64) {
-    health[member, default: .init()].heard(at: time, byteCount: byteCount)
+    sources.heard(from: member, at: time, byteCount: byteCount)
   }
 
   /// Handles a reply to STATUS. `isQueued` is nil if there was none.
   public mutating func statusReplied(by member: MemberID, isQueued: Bool?, now: Instant)
     -> [ExchangeDirective]
   {
-    if !health[member, default: .init()].probeEnded(isQueued: isQueued, now: now) {
+    if !sources.probeEnded(by: member, isQueued: isQueued, now: now) {
       abandon(member, .failed, now: now)
-    } else if skipped[member]?.fault == .unresponsive {
-      skipped[member] = nil
     }
     return finish()
   }
 
-  /// Handles the loss of the connection to a member.
+  /// Handles a member to which no connection can be made.
   public mutating func disconnected(from member: MemberID, now: Instant) -> [ExchangeDirective] {
-    health[member] = nil
-    abandon(member, .failed, now: now)
+    sources.forget(member)
+    abandon(member, .lost, now: now)
     return finish()
   }
 
@@ -350,9 +362,9 @@ public struct Exchange: Sendable {
   public mutating func remove(_ id: MemberID, now: Instant) -> [ExchangeDirective] {
     neighborhood.remove(id)
     availability.forget(id)
-    health[id] = nil
+    sources.forget(id)
     refuse(requests(of: id, in: fetches.keys.sorted()) { _ in true }, .busy)
-    if awaitedMembers.contains(id) { abandon(id, .failed, now: now) }
+    if awaitedMembers.contains(id) { abandon(id, .lost, now: now) }
     return finish()
   }
 
@@ -367,15 +379,17 @@ public struct Exchange: Sendable {
   private var comparesRates: Bool { slack < Timing.ratePeriod }
 
   /// Runs the timers.
-  public mutating func tick(now: Instant) -> [ExchangeDirective] {
-    skipped = skipped.filter { $0.value.until > now }
+  /// - Parameter lateness: how much later than intended this call is.
+  public mutating func tick(now: Instant, lateness: Duration = .zero) -> [ExchangeDirective] {
+    if lateness > Timing.tick { sources.resumedAt = now }
+    sources.endBackoffs(now: now)
     emit(uploads.tick(now: now, comparesRates: comparesRates))
     deliver(tracker.tick(in: neighborhood, now: now), now: now)
     checkSources(now: now)
     bypassSlowMembers(now: now)
     let rate = uploads.speeds.incoming.bytesPerSecond
     func isDue(_ fetch: ChunkFetch) -> Bool {
-      fetch.isDue(now, slack: slack, bytesPerSecond: rate) { health[$0]?.deliveredAt }
+      fetch.isDue(now, slack: slack, bytesPerSecond: rate, deliveredAt: sources.deliveredAt)
     }
     for chunk in chunks(where: isDue) where fetches[chunk].map(isDue) == true {
       if let member = fetches[chunk]?.awaited {
@@ -389,8 +403,7 @@ public struct Exchange: Sendable {
 
   /// Discards old measurements and assignments. Call it about once a second.
   public mutating func expire(now: Instant) {
-    skipped = skipped.filter { $0.value.until > now }
-    health.expire(unusedFor: Timing.memory, now: now)
+    sources.expire(now: now)
     tracker.expire(in: neighborhood, now: now)
     uploads.expire(now: now)
     neighborhood.expire(now: now)
@@ -402,7 +415,7 @@ public struct Exchange: Sendable {
       uniquingKeysWith: min)
     for (member, since) in oldest.sorted(by: <) where member != neighborhood.local {
       let least = settings.hedgeAfter + slack
-      switch health[member, default: .init()].check(since: since, least: least, now: now) {
+      switch sources.check(member, since: since, least: least, now: now) {
       case .wait: break
       case .probe: directives.append(.askStatus(of: member))
       case .unresponsive: abandon(member, .unresponsive, now: now)
@@ -459,14 +472,14 @@ public struct Exchange: Sendable {
   }
 
   /// Skips a member for a while, and repeats the requests to it elsewhere.
-  private mutating func abandon(_ member: MemberID, _ fault: SourceHealth.Fault, now: Instant) {
-    if fault >= skipped[member]?.fault ?? fault {
-      skipped[member] = (fault, now + fault.backoff)
-    }
-    let chunks = chunks { $0.awaited == member }
+  private mutating func abandon(_ member: MemberID, _ fault: Sources.Fault, now: Instant) {
+    let isFirst = sources.skip(member, fault, now: now)
+    if isFirst, fault == .unresponsive { directives.append(.reroute(member)) }
+    let isExcused = sources.isExcused(member)
+    let chunks = chunks { $0.awaited == member && !(isExcused && $0.isLastResort) }
     if chunks.contains(where: { fetches[$0]?.source != nil }) { counts.abandonedSources += 1 }
     if chunks.contains(where: { fetches[$0]?.source == nil }) { counts.trackerTimeouts += 1 }
-    for chunk in chunks { retry(chunk, excluding: member, now: now) }
+    for chunk in chunks { retry(chunk, excluding: isExcused ? nil : member, now: now) }
   }
 
   private mutating func retry(_ chunk: Chunk, excluding member: MemberID?, now: Instant) {
@@ -491,8 +504,11 @@ public struct Exchange: Sendable {
     }
   }
 
+  /// The MDS is not told of excused members, so that it names one instead of sending its blocks.
   private func excluded(for fetch: ChunkFetch) -> [MemberID] {
-    let others = skipped.keys.filter { !fetch.excluded.contains($0) }.sorted()
+    let others = sources.skipped.filter {
+      !fetch.excluded.contains($0) && !(fetch.source == .origin && sources.isExcused($0))
+    }.sorted()
     return (others + fetch.excluded).suffix(LocateRequest.excludedLimit)
   }
 
@@ -680,11 +696,10 @@ public struct Exchange: Sendable {
   public var tableSizes: [TableSize] {
     let local = [
       TableSize("wanted_blocks", wantedCount), TableSize("wanted_chunks", fetches.count),
-      TableSize("parked_requests", waiterCount), TableSize("exchange_sources", health.count),
-      TableSize("skipped_members", skipped.count),
+      TableSize("parked_requests", waiterCount),
     ]
-    return local + tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes
-      + availability.tableSizes
+    return local + sources.tableSizes + tracker.tableSizes + neighborhood.tableSizes
+      + uploads.tableSizes + availability.tableSizes
   }
 
   /// Describes on one line how the fetch of a block stands, for diagnostics.

@@ -16,25 +16,6 @@ struct SourceHealth: Sendable {
     case wait, probe, unresponsive, stalled
   }
 
-  /// Why a source is skipped, in order of severity.
-  enum Fault: Comparable, Sendable {
-    /// It is used again as soon as it replies.
-    case unresponsive
-    case failed
-    /// It kept a reader waiting for `Timing.waitLimit`.
-    case overdue
-    case corrupt
-
-    /// How long the source is skipped.
-    var backoff: Duration {
-      switch self {
-      case .unresponsive, .failed: Timing.failureBackoff
-      case .overdue: Timing.memory
-      case .corrupt: Timing.quarantine
-      }
-    }
-  }
-
   /// At least this many new bytes count as part of a block rather than as a control reply.
   private static let partialBlockBytes: UInt64 = 2048
 
@@ -45,6 +26,8 @@ struct SourceHealth: Sendable {
   private var progressAt = Instant.zero
   /// When the source last sent a block that was wanted.
   var deliveredAt: Instant?
+  /// When the source was first skipped, if it has made no progress since.
+  var failingSince: Instant?
   /// When the outstanding STATUS was sent.
   private var probedAt: Instant?
   /// Whether the last reply to STATUS, with no progress since, was negative.
@@ -61,6 +44,7 @@ struct SourceHealth: Sendable {
   mutating func progressed(at time: Instant) {
     heardAt = max(heardAt, time)
     progressAt = max(progressAt, time)
+    if let since = failingSince, time >= since { failingSince = nil }
     isIdle = false
   }
 

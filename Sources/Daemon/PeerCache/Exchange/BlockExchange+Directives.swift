@@ -25,6 +25,7 @@ extension BlockExchange {
           _ in
         }
       case .askStatus(let member): askStatus(of: member)
+      case .reroute(let member): links.reroute(member)
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
       case .upload(.send(let token, let key)): sends.append(.send(token, key))
       case .upload(.refuse(let token, let refusal)):
@@ -49,6 +50,7 @@ extension BlockExchange {
         case .nobody: .nobody
         case nil: nil
         }
+      if reply == nil { self.callFailed(to: trackerID) }
       self.step { $0.exchange.located(call, reply, now: $1) }
     }
   }
@@ -59,6 +61,7 @@ extension BlockExchange {
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source, requestedAt: now)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
+      if outcome == .failed, case .peer(let member) = source { self.callFailed(to: member) }
       self.step { $0.exchange.fetched(call, index, from: source, outcome, now: $1) }
     }
   }
@@ -66,8 +69,13 @@ extension BlockExchange {
   private func askStatus(of member: MemberID) {
     links.call(member, .STATUS, Void4(), timeout: Self.locateTimeout) { result in
       let isQueued = Self.opened(result, STATUS1res.self)?.isQueued
+      if isQueued == nil { self.callFailed(to: member) }
       self.step { $0.exchange.statusReplied(by: member, isQueued: isQueued, now: $1) }
     }
+  }
+
+  private func callFailed(to member: MemberID) {
+    if links.isUnreachable(member) { step { $0.exchange.disconnected(from: member, now: $1) } }
   }
 
   private func reportCorrupt(_ member: MemberID) {

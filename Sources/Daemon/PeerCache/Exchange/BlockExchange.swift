@@ -197,10 +197,11 @@ package final class BlockExchange: Sendable {
     apply(directives)
     guard let due else { return }
     control.recordActivity()
-    control.loop.scheduleTask(in: TimeAmount((due - now) * control.stretch)) { self.tick(due) }
+    let delay = max(.zero, due - now) * control.stretch
+    control.loop.scheduleTask(in: TimeAmount(delay)) { self.tick(due, expectedAt: now + delay) }
   }
 
-  private func tick(_ due: Instant) {
+  private func tick(_ due: Instant, expectedAt: Instant) {
     step { state, now in
       // An earlier tick may have replaced this one.
       guard state.tickAt == due else { return [] }
@@ -213,7 +214,7 @@ package final class BlockExchange: Sendable {
       }
       let window = min(state.exchange.windowBytes, memory.budget.windowBytes)
       windowBytes.store(window, ordering: .relaxed)
-      return state.exchange.tick(now: now)
+      return state.exchange.tick(now: now, lateness: now - expectedAt)
     }
   }
 

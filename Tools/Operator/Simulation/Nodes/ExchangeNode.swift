@@ -449,7 +449,7 @@ public struct ExchangeNode: SimulatedNode {
         let block = block(key)
         peer?.reader.failed(block)
         context.setTimer(.reader, after: .milliseconds(100))
-      case .reportCorrupt: continue
+      case .reportCorrupt, .reroute: continue
       }
     }
     // The deadline is rounded up, so that it has passed when the timer fires.
