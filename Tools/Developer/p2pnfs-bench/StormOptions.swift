@@ -83,6 +83,9 @@ struct StormOptions: ParsableArguments {
       valueName: "peer@fraction"))
   var stop: [PeerFault] = []
 
+  @Option(help: "The number of busy loops that compete for the CPUs of each peer: 0 to 16.")
+  var busyLoops = 0
+
   @Option(help: "The size of each READ: a power of two from 4KiB to 1MiB.")
   var readBytes = ByteCount(128 << 10)
 
@@ -116,6 +119,7 @@ struct StormOptions: ParsableArguments {
 
   func validate() throws {
     try check("peers", peers, 1...128)
+    try check("busy-loops", busyLoops, 0...16)
     try check("idle", idle, 0...3600)
     try check("queue", queue, 1...10_000)
     guard congestionControl.wholeMatch(of: /[a-z0-9_]+/) != nil else {
@@ -183,5 +187,6 @@ struct StormOptions: ParsableArguments {
     slow.map { "peer \($0.peer) at \($0.rate)" }
       + kill.map { "peer \($0.peer) killed at \(Text.number($0.fraction))" }
       + stop.map { "peer \($0.peer) stopped at \(Text.number($0.fraction))" }
+      + (busyLoops > 0 ? ["\(busyLoops) busy loops for each peer"] : [])
   }
 }

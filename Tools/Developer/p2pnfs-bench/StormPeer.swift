@@ -68,6 +68,14 @@ final class StormPeer: Sendable {
     state.withLock { $0.reader = reader }
   }
 
+  /// Starts programs that use the peer's CPUs until the network is removed.
+  func startBusyLoops(_ count: Int) async throws {
+    let loop = ["sh", "-c", "echo ready role=loop; while :; do :; done"]
+    for index in 0..<count {
+      _ = try await Daemon.start("loop\(index)-\(name)", on: node, command: server.prefix + loop)
+    }
+  }
+
   /// Tells the reader when to start.
   /// - Parameters:
   ///   - nanoseconds: the start time on the monotonic clock, preferably slightly in the future.

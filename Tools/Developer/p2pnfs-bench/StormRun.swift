@@ -177,6 +177,7 @@ struct StormRun {
     }
     let wait = settled - .now()
     if wait > .zero { try await Task.sleep(for: .nanoseconds(wait.nanoseconds)) }
+    for peer in peers { try await peer.startBusyLoops(options.busyLoops) }
     for peer in peers { await peer.recordBaseline() }
     let mdsCounters = await StormPeer.counters(of: mds)
     let mdsCPUSeconds = try mds.cpuSeconds()
