@@ -107,23 +107,22 @@ final class StormNetwork: Sendable {
     try await rack.run(["ip", "link", "set", "dev", port, "master", "br0", "up"])
     let bridge = isBridged ? ["master", "br0"] : []
     try await node.run(["ip", "link", "set", "dev", interface] + bridge + ["up"])
-    try await Self.limit([(rack, port), (node, interface)], to: limit)
+    try await Self.limit(rack, port, to: limit)
+    try await Self.limit(node, interface, to: limit)
   }
 
-  /// Changes the rate of a node's link.
+  /// Changes the rates at which a node sends and receives.
   /// - Parameter rack: the rack number, starting at 1.
-  func limit(_ node: Node, rack: Int, to limit: Limit) async throws {
-    try await Self.limit([(racks[rack - 1], node.name), (node, "eth0")], to: limit)
+  func limit(_ node: Node, rack: Int, up: Limit, down: Limit) async throws {
+    try await Self.limit(node, "eth0", to: up)
+    try await Self.limit(racks[rack - 1], node.name, to: down)
   }
 
-  private static func limit(_ ends: [(Node, interface: String)], to limit: Limit) async throws {
-    for (node, interface) in ends {
-      try await node.run([
-        "tc", "qdisc", "replace", "dev", interface, "root", "tbf", "rate",
-        "\(limit.rate)", "burst", "\(limit.rate.burstBytes)", "latency",
-        "\(limit.queueMilliseconds)ms",
-      ])
-    }
+  private static func limit(_ node: Node, _ interface: String, to limit: Limit) async throws {
+    try await node.run([
+      "tc", "qdisc", "replace", "dev", interface, "root", "tbf", "rate", "\(limit.rate)", "burst",
+      "\(limit.rate.burstBytes)", "latency", "\(limit.queueMilliseconds)ms",
+    ])
   }
 
   /// A snapshot of the traffic counters of all links.

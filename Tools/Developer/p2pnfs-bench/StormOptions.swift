@@ -71,6 +71,24 @@ struct StormOptions: ParsableArguments {
       valueName: "peer=rate"))
   var slow: [PeerRate] = []
 
+  @Option(help: ArgumentHelp("The same, for only what the peer sends.", valueName: "peer=rate"))
+  var slowUplink: [PeerRate] = []
+
+  @Option(help: ArgumentHelp("The same, for only what the peer receives.", valueName: "peer=rate"))
+  var slowDownlink: [PeerRate] = []
+
+  @Option(
+    help: ArgumentHelp(
+      "Drop this fraction of the packets to and from a peer, such as 3@0.1. Needs nftables.",
+      valueName: "peer@fraction"))
+  var lossy: [PeerFault] = []
+
+  @Option(
+    help: ArgumentHelp(
+      "Make the slow and lossy links alternate between working well and badly for this long.",
+      valueName: "seconds"))
+  var intermittent: Double?
+
   @Option(
     help: ArgumentHelp(
       "Kill a peer once this fraction of all data is read, such as 3@0.5.",
@@ -140,7 +158,10 @@ struct StormOptions: ParsableArguments {
       throw ValidationError(
         "--config-peer: cache.block_bytes must be a power of two from 64KiB to 1MiB")
     }
-    let faulty = slow.map(\.peer) + kill.map(\.peer) + stop.map(\.peer)
+    guard (0.1...3600).contains(intermittent ?? 1) else {
+      throw ValidationError("--intermittent: expected 0.1 to 3600 seconds")
+    }
+    let faulty = slowPeers + kill.map(\.peer) + stop.map(\.peer)
     guard faulty.allSatisfy({ $0 <= peers }) else {
       throw ValidationError("--slow, --kill, --stop: expected a peer from 1 to \(peers)")
     }
@@ -161,19 +182,25 @@ struct StormOptions: ParsableArguments {
   /// The size of the peers' cache blocks, or 0 if its override is not a size.
   var blockBytes: Int { configPeer.byteCount("cache.block_bytes", standard: 256 << 10) ?? 0 }
 
+  /// The numbers of the peers whose links are slow or lossy.
+  var slowPeers: [Int] { (slow + slowUplink + slowDownlink).map(\.peer) + lossy.map(\.peer) }
+
   /// Returns the fault, if any, that is injected into a peer.
   /// - Parameter number: the peer number, starting at 1.
   func fate(of number: Int) -> StormMeasurement.Fate {
     if kill.contains(where: { $0.peer == number }) { return .killed }
     if stop.contains(where: { $0.peer == number }) { return .stopped }
-    if slow.contains(where: { $0.peer == number }) { return .slow }
+    if slowPeers.contains(number) { return .slow }
     if pattern == .late, number == peers { return .late }
     return .unharmed
   }
 
-  /// Returns the bandwidth of a peer's link.
-  func rate(of number: Int) -> LinkRate {
-    slow.first { $0.peer == number }?.rate ?? rate
+  /// Returns the bandwidth of a peer's link while its fault lasts.
+  func rates(of number: Int) -> (up: LinkRate, down: LinkRate) {
+    func rate(in limits: [PeerRate]) -> LinkRate {
+      (slow + limits).first { $0.peer == number }?.rate ?? self.rate
+    }
+    return (rate(in: slowUplink), rate(in: slowDownlink))
   }
 
   /// Returns a rack's name for configuration files, or nil if there is only one rack.
@@ -184,7 +211,14 @@ struct StormOptions: ParsableArguments {
 
   /// Descriptions of the injected faults.
   var faults: [String] {
-    slow.map { "peer \($0.peer) at \($0.rate)" }
+    let links = [
+      slow.map { "peer \($0.peer) at \($0.rate)" },
+      slowUplink.map { "peer \($0.peer) sends at \($0.rate)" },
+      slowDownlink.map { "peer \($0.peer) receives at \($0.rate)" },
+      lossy.map { "peer \($0.peer) loses \(Text.number($0.fraction)) of its packets" },
+    ]
+    let period = intermittent.map { " for \(Text.number($0)) s at a time" } ?? ""
+    return links.joined().map { $0 + period }
       + kill.map { "peer \($0.peer) killed at \(Text.number($0.fraction))" }
       + stop.map { "peer \($0.peer) stopped at \(Text.number($0.fraction))" }
       + (busyLoops > 0 ? ["\(busyLoops) busy loops for each peer"] : [])

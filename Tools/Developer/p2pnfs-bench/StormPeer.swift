@@ -34,7 +34,7 @@ final class StormPeer: Sendable {
     self.server = server
     self.number = number
     rack = options.rack(of: number)
-    rate = options.rate(of: number)
+    rate = options.rates(of: number).down
     fate = options.fate(of: number)
     memoryTierBytes = options.configPeer.byteCount(
       "cache.memory_bytes", standard: server.configuration.cache.memoryBytes)

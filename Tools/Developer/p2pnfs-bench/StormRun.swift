@@ -55,8 +55,6 @@ struct StormRun {
     let mdsNode = try await topology.node("mds", rack: 1, limit: limit)
     var nodes: [Node] = []
     for number in 1...options.peers {
-      let limit = StormNetwork.Limit(
-        rate: options.rate(of: number), queueMilliseconds: options.queue)
       nodes.append(
         try await topology.node("peer\(number)", rack: options.rack(of: number), limit: limit))
     }
@@ -178,12 +176,23 @@ struct StormRun {
     let wait = settled - .now()
     if wait > .zero { try await Task.sleep(for: .nanoseconds(wait.nanoseconds)) }
     for peer in peers { try await peer.startBusyLoops(options.busyLoops) }
+    try await setLinkFaults(true)
     for peer in peers { await peer.recordBaseline() }
     let mdsCounters = await StormPeer.counters(of: mds)
     let mdsCPUSeconds = try mds.cpuSeconds()
     let before = try await topology.counters()
     let start = NIODeadline.now() + .milliseconds(300)
     let watch = StormWatch(run: self, before: before, start: start, injectsFaults: true)
+    let alternation = options.intermittent.map { seconds in
+      Task {
+        for round in 1... {
+          try await Task.sleep(for: .seconds(seconds))
+          // Cancellation would interrupt the commands, which leaves a link half changed.
+          try await Task { try await setLinkFaults(round.isMultiple(of: 2)) }.value
+        }
+      }
+    }
+    defer { alternation?.cancel() }
     progress.note("Reading")
     if isRolling {
       async let joining: Void = roll(first, since: start)
@@ -202,9 +211,32 @@ struct StormRun {
     if let late = peers.first(where: { $0.fate == .late }) {
       try await measureLate(late, before: before, since: start, &measurement)
     }
+    alternation?.cancel()
+    _ = await alternation?.result
     try await release(&measurement)
     if options.idle > 0 { measurement.idle = try await measureIdlePeers() }
     return measurement
+  }
+
+  /// Makes the slow and lossy links as bad as the options say, or repairs them.
+  private func setLinkFaults(_ isFaulty: Bool) async throws {
+    for peer in peers where peer.fate == .slow {
+      let (up, down) = isFaulty ? options.rates(of: peer.number) : (options.rate, options.rate)
+      try await topology.limit(
+        peer.node, rack: peer.rack, up: .init(rate: up, queueMilliseconds: options.queue),
+        down: .init(rate: down, queueMilliseconds: options.queue))
+    }
+    guard !options.lossy.isEmpty else { return }
+    // The receivers drop the packets, because a sender's own filter would tell TCP of the loss.
+    let rules = options.lossy.flatMap { fault in
+      ["saddr", "daddr"].map {
+        "ip \($0) \(peers[fault.peer - 1].node.address) iifname eth0 "
+          + "numgen random mod 10000 < \(min(9999, Int(fault.fraction * 10000))) drop"
+      }
+    }
+    for node in [mds.node] + peers.map(\.node) {
+      try await node.setFirewall(input: isFaulty ? rules : [])
+    }
   }
 
   private func measureIdlePeers() async throws -> StormMeasurement.Idle {
@@ -303,12 +335,10 @@ struct StormRun {
   /// Resumes paused peers and restores the bandwidth of slow ones, so that their readers can finish
   /// and verify their data. Then lets all readers exit.
   private func release(_ measurement: inout StormMeasurement) async throws {
+    try await setLinkFaults(false)
     for peer in peers where peer.fate == .stopped || peer.fate == .slow {
       progress.note("Waiting for \(peer.name) to catch up")
       peer.daemon?.resume()
-      try await topology.limit(
-        peer.node, rack: peer.rack,
-        to: StormNetwork.Limit(rate: options.rate, queueMilliseconds: options.queue))
       let watch = StormWatch(
         run: self, before: try await topology.counters(), start: .now(), injectsFaults: false)
       try await watch.untilFinished([peer], includingFaulty: true)
