@@ -44,11 +44,11 @@ struct PeerReader {
     try atPeer.read(handle, stateid, offset: offset, count: count)
   }
 
-  /// Reads all of `large`.
+  /// Reads the whole file, whose size must be a multiple of 1 MiB.
   /// - Throws: if a READ fails or the data differs from the exported file.
   func readWhole() throws {
     let content = try Data(contentsOf: URL(filePath: path))
-    for offset in stride(from: 0, to: Cluster.largeBytes, by: 1 << 20) {
+    for offset in stride(from: 0, to: content.count, by: 1 << 20) {
       let bytes = try read(offset: UInt64(offset), count: 1 << 20)
       guard Data(bytes) == content[offset..<offset + (1 << 20)] else {
         throw LabError("\(bytes.count) wrong bytes at offset \(offset)")

@@ -5,14 +5,13 @@ import Testing
 extension ProcessTests {
   @Suite("Peers on two networks", .timeLimit(.minutes(4)))
   struct TwoNetworkTests {
-    @Test("blocks take a network that the MDS is not on, except while it fails")
-    func lossAndReturn() async throws {
-      let cluster = try await Cluster.create(peerCount: 2)
+    enum Interruption: CaseIterable {
+      case linkDown, reset, pausedSource
+    }
+
+    /// Starts an MDS and two peers, which prefer a second network, `ib0`.
+    private func start(_ cluster: Cluster) async throws -> (mds: Daemon, peers: [Daemon]) {
       let nodes = Array(cluster.nodes.prefix(2))
-      for number in 1...3 {
-        try Noise.write(
-          Cluster.largeBytes, seed: UInt64(number), to: cluster.exportPath + "/\(number)")
-      }
       let other = try nodes[1].requireNamespace()
       try await nodes[0].run(["sh", "-c", "ip link add ib0 type veth peer name ib0 netns \(other)"])
       // The export does not admit the addresses on the fast network.
@@ -21,10 +20,56 @@ extension ProcessTests {
         let fast = "192.0.2.\(index + 1)"
         try await node.run(["sh", "-ec", "ip addr add \(fast)/24 dev ib0; ip link set ib0 up"])
         cluster.peers[index].configuration.advertise = [fast, node.address]
-        // On a busy host, a peer would otherwise give up on the other and ask the MDS.
-        cluster.peers[index].configuration.merge("placement.hedge_after: 60s")
       }
-      let peers = [try await cluster.peers[0].start(), try await cluster.peers[1].start()]
+      return (mds, [try await cluster.peers[0].start(), try await cluster.peers[1].start()])
+    }
+
+    @Test(
+      "a transfer from the only holder is interrupted, and the MDS still sends one copy",
+      arguments: Interruption.allCases)
+    func interrupted(by interruption: Interruption) async throws {
+      let cluster = try await Cluster.create(peerCount: 2)
+      let byteCount = 32 << 20
+      try Noise.write(byteCount, seed: 1, to: cluster.exportPath + "/file")
+      let peers = try await start(cluster).peers
+      let holder = peers[0].node
+      // The limit keeps blocks in flight when the fault begins.
+      try await holder.run([
+        "sh", "-c", "tc qdisc add dev ib0 root tbf rate 100mbit burst 256k latency 50ms",
+      ])
+      @Sendable func read(at node: Node) async throws {
+        try await cluster.stranger.inside {
+          try PeerReader(cluster, file: "file", at: node).readWhole()
+        }
+      }
+      try await read(at: holder)
+      async let second: Void = read(at: peers[1].node)
+      try await waitUntil("the transfer has begun") {
+        try await peers[1].status().counters["downloaded_block_bytes"] ?? 0 > 4 << 20
+      }
+      switch interruption {
+      case .linkDown: try await holder.run(["ip", "link", "set", "ib0", "down"])
+      case .reset:
+        try await holder.setFirewall(input: ["iifname ib0 tcp dport 2049 reject with tcp reset"])
+      case .pausedSource:
+        peers[0].stop()
+        try await Task.sleep(for: .seconds(2))
+        peers[0].resume()
+      }
+      try await second
+      let fetched = try await peers[1].status().counters["fetched_bytes"] ?? 0
+      #expect(fetched <= byteCount * 15 / 100, "[cost]")
+    }
+
+    @Test("blocks take a network that the MDS is not on, except while it fails")
+    func lossAndReturn() async throws {
+      let cluster = try await Cluster.create(peerCount: 2)
+      let nodes = Array(cluster.nodes.prefix(2))
+      for number in 1...3 {
+        try Noise.write(
+          Cluster.largeBytes, seed: UInt64(number), to: cluster.exportPath + "/\(number)")
+      }
+      let (mds, peers) = try await start(cluster)
 
       @Sendable func output(_ command: String, on node: Node) async throws -> String {
         try await node.run(["sh", "-c", command]).trimmingCharacters(in: .newlines)
