@@ -159,14 +159,9 @@ public final class BlockStore: Sendable {
     state.withLock { !$0.isClosed && !$0.isStuck && $0.queue.contains(anyOf: versions) }
   }
 
-  /// The bytes that are queued for writing, or 0 while the disk fails or a write takes over two
-  /// seconds, because waiting for the queue is pointless then.
-  public var backlogBytes: Int {
-    state.withLock { state in
-      let isStalled = state.writingSince.map { ContinuousClock.now - $0 > options.timeLimit }
-      return state.isPassingThrough || isStalled == true ? 0 : state.queue.bytes
-    }
-  }
+  /// The bytes that are queued for writing, or 0 while the disk fails or hangs, because waiting for
+  /// the queue is pointless then.
+  public var backlogBytes: Int { state.withLock { $0.isPassingThrough ? 0 : $0.queue.bytes } }
 
   /// Returns whether data with this digest is probably cached. Never blocks on disk I/O.
   public func contains(digest: [UInt8]) -> Bool {

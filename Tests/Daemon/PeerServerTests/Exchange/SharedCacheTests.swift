@@ -99,20 +99,16 @@ private struct Bed {
 
   /// Returns a value from the first peer's cache, once everything is on disk.
   func cache(_ key: String) throws -> Int {
-    try settle(0.5)
-    try waitForWrites()
-    return try value(key, inCacheOf: cluster.peers[0])
-  }
-
-  /// Waits until no peer has more than `limitBytes` in its write queue.
-  func waitForWrites(leaving limitBytes: Int = 0) throws {
-    try cluster.wait(for: "the caches to be written") {
-      try cluster.peers.allSatisfy { try 0...limitBytes ~= value("waiting_bytes", inCacheOf: $0) }
+    func value(_ key: String) throws -> Int {
+      if case .int(let value)? = try cluster.peers[0].status().detail["cache"]?[key] {
+        value
+      } else {
+        -1
+      }
     }
-  }
-
-  private func value(_ key: String, inCacheOf peer: InProcessNode) throws -> Int {
-    if case .int(let value)? = try peer.status().detail["cache"]?[key] { value } else { -1 }
+    try settle(0.5)
+    try cluster.wait(for: "the cache to be written") { try value("waiting_bytes") == 0 }
+    return try value(key)
   }
 }
 
@@ -224,15 +220,8 @@ private struct Bed {
       for (seed, path) in paths.enumerated() { try bed.write(path, Bed.noise(1 << 20, seed: seed)) }
       try bed.settle()
       let client = try bed.mount(bed.cluster.peers[0])
-      // Reads do not wait for a stalled disk, so a busy host would make the peers drop blocks.
-      func readAll() throws {
-        for path in paths {
-          try bed.read([path], with: client)
-          try bed.waitForWrites(leaving: 2 << 20)
-        }
-      }
-      try readAll()
-      let sent = try bed.sent(readAll)
+      try bed.read(paths, with: client)
+      let sent = try bed.sent { try bed.read(paths, with: client) }
       // Homes are random, and one of these small caches can overflow. Without them, it would be 64.
       #expect(sent < 16 << 20, "[cost]")
     }
