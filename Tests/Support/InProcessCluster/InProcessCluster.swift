@@ -25,9 +25,8 @@ public final class InProcessCluster {
     public var cacheBytes = 64 << 20
     /// Further top-level keys of the MDS's configuration.
     public var mds = ""
-    /// Further top-level keys of each peer's configuration. The default keeps a busy machine from
-    /// causing duplicate transfers.
-    public var peer = "placement: {hedge_after: 60s}"
+    /// Further top-level keys of each peer's configuration.
+    public var peer = ""
     /// The logger of all nodes.
     public var logger = quiet
 

@@ -25,8 +25,7 @@ extension ProcessTests {
         }
       }
       #expect(try await readsTail(at: cluster.peer.start()))
-      // On a busy host, the second peer would otherwise give up on the first and ask the MDS.
-      let second = try await cluster.strangerPeer.start { $0.merge("placement.hedge_after: 60s") }
+      let second = try await cluster.strangerPeer.start()
       try await eventually("the second peer knows what the first holds") {
         try await second.entries("availability_versions") >= 1
       }

@@ -217,8 +217,7 @@ extension ProcessTests {
     /// A second peer gets a private file for its client without a block from the MDS.
     private func expectSharing(_ bed: PrivateTestBed) async throws {
       let cluster = bed.cluster
-      // On a busy host, the peer would otherwise give up on its source after 300 ms.
-      let second = try await cluster.peers[1].start { $0.merge("placement.hedge_after: 60s") }
+      let second = try await cluster.peers[1].start()
       let node = second.node
       try await eventually("the second peer knows what the first one holds") {
         try await second.entries("availability_versions") >= 3

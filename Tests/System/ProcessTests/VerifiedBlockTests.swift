@@ -65,8 +65,6 @@ extension ProcessTests {
       for record in try records(cluster) { try forge(record, from: previous) }
       compromised = try await cluster.peer.start()
 
-      // On a busy host, the victim would otherwise give up on the other peer and ask the MDS.
-      cluster.strangerPeer.configuration.merge("placement.hedge_after: 60s")
       // A peer skips a sender after its first wrong block, until it is restarted.
       for kind in Forgery.allCases {
         let victim = try await cluster.strangerPeer.start()

@@ -1,4 +1,3 @@
-import Foundation
 import Lab
 import Testing
 
@@ -34,10 +33,6 @@ extension StockClients {
         #expect(try await job.check(within: .seconds(150)) == "\(modelBytes)\n")
       }
       #expect(try await cluster.mds.status().readBytes == 0)
-      // On an overloaded machine, peers take each other for slow and fetch some blocks twice.
-      guard ProcessInfo.processInfo.environment["P2PNFS_TEST_LONG"]?.isEmpty == false else {
-        return
-      }
       let sent = try await (cluster.mds.node.counters() - before).sentBytes
       #expect(Double(sent) / Double(modelBytes) <= 1.15, "[cost]")
     }

@@ -17,8 +17,7 @@ extension StockClients {
       try await cluster.onHost("chown \(UserShell.id) a b && chmod 600 a b", in: "model")
       let settled = ContinuousClock.now + Cluster.settlingTime
       for peer in cluster.peers {
-        // On a busy host, a peer would otherwise give up on its source after 300 ms.
-        try await peer.start { $0.merge("placement.hedge_after: 60s") }
+        try await peer.start()
       }
       let owner = try await cluster.user(0)
       try await Task.sleep(until: settled)

@@ -50,8 +50,6 @@ struct RunningExchange {
       egressBytesPerSecond: nil, policy: Policy(), store: store,
       memory: BlockMemory(limitBytes: 1 << 20), threads: threads, control: ControlLoop(group.any()),
       counters: PeerCounters(), logger: quiet, onVersionGone: { _ in })
-    // A busy test machine must not cause failovers.
-    exchange.state.withLock { $0.exchange.settings.hedgeAfter = .seconds(60) }
     exchange.setSigningKey(server.signingKey)
     let export = FileID(hashing: ScriptedServer.handle.bytes).export
     exchange.gate.update(KEEP1res(rules: 1, forbidden: [], exports: [export]))
