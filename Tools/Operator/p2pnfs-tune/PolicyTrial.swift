@@ -149,6 +149,12 @@ struct PolicyTrial {
       throw Failure(reason: "not applied by \(Self.names(waiting)); check for an older version")
     }
     let scope = peers ?? "all nodes"
+    let names = peers.map { Set([$0]) }
+    let baseline = ClusterSpan(from: before.from, to: before.to, peers: names)
+    guard watch.value(of: baseline) != nil else {
+      progress.clear()
+      return print("\(scope): not judged: before the change, \(watch.shortage(baseline))")
+    }
     // Wait until reads from before the change have been reported, to exclude them.
     let peerCount = Double(before.to.peers.count)
     try await interrupt.sleep(.seconds(max(3, peerCount / 100))) { _ in
@@ -160,10 +166,8 @@ struct PolicyTrial {
     }
     let to = try await live.counts()
     progress.clear()
-    let names = peers.map { Set([$0]) }
     let verdict = watch.verdict(
-      before: ClusterSpan(from: before.from, to: before.to, peers: names),
-      after: ClusterSpan(from: from, to: to, peers: names), worseBy: worseBy)
+      before: baseline, after: ClusterSpan(from: from, to: to, peers: names), worseBy: worseBy)
     print("\(scope): \(verdict.reason)")
     if verdict.isWorse { throw Failure(reason: "the metric got worse") }
   }

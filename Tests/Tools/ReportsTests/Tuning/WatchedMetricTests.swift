@@ -40,9 +40,9 @@ import Testing
 
   @Test("a regression in p99 latency or upload imbalance is detected")
   func others() {
-    let read = [100 * mib, 100 * mib]
+    let read = [500 * mib, 500 * mib]
     let even = span(egress: 0, read: read, sent: [10 * mib, 10 * mib])
-    let uneven = span(egress: 0, read: read, sent: [20 * mib, 0], slow: 10)
+    let uneven = span(egress: 0, read: read, sent: [20 * mib, 0], slow: 50)
     #expect((even.imbalance, uneven.imbalance) == (1, 2))
     for metric in [WatchedMetric.p99, .imbalance] {
       #expect(metric.verdict(before: even, after: uneven, worseBy: 0.1).isWorse)
@@ -50,14 +50,15 @@ import Testing
     }
   }
 
-  @Test("reads that stop count as a regression; an idle baseline is not compared")
-  func silence() {
-    let busy = span(egress: mib, read: [50 * mib])
-    let idle = span(egress: 0, read: [0])
-    for metric in WatchedMetric.allCases {
-      #expect(metric.verdict(before: busy, after: idle, worseBy: 10).isWorse)
-      let verdict = metric.verdict(before: idle, after: busy, worseBy: 0)
-      #expect(!verdict.isWorse && verdict.reason.hasPrefix("not compared"))
+  @Test("few reads before or after a change are not judged", arguments: WatchedMetric.allCases)
+  func silence(metric: WatchedMetric) {
+    let busy = span(egress: mib, read: [1024 * mib, 0], sent: [mib, mib])
+    for read in [0, 20 * mib] {
+      let quiet = span(egress: read, read: [read, 0], sent: [read, 0], slow: 10)
+      for (before, after) in [(busy, quiet), (quiet, busy)] {
+        let verdict = metric.verdict(before: before, after: after, worseBy: 0)
+        #expect(!verdict.isWorse && verdict.reason.hasPrefix("not judged"))
+      }
     }
   }
 

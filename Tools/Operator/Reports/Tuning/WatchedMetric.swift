@@ -16,12 +16,17 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
     public var reason: String
   }
 
-  /// Returns the metric's value over `span`, or nil if there was too little activity.
+  /// The number of READs from which a p99 is more than chance. Ten of them lie above it.
+  public static let leastReads = 1000
+  /// The bytes that clients must read for a ratio of bytes to be more than chance.
+  public static let leastBytes = 64 << 20
+
+  /// Returns the metric's value over `span`, or nil if clients read too little to judge by.
   public func value(of span: ClusterSpan) -> Double? {
     switch self {
-    case .egress: span.egressShare
-    case .p99: span.p99Seconds
-    case .imbalance: span.imbalance
+    case .egress: span.readBytes < Self.leastBytes ? nil : span.egressShare
+    case .p99: span.latencies.count < Self.leastReads ? nil : span.p99Seconds
+    case .imbalance: span.readBytes < Self.leastBytes ? nil : span.imbalance
     }
   }
 
@@ -41,14 +46,10 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
   public func verdict(
     before: ClusterSpan, after: ClusterSpan, worseBy: Double
   ) -> Verdict {
-    if before.readBytes >= ClusterSpan.noticeableBytes, after.readBytes < before.readBytes / 100 {
-      return Verdict(
-        isWorse: true,
-        reason: "reads almost stopped; clients read \(Quantity.bytes(before.readBytes)) before"
-      )
-    }
     guard let was = value(of: before), let now = value(of: after) else {
-      return Verdict(isWorse: false, reason: "not compared: \(missing(before, after))")
+      return Verdict(
+        isWorse: false, reason: "not judged: \(shortage(value(of: before) == nil ? before : after))"
+      )
     }
     let isMore = now > was * (1 + worseBy)
     let isWorse = isMore && now - was > least
@@ -70,9 +71,13 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
     self == .p99 ? Quantity.latency(value) : Quantity.ratio(value)
   }
 
-  private func missing(_ before: ClusterSpan, _ after: ClusterSpan) -> String {
-    let when =
-      value(of: before) == nil ? (value(of: after) == nil ? "before or after" : "before") : "after"
-    return (self == .imbalance ? "too little peer traffic" : "no reads") + " \(when) the change"
+  /// Says why a span has no value.
+  public func shortage(_ span: ClusterSpan) -> String {
+    if self == .p99 {
+      return "peers served \(span.latencies.count) READs, and \(Self.leastReads) are needed"
+    }
+    guard span.readBytes < Self.leastBytes else { return "peers sent too little to each other" }
+    return "clients read \(Quantity.bytes(span.readBytes)), and "
+      + "\(Quantity.bytes(Self.leastBytes)) are needed"
   }
 }
