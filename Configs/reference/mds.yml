@@ -179,7 +179,7 @@ layouts: files
 
 placement:
   # Use the same placement section on all nodes; each role reads the keys that apply to it. See
-  # docs/guides/tuning.md, and "p2pnfs-tune sweep" to search for good values.
+  # docs/guides/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
   #
   # Clients read files smaller than this from the metadata server. For a small file, authorizing a
   # peer costs about as much as serving the file. Used by the metadata server. Bytes. Default 0.
@@ -194,13 +194,6 @@ placement:
   # from affecting the clients of other nodes. It does not limit where peers fetch blocks. Only the
   # metadata server uses this key. Default any.
   max_distance: any
-  # The penalty per existing downloader when choosing a source, in block transfer times: 0 to 10000.
-  # It applies to a reader with no chain to join, such as a late one. High values prefer idle
-  # holders, and low values near ones. Default 20.
-  fanout_cost: 20
-  # The penalty for a source outside the rack, and again outside the zone, in block transfer times:
-  # 0 to 10000. Lower values reduce waiting and increase uplink traffic. Default 40.
-  tier_cost: 40
   # In a zone of 64 peers or more, the number of peers in a rack that share the upload to another
   # rack (1 to 256). Lower values reach the last rack sooner but reduce throughput. With 16, a
   # rack of 40 feeds three racks. Use 256 if uplinks are no faster than a node's link. Default 16.
@@ -209,17 +202,10 @@ placement:
   # On a fast link, a run of up to 16 blocks counts as one.
   # Too few leave the link idle; too many delay blocks that readers are waiting for. Default 4.
   upload_slots: 4
-  # How many of these slots one peer may use, so that a slow one cannot block the rest. Default 2.
-  upload_slots_per_member: 2
-  # How many of these slots all peers in other racks may use together. Default 1.
-  upload_slots_far: 1
   # The least time for which a source may be unresponsive before its blocks are requested
   # elsewhere: 10ms to 60s. The timeout grows with the source's reply time. Lower values cause more
   # duplicate transfers. Default 300ms.
   hedge_after: 300ms
-  # A source is abandoned if its link is this many times slower than most others: 2 to 64. Lower
-  # values limit the harm of a slow peer; higher values cause fewer repeated requests. Default 4.
-  hysteresis: 4
   # How much shorter another peer's send queue must be before the metadata server moves a client to
   # it (0ms to 60s). This affects only clients that have no peer on their own node. Lower values
   # relieve busy peers sooner; higher values cache fewer blocks twice. Default 100ms.
@@ -227,8 +213,6 @@ placement:
   # The number of blocks on the metadata server's link at one time, not counting stalled
   # uploads (1 to 256). Default 6.
   origin_slots: 6
-  # How many of these slots one peer may use. Default 3.
-  origin_slots_per_member: 3
   # The metadata server itself serves the first, fast reader of an uncached file of 64 MiB or more,
   # unless it sends more than this many MB/s to other hosts (0 to 10000). That reader does not wait
   # for hashing and compression, but a second one costs another copy. It never applies to far

@@ -56,15 +56,8 @@ cache:
 
 placement:
   # Use the same placement section on all nodes; a peer ignores the metadata server's keys. See
-  # docs/guides/tuning.md, and "p2pnfs-tune sweep" to search for good values.
+  # docs/guides/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
   #
-  # The penalty per existing downloader when choosing a source, in block transfer times: 0 to 10000.
-  # It applies to a reader with no chain to join, such as a late one. High values prefer idle
-  # holders, and low values near ones. Default 20.
-  fanout_cost: 20
-  # The penalty for a source outside the rack, and again outside the zone, in block transfer times:
-  # 0 to 10000. Lower values reduce waiting and increase uplink traffic. Default 40.
-  tier_cost: 40
   # In a zone of 64 peers or more, the number of peers in a rack that share the upload to another
   # rack (1 to 256). Lower values reach the last rack sooner but reduce throughput. With 16, a
   # rack of 40 feeds three racks. Use 256 if uplinks are no faster than a node's link. Default 16.
@@ -73,17 +66,10 @@ placement:
   # On a fast link, a run of up to 16 blocks counts as one.
   # Too few leave the link idle; too many delay blocks that readers are waiting for. Default 4.
   upload_slots: 4
-  # How many of these slots one peer may use, so that a slow one cannot block the rest. Default 2.
-  upload_slots_per_member: 2
-  # How many of these slots all peers in other racks may use together. Default 1.
-  upload_slots_far: 1
   # The least time for which a source may be unresponsive before its blocks are requested
   # elsewhere: 10ms to 60s. The timeout grows with the source's reply time. Lower values cause more
   # duplicate transfers. Default 300ms.
   hedge_after: 300ms
-  # A source is abandoned if its link is this many times slower than most others: 2 to 64. Lower
-  # values limit the harm of a slow peer; higher values cause fewer repeated requests. Default 4.
-  hysteresis: 4
 
 # The location of this node. Clients and peers prefer the nearest source, so a rack does not fetch a
 # block that it already has. The metadata server's "localities" overrides these values, and also

@@ -1,3 +1,5 @@
+import Support
+
 /// The operator's tunables for block distribution: the `placement` section of the configuration,
 /// which is the same on all nodes. A nil field takes its default.
 ///
@@ -7,37 +9,23 @@ public struct Policy: Hashable, Sendable {
   /// The declaration of each field. Parsing, validation, JSON and the policy's optional property of
   /// the same name all follow from it.
   public struct Fields: Sendable {
-    /// The penalty per existing downloader when a parent is chosen by cost, in block transfer
-    /// times. It does not affect requesters that join a chain.
-    public let fanoutCost = Field("fanout_cost", default: 20.0, in: 0...10_000)
-    /// The penalty for a parent in another rack, in block transfer times. It is doubled for another
-    /// zone.
-    public let tierCost = Field("tier_cost", default: 40.0, in: 0...10_000)
+    /// The size of the smallest file that gets a layout.
+    public let minFileBytes = Field(size: "min_file_bytes", default: 0)
+    /// The maximum size of a file that is read from the MDS on its first open.
+    public let firstReadBytes = Field(size: "first_read_bytes", default: 16 << 10)
     /// In a large zone, the number of readers in a rack that take turns uploading to another rack.
     public let turnLength = Field("turn_length", default: 16, in: 1...256)
     /// The maximum number of blocks on a peer's link.
     public let uploadSlots = Field("upload_slots", default: 4, in: 1...64)
-    /// The maximum number of concurrent uploads to one peer. Values above `uploadSlots` have no
-    /// effect.
-    public let uploadSlotsPerMember = Field("upload_slots_per_member", default: 2, in: 1...64)
-    /// The maximum number of concurrent uploads to all peers in other racks. Stalled uploads do not
-    /// count.
-    public let uploadSlotsFar = Field("upload_slots_far", default: 1, in: 1...64)
     /// The least time for which a source may be unresponsive before its blocks are requested
     /// elsewhere.
     public let hedgeAfter = Field("hedge_after", default: Duration.milliseconds(300), in: 0.01...60)
-    /// A source is abandoned if it is this many times slower than other peers.
-    public let hysteresis = Field("hysteresis", default: 4.0, in: 2...64)
     /// How much shorter the queue of an equally near data server must be for a client to be sent
     /// there instead.
     public let clientHysteresis = Field(
       "client_hysteresis", default: Duration.milliseconds(100), in: 0...60, isMDSOnly: true)
     /// The maximum number of blocks on the MDS's link.
     public let originSlots = Field("origin_slots", default: 6, in: 1...256, isMDSOnly: true)
-    /// The maximum number of concurrent uploads from the MDS to one peer. Values above
-    /// `originSlots` have no effect.
-    public let originSlotsPerMember = Field(
-      "origin_slots_per_member", default: 3, in: 1...256, isMDSOnly: true)
     /// The MDS itself serves a large file's only reader while it sends at most this many MB/s to
     /// other hosts. 0 disables direct reads. See ``LoneReaders``.
     public let directLoad = Field("direct_load", default: 10.0, in: 0...10_000, isMDSOnly: true)
@@ -66,8 +54,11 @@ public struct Policy: Hashable, Sendable {
     return policy
   }
 
-  /// One message for each field that is out of range, such as `fanout_cost: read -1, expected 0 to
-  /// 10000`.
+  /// The keys that the policy sets although they no longer have any effect.
+  public var retiredKeys: [String] { Knob.retired.map(\.name).filter { numbers[$0] != nil } }
+
+  /// One message for each field that is out of range, such as `upload_slots: read 0, expected 1 to
+  /// 64`.
   public var problems: [String] {
     Knob.allCases.compactMap { knob in
       guard let value = self[knob], !knob.bounds.contains(value) else { return nil }
@@ -105,13 +96,19 @@ extension Policy {
     public let knob: Knob
 
     init(
-      _ name: String, default value: Value, in bounds: ClosedRange<Double>, isMDSOnly: Bool = false
+      _ name: String, default value: Value, in bounds: ClosedRange<Double>, isMDSOnly: Bool = false,
+      isSize: Bool = false
     ) {
       self.default = value
       knob = Knob(
         name: name, bounds: bounds, isWhole: Value.self != Double.self,
-        isDuration: Value.self == Duration.self,
+        isDuration: Value.self == Duration.self, isSize: isSize,
         isMDSOnly: isMDSOnly, defaultNumber: Self.number(value))
+    }
+
+    /// Declares a size in bytes that only the MDS uses.
+    init(size name: String, default bytes: Int) where Value == Int {
+      self.init(name, default: bytes, in: 0...0x1p62, isMDSOnly: true, isSize: true)
     }
 
     static func number(_ value: Value) -> Double? {
@@ -133,7 +130,14 @@ extension Policy {
       Mirror(reflecting: $0.value).descendant("knob") as? Knob
     }
 
-    /// The key in the configuration: `fanout_cost`.
+    /// The fields of version 0.1.0 that have become constants. A policy keeps them, so that files
+    /// and stored policies still load, and an older MDS sees that a peer runs what it has sent.
+    public static let retired = [
+      "fanout_cost", "tier_cost", "upload_slots_per_member", "upload_slots_far", "hysteresis",
+      "origin_slots_per_member",
+    ].map { Field($0, default: 0.0, in: 0...10_000).knob }
+
+    /// The key in the configuration: `upload_slots`.
     public let name: String
     /// The values that are allowed. Durations are in seconds.
     public let bounds: ClosedRange<Double>
@@ -141,6 +145,8 @@ extension Policy {
     public let isWhole: Bool
     /// Whether the value is a duration, written as a string such as `300ms`.
     public let isDuration: Bool
+    /// Whether the value is a number of bytes, written in a file with a unit such as `KiB`.
+    public let isSize: Bool
     /// Whether a peer ignores the field.
     public let isMDSOnly: Bool
     let defaultNumber: Double?
@@ -149,10 +155,15 @@ extension Policy {
 
 extension Policy.Knob {
   /// The allowed range for messages, such as `1 to 64` or `10ms to 60s`.
-  public var expected: String { "\(text(bounds.lowerBound)) to \(text(bounds.upperBound))" }
+  public var expected: String {
+    isSize
+      ? "a size of at least 0, such as 64KiB"
+      : "\(text(bounds.lowerBound)) to \(text(bounds.upperBound))"
+  }
 
-  /// Formats a value as in the configuration: `20`, `2.5`, `300ms`.
+  /// Formats a value as in the configuration: `20`, `2.5`, `300ms`, `16KiB`.
   public func text(_ value: Double) -> String {
+    if isSize, value >= 0, let bytes = Int(exactly: value) { return "\(ByteSize(bytes: bytes))" }
     guard isDuration else { return Self.number(value) }
     let isWhole = value >= 1 && value == value.rounded()
     return isWhole ? Self.number(value) + "s" : Self.number((value * 1000).rounded()) + "ms"
@@ -160,6 +171,7 @@ extension Policy.Knob {
 
   /// Parses the output of `text`. Returns nil if the input is malformed or out of range.
   public func value(_ text: String) -> Double? {
+    if isSize { return ByteSize(text).map { min(Double($0.bytes), bounds.upperBound) } }
     var digits = text[...]
     var factor = 1.0
     if isDuration {
@@ -190,7 +202,8 @@ extension Policy.Knob: CodingKey {
   public var intValue: Int? { nil }
 
   public init?(stringValue: String) {
-    guard let knob = Self.allCases.first(where: { $0.stringValue == stringValue }) else {
+    let knobs = Self.allCases + Self.retired
+    guard let knob = knobs.first(where: { $0.stringValue == stringValue }) else {
       return nil
     }
     self = knob
@@ -203,7 +216,7 @@ extension Policy: Codable {
   /// - Throws: `DecodingError`, including for values that are out of range.
   public init(from decoder: any Decoder) throws {
     let values = try decoder.container(keyedBy: Knob.self)
-    for knob in Knob.allCases {
+    for knob in Knob.allCases + Knob.retired {
       let number: Double?
       if knob.isDuration {
         guard let text = try values.decodeIfPresent(String.self, forKey: knob) else { continue }
@@ -223,7 +236,7 @@ extension Policy: Codable {
   /// Encodes only the fields that are set.
   public func encode(to encoder: any Encoder) throws {
     var values = encoder.container(keyedBy: Knob.self)
-    for knob in Knob.allCases {
+    for knob in Knob.allCases + Knob.retired {
       guard let value = self[knob] else { continue }
       if knob.isDuration {
         try values.encode(knob.text(value), forKey: knob)

@@ -90,6 +90,6 @@ extension AdminRoutes {
       return context.debugDescription
     }
     return
-      "the body must be JSON such as {\"policy\": {\"fanout_cost\": 20}, \"trial_seconds\": 60}"
+      "the body must be JSON such as {\"policy\": {\"upload_slots\": 8}, \"trial_seconds\": 60}"
   }
 }

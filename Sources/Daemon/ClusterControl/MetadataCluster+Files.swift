@@ -387,7 +387,7 @@ extension MetadataOperations where FileSystem == ExportTree {
   ) -> String? {
     if !policy.grantsLayouts { return "layouts are disabled ('layouts: none', or no cluster key)" }
     if let reason = FileSelection.exclusion(of: object, under: serveRules) { return reason }
-    if version.size < policy.minFileBytes {
+    if version.size < policy.thresholds.minFileBytes {
       return "it is smaller than placement.min_file_bytes"
     }
     if version.size == 0 { return "it is empty" }

@@ -26,11 +26,15 @@ extension MetadataCluster {
 
   package func counts() -> CountsDocument {
     let now = now
-    let locality = service.origin.withExchange { $0.neighborhood.locality }
-    return state.withLock { state in
+    let (locality, policy) = service.origin.withExchange {
+      ($0.neighborhood.locality, $0.settings.policy)
+    }
+    var counts = state.withLock { state in
       state.reports.counts(
         time: EventLog.wallClock(), now: now, zone: locality.zone, rack: locality.rack)
     }
+    counts.mds.policy = policy
+    return counts
   }
 
   package func reads(after number: Int?) async -> ReadsDocument {
@@ -130,6 +134,7 @@ extension MetadataCluster {
       service.operations.withState {
         $0.devices.clientHysteresis = settings.policy.effective(\.clientHysteresis)
       }
+      service.operations.policy.thresholds.adopt(settings.policy)
       service.operations.loneReaders.withLock {
         $0.loadLimit = settings.policy.effective(\.directLoad)
       }

@@ -295,8 +295,7 @@ public struct MetadataRole: Service {
     }
     policy.maxDistance = settings.placement.maxDistance.distance
     policy.grantsLayouts = grantsLayouts
-    policy.minFileBytes = UInt64(settings.placement.minFileBytes)
-    policy.firstReadBytes = UInt64(settings.placement.firstReadBytes)
+    policy.thresholds.adopt(settings.placement.policy)
     policy.rememberedLimit = Self.rememberedLimit
     policy.delegationsPerClient = settings.limits.delegationsPerClient
     return policy

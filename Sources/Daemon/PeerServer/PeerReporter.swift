@@ -262,6 +262,7 @@ extension PeerStatus {
     }
     report.counts.exports = exportCounts
     report.policy = exchange.policy
+    if settings.placement.policy != Policy() { report.configuredPolicy = settings.placement.policy }
     report.capacityBytesPerSecond = exchange.capacityBytesPerSecond
     report.egressLimitBytesPerSecond = settings.limits.egressBytesPerSecond
     report.decisions = exchange.takeDecisions()

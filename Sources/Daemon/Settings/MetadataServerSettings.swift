@@ -97,7 +97,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
       reserved: ["flexfiles": "'files' or 'none' (flexfiles is not supported yet)"])
     let givenLayouts = root.optional("layouts", words)
     layouts = givenLayouts ?? .files
-    placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
+    placement = PlacementSettings(in: root)
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
     peerAddresses =
       root.list("peer_addresses", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone

@@ -92,7 +92,7 @@ public struct PeerSettings: Hashable, Sendable {
     cache = Cache(root.section("cache", keys: Cache.keys))
     runtimeDirectory = root.optional(
       "runtime_dir", .absolutePath("the absolute path of a directory, such as /run/p2pnfs"))
-    placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
+    placement = PlacementSettings(in: root)
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
     limits = Limits(root.section("limits", keys: Limits.keys))
     let gossip = root.section("gossip", keys: ["listen", "seeds", "key_file", "preset"])

@@ -19,34 +19,24 @@ public struct PlacementSettings: Hashable, Sendable {
     }
   }
 
-  /// The smallest file that gets a layout, in bytes; 0 by default. Metadata servers only.
-  public var minFileBytes: Int
-  /// The maximum size of a file that is read from the MDS on its first open, in bytes; 16 KiB by
-  /// default. Metadata servers only.
-  public var firstReadBytes: Int
   /// How far from a client its data server may be; `any` by default. Metadata servers only.
-  public var maxDistance: MaxDistance
+  public var maxDistance: MaxDistance { configuredDistance ?? .any }
+  let configuredDistance: MaxDistance?
   /// The policy values that the file sets. Unset values use their defaults.
   public var policy: Policy
 
-  static let keys =
-    ["min_file_bytes", "first_read_bytes", "max_distance"] + Policy.Knob.allCases.map(\.name)
-
-  init(_ section: Section) {
-    minFileBytes = section.optional("min_file_bytes", .bytes(0...Int.max, such: "64KiB")) ?? 0
-    firstReadBytes =
-      section.optional("first_read_bytes", .bytes(0...Int.max, such: "16KiB")) ?? 16 << 10
-    maxDistance = section.optional("max_distance", .word()) ?? .any
+  /// Reads the `placement` section of a file.
+  package init(in root: Section) {
+    let section = root.section(
+      "placement", keys: ["max_distance"] + Policy.Knob.allCases.map(\.name),
+      retired: Policy.Knob.retired.map(\.name))
+    configuredDistance = section.optional("max_distance", .word())
     policy = Policy(section)
   }
 
   /// The effective values by key path.
   var values: [String: String] {
-    var values = [
-      "placement.min_file_bytes": "\(ByteSize(bytes: minFileBytes))",
-      "placement.first_read_bytes": "\(ByteSize(bytes: firstReadBytes))",
-      "placement.max_distance": maxDistance.rawValue,
-    ]
+    var values = ["placement.max_distance": maxDistance.rawValue]
     let policy = policy.over(.defaults)
     for knob in Policy.Knob.allCases {
       values["placement.\(knob.name)"] = policy[knob].map(knob.text)
@@ -63,9 +53,9 @@ public struct PlacementSettings: Hashable, Sendable {
 
 extension Policy {
   /// Reads the policy keys of a `placement` section.
-  package init(_ section: Section) {
+  fileprivate init(_ section: Section) {
     self.init()
-    for knob in Knob.allCases {
+    for knob in Knob.allCases + Knob.retired {
       let kind = Kind<Double>(expected: knob.expected) { text throws(Kind<Double>.InvalidValue) in
         knob.value(text)
       }

@@ -6,9 +6,9 @@ import Support
 public struct PolicyFile: Hashable, Sendable {
   /// The policy from the `placement` section.
   public var policy: Policy
-  /// The size of the smallest file that gets a layout, in bytes. Only the MDS uses it, and it is
-  /// not part of a policy trial.
-  public var minFileBytes = 0
+  /// The `placement` and `cache` keys in the file that a node reads only when it starts. Of a
+  /// complete configuration, only those that change a default are listed.
+  public var startupKeys: [String] = []
   /// The uncompressed block size in bytes, if set.
   public var blockBytes: Int?
   /// The disk cache quota of a peer in bytes, if set.
@@ -43,12 +43,13 @@ public struct PolicyFile: Hashable, Sendable {
       root.missing("placement", "a mapping such as 'placement: {upload_slots: 4}'")
     }
     let cache = root.section("cache", keys: ["block_bytes", "bytes"])
-    let placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
+    let placement = PlacementSettings(in: root)
     var policy = PolicyFile(
       policy: placement.policy,
       blockBytes: cache.optional("block_bytes", PeerSettings.Cache.blockSize),
       cacheBytes: cache.optional("bytes", PeerSettings.Cache.quota))
-    policy.minFileBytes = placement.minFileBytes
+    policy.startupKeys = ["block_bytes", "bytes"].filter(cache.has).map { "cache.\($0)" }
+    if placement.configuredDistance != nil { policy.startupKeys.append("placement.max_distance") }
     guard log.problems.isEmpty else { throw ConfigurationError(problems: log.problems) }
     return policy
   }
@@ -57,9 +58,10 @@ public struct PolicyFile: Hashable, Sendable {
 extension PolicyFile {
   private init(_ settings: NodeSettings) {
     policy = settings.placement.policy
-    minFileBytes = settings.placement.minFileBytes
+    if settings.placement.maxDistance != .any { startupKeys.append("placement.max_distance") }
     guard case .peer(let peer) = settings else { return }
     blockBytes = peer.cache.blockBytes
     cacheBytes = peer.cache.bytes
+    if blockBytes != 256 << 10 { startupKeys.append("cache.block_bytes") }
   }
 }

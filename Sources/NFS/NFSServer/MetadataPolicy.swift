@@ -1,14 +1,13 @@
 import Placement
 import Support
+import Synchronization
 
 /// The configuration that the MDS's operations depend on.
 public struct MetadataPolicy: Sendable {
   /// Whether file layouts are granted.
   public var grantsLayouts = true
-  /// Files smaller than this are read from the MDS.
-  public var minFileBytes: UInt64 = 0
-  /// Files up to this size are read from the MDS the first time they are opened.
-  public var firstReadBytes: UInt64 = 0
+  /// The sizes that decide whether a file is read from the MDS.
+  public let thresholds = FileThresholds()
   public var leaseSeconds: UInt32
   /// The maximum size of one READ, in bytes.
   public var maxReadBytes: UInt32 = 1024 * 1024
@@ -40,5 +39,29 @@ public struct MetadataPolicy: Sendable {
   public init(leaseSeconds: UInt32, locality: @escaping @Sendable (HostAddress) -> Locality) {
     self.leaseSeconds = leaseSeconds
     self.locality = locality
+  }
+}
+
+/// The part of a ``MetadataPolicy`` that can change at run time. All copies of a policy share it.
+public final class FileThresholds: Sendable {
+  private let least = Atomic<UInt64>(0)
+  private let firstRead = Atomic<UInt64>(0)
+
+  /// Files smaller than this are read from the MDS.
+  public var minFileBytes: UInt64 {
+    get { least.load(ordering: .relaxed) }
+    set { least.store(newValue, ordering: .relaxed) }
+  }
+
+  /// Files up to this size are read from the MDS the first time they are opened.
+  public var firstReadBytes: UInt64 {
+    get { firstRead.load(ordering: .relaxed) }
+    set { firstRead.store(newValue, ordering: .relaxed) }
+  }
+
+  /// Takes both sizes from a placement policy.
+  public func adopt(_ policy: Policy) {
+    minFileBytes = UInt64(policy.effective(\.minFileBytes))
+    firstReadBytes = UInt64(policy.effective(\.firstReadBytes))
   }
 }

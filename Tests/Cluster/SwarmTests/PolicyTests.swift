@@ -8,7 +8,7 @@ import Testing
   @Test("a policy changes only the settings that it specifies")
   func applied() {
     var policy = Policy()
-    policy.fanoutCost = 3
+    policy.turnLength = 3
     policy.uploadSlots = 8
     policy.originSlots = 9
     var peer = Exchange.Settings()
@@ -16,12 +16,12 @@ import Testing
     policy.apply(to: &peer)
     policy.apply(to: &origin)
     var expectedPeer = Exchange.Settings()
-    expectedPeer.tracker.fanoutCost = 3
+    expectedPeer.tracker.turnLength = 3
     expectedPeer.uploads.slots = 8
     #expect(peer == expectedPeer)
     var expectedOrigin = OriginExchange.Settings()
     expectedOrigin.policy = policy
-    expectedOrigin.tracker.fanoutCost = 3
+    expectedOrigin.tracker.turnLength = 3
     expectedOrigin.uploads.slots = 9
     #expect(origin == expectedOrigin)
   }
@@ -40,11 +40,11 @@ import Testing
   @Test("an out-of-range value is reported under its configuration key")
   func outOfBounds() {
     var policy = Policy()
-    policy.uploadSlotsFar = 0
+    policy.uploadSlots = 0
     policy.hedgeAfter = .seconds(90)
     #expect(
       policy.problems == [
-        "upload_slots_far: read 0, expected 1 to 64",
+        "upload_slots: read 0, expected 1 to 64",
         "hedge_after: read 90s, expected 10ms to 60s",
       ])
   }
@@ -56,12 +56,12 @@ import Testing
     encoder.outputFormatting = .sortedKeys
     var policy = Policy()
     policy.hedgeAfter = .milliseconds(250)
-    policy.tierCost = 2.5
-    policy.originSlotsPerMember = 2
+    policy.directLoad = 2.5
+    policy.minFileBytes = 1 << 40
     let bytes = try encoder.encode(policy)
     #expect(
       String(decoding: bytes, as: UTF8.self)
-        == #"{"hedge_after":"250ms","origin_slots_per_member":2,"tier_cost":2.5}"#)
+        == #"{"direct_load":2.5,"hedge_after":"250ms","min_file_bytes":1099511627776}"#)
     #expect(try decoded(String(decoding: bytes, as: UTF8.self)) == policy)
   }
 
@@ -69,10 +69,18 @@ import Testing
     "JSON with a value out of bounds is refused",
     arguments: [
       #"{"upload_slots":0}"#, #"{"upload_slots":2.5}"#, #"{"hedge_after":300}"#,
-      #"{"hedge_after":"1ms"}"#, #"{"tier_cost":-1}"#, #"{"fanout_cost":"20"}"#,
+      #"{"hedge_after":"1ms"}"#, #"{"min_file_bytes":-1}"#, #"{"min_file_bytes":1e30}"#,
     ])
   func refused(json: String) {
     #expect(throws: DecodingError.self) { try decoded(json) }
+  }
+
+  @Test("a retired key survives in JSON, so that an older MDS recognizes its policy")
+  func retired() throws {
+    let json = #"{"fanoutCost":7}"#
+    let policy = try decoded(json)
+    #expect(policy.retiredKeys == ["fanout_cost"])
+    #expect(String(decoding: try JSONEncoder().encode(policy), as: UTF8.self) == json)
   }
 
   private func decoded(_ json: String) throws -> Policy {

@@ -190,7 +190,7 @@ private struct Source: AdminSource {
         ("", "JSON such as"), ("{}", "JSON such as"), ("{\"policy\": 1}", "JSON such as"),
         ("{\"policy\": {\"upload_slots\": 0}}", "upload_slots: expected 1 to 64"),
         ("{\"policy\": {\"hedge_after\": \"soon\"}}", "hedge_after: expected"),
-        ("{\"policy\": {\"fanout\": 1}}", "unknown field 'fanout'; valid fields are fanout_cost"),
+        ("{\"policy\": {\"fanout\": 1}}", "unknown field 'fanout'; valid fields are min_file"),
         ("{\"policy\": {}}", "DELETE /v1/policy"),
         ("{\"policy\": {\"upload_slots\": 5}, \"peer\": [\"b\"]}", "unknown field 'peer'"),
         (

@@ -7,8 +7,8 @@ import Testing
 @testable import ClusterControl
 
 @Suite struct PolicyRolloutTests {
-  private let chains = Self.policy { $0.fanoutCost = 40 }
-  private let trees = Self.policy { $0.fanoutCost = 1 }
+  private let chains = Self.policy { $0.turnLength = 40 }
+  private let trees = Self.policy { $0.turnLength = 1 }
 
   private static func policy(_ change: (inout Policy) -> Void) -> Policy {
     var policy = Policy()

@@ -42,8 +42,8 @@ import Testing
     #expect(settings.gossip.preset == .lan)
     #expect(settings.leaseSeconds == 90)
     #expect(settings.layouts == .files)
-    #expect(settings.placement.minFileBytes == 0)
-    #expect(settings.placement.firstReadBytes == 16_384)
+    #expect(settings.placement.policy.effective(\.minFileBytes) == 0)
+    #expect(settings.placement.policy.effective(\.firstReadBytes) == 16_384)
     #expect(settings.limits.connections == 131_072)
     #expect(settings.logLevel == .notice)
     #expect(settings.localities.isEmpty)
@@ -135,26 +135,33 @@ import Testing
   @Test("the error for a placement section that is not a mapping lists its keys")
   func noPlacement() {
     let keys =
-      ", 'first_read_bytes', 'max_distance'"
-      + Policy.Knob.allCases.map { ", '\($0.name)'" }.joined()
+      Policy.Knob.allCases.map { ", '\($0.name)'" }.joined()
     let expected =
-      "node.yml:5: placement: found a list, expected a mapping with 'min_file_bytes'" + keys
+      "node.yml:5: placement: found a list, expected a mapping with 'max_distance'" + keys
     #expect(problems(Minimal.mds + "\nplacement: [3]") == [expected])
   }
 
   @Test("the same placement section is valid for both roles")
   func placement() throws {
-    let text = "\nplacement: {min_file_bytes: 1KiB, tier_cost: 2.5, hedge_after: 1s}"
+    let text = "\nplacement: {min_file_bytes: 1KiB, direct_load: 2.5, hedge_after: 1s}"
     let section = try mds(Minimal.mds + text)?.placement
     #expect(section == (try peer(Minimal.peer + text)?.placement))
-    #expect(section?.minFileBytes == 1024)
     var policy = Policy()
-    policy.tierCost = 2.5
+    policy.minFileBytes = 1024
+    policy.directLoad = 2.5
     policy.hedgeAfter = .seconds(1)
     #expect(section?.policy == policy)
     let values = try NodeSettings.read(Array((Minimal.mds + text).utf8), file: "x").values
     #expect(values["placement.hedge_after"] == "1s")
     #expect(values["placement.upload_slots"] == "4")
+  }
+
+  @Test("a file with a retired placement key loads, and the key is not listed as a setting")
+  func retired() throws {
+    let text = Minimal.mds + "\nplacement: {tier_cost: 2.5}"
+    let settings = try NodeSettings.read(Array(text.utf8), file: "x")
+    #expect(settings.placement.policy.retiredKeys == ["tier_cost"])
+    #expect(settings.values["placement.tier_cost"] == nil)
   }
 
   // MARK: - Invalid values

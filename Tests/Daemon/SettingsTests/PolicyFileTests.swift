@@ -22,13 +22,14 @@ import Testing
       "placement: {upload_slots: 8}\ncache: {block_bytes: 128KiB}\n")
     var policy = Policy()
     policy.uploadSlots = 8
-    #expect(file == PolicyFile(policy: policy, blockBytes: 128 << 10))
+    #expect(file.policy == policy && file.blockBytes == 128 << 10)
+    #expect(file.startupKeys == ["cache.block_bytes"])
   }
 
   @Test("a policy file may be a complete node configuration")
   func configuration() throws {
-    let peer = try read(Minimal.peer + "\nplacement: {tier_cost: 1}")
-    #expect(peer.policy.tierCost == 1)
+    let peer = try read(Minimal.peer + "\nplacement: {turn_length: 1}")
+    #expect(peer.policy.turnLength == 1 && peer.startupKeys.isEmpty)
     #expect(peer.cacheBytes == 1 << 30)
     #expect(try read(Minimal.mds).policy == Policy())
   }

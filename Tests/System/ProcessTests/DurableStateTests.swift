@@ -67,7 +67,7 @@ extension ProcessTests {
       let identities = try await first.get("/v1/identities")
       let policy = cluster.directory + "/policy.yml"
       let target = peer.node.address
-      try cluster.write("placement: {fanout_cost: 7}\n", to: policy)
+      try cluster.write("placement: {turn_length: 7}\n", to: policy)
       try await run("pin", "/large", "--peers", target, "--background", at: first)
       try await run("apply", policy, "--for", "1s", program: "p2pnfs-tune", at: first)
       try await run("warm", "/large", "--peers", target, "--rate", "2MB", "--background", at: first)
@@ -80,7 +80,7 @@ extension ProcessTests {
       #expect(
         await text("/metrics", of: peer).contains(#"table="pinned_files"} 2"#),
         "one for each block size")
-      let line = "policy override: fanout_cost 7"
+      let line = "policy override: turn_length 7"
       #expect(try await run("status", at: second).contains(line))
       #expect(try await run("status", "--admin", "127.0.0.1:9702", at: peer).contains(line))
       #expect(try await second.get("/v1/identities") == identities)

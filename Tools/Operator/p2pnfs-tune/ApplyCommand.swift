@@ -12,9 +12,9 @@ struct ApplyCommand: AsyncParsableCommand {
     commandName: "apply",
     abstract: "Apply a policy to a live cluster, and roll it back if it performs worse.",
     discussion: """
-      POLICY is a file with a 'placement' section, such as the output of 'p2pnfs-tune sweep' or \
+      POLICY is a file with a 'placement' section, such as the output of 'p2pnfs-tune advise' or \
       a node's configuration file. Settings that it omits keep the value from each node's own \
-      file. No daemon is restarted.
+      file. No daemon is restarted, so a file with a setting that needs a restart is refused.
 
       The policy is applied to one rack first and then to all nodes. The watched metric is \
       measured for the same time before the change and after each stage: 'egress' is the bytes \
@@ -22,7 +22,8 @@ struct ApplyCommand: AsyncParsableCommand {
       and 'imbalance' is the busiest peer's upload volume divided by the mean. Differences below \
       0.005 bytes, 0.5 ms and 0.05, respectively, count as noise. The policy is rolled back if \
       the metric gets worse or you press Ctrl-C. If this command dies, the metadata server rolls \
-      it back.
+      it back. A stage is judged only if peers serve 1,000 READs (p99) or clients read 64 MiB both \
+      before and after the change. Otherwise the policy is kept, and the output says so.
 
       A policy that is kept lasts until the metadata server restarts, unless failover is \
       configured. To make it permanent, add it to the configuration files. --reset returns all \
@@ -81,10 +82,18 @@ struct ApplyCommand: AsyncParsableCommand {
     if let policy {
       let file = try configured(PolicyFile.load(file: policy))
       settings = file.policy
-      if file.minFileBytes > 0 {
+      guard file.startupKeys.isEmpty else {
         printError(
-          "\(programName): \(policy): min_file_bytes is not applied: the metadata server reads "
-            + "it from its own configuration file at startup")
+          "\(programName): \(policy): nothing was applied, because a running node cannot change "
+            + "\(file.startupKeys.joined(separator: ", ")); move that to the nodes' configuration "
+            + "files and restart them")
+        throw Exit.configuration
+      }
+      guard settings.retiredKeys.isEmpty else {
+        printError(
+          "\(programName): \(policy): nothing was applied; remove the keys that no longer have "
+            + "any effect: \(settings.retiredKeys.joined(separator: ", "))")
+        throw Exit.configuration
       }
       guard settings != Policy() else {
         printError(

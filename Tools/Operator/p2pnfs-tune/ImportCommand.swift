@@ -36,8 +36,6 @@ struct ImportCommand: ParsableCommand {
   @Option(help: "The compression ratio of the files.")
   var compression = 2.16
 
-  @OptionGroup(title: "Settings to try") var options: PolicyOptions
-
   @Option(help: "The random seed.")
   var seed: UInt64 = 1
 
@@ -51,8 +49,7 @@ struct ImportCommand: ParsableCommand {
   }
 
   func run() throws {
-    let settings = try options.settings()
-    var cluster = try configured(Scenario.load(file: scenario)).with(settings)
+    var cluster = try configured(Scenario.load(file: scenario))
     if let nodes { cluster = cluster.reduced(toPeers: nodes) }
     let data = try Data(contentsOf: URL(filePath: trace))
     guard let recorded = try? JSONDecoder().decode(ImportTrace.self, from: data),
@@ -61,7 +58,7 @@ struct ImportCommand: ParsableCommand {
         thinkTime: think.map { .seconds($0) })
     else { throw ValidationError("\(trace): expected a file from 'Tools/bench import --record'") }
     let progress = ProgressLine()
-    let report = ImportStormReport(replay, in: cluster, policy: settings.policy, seed: seed) {
+    let report = ImportStormReport(replay, in: cluster, policy: cluster.policy, seed: seed) {
       progress.show("\(Int(100 * $0)) % done")
     }
     progress.clear()

@@ -42,6 +42,9 @@ struct LiveOptions: ParsableArguments {
     await fetch("/v1/counts").flatMap { try? CountsDocument(json: $0) }
   }
 
+  /// Returns the server's status, or nil if it does not respond.
+  func statusIfReachable() async -> StatusDocument? { try? await node.client.status() }
+
   private func fetch(_ path: String) async -> [UInt8]? {
     let response = try? await node.client.get(path)
     return response?.status == 200 ? response?.body : nil

@@ -1,5 +1,6 @@
 import AdminAPI
 import Commands
+import Glibc
 import Reports
 import Terminal
 
@@ -26,7 +27,20 @@ struct LiveReads {
   }
 
   /// Records a cluster's reads until `duration` has passed or a signal arrives.
-  static func follow(
+  static func follow(_ live: LiveOptions, for duration: Duration) async throws -> LiveReads {
+    let progress = ProgressLine()
+    defer { for number in [SIGINT, SIGTERM] { signal(number, SIG_DFL) } }
+    do {
+      let reads = try await follow(live, for: duration, progress, Interrupt())
+      reads.warnAboutGaps()
+      return reads
+    } catch is Interrupted {
+      progress.note("\(programName): interrupted before the peers began to record")
+      throw Exit.failed
+    }
+  }
+
+  private static func follow(
     _ live: LiveOptions, for duration: Duration, _ progress: ProgressLine, _ interrupt: Interrupt
   ) async throws -> LiveReads {
     let counts = try await live.aliveCounts()
@@ -41,6 +55,9 @@ struct LiveReads {
     }
     var reads = LiveReads(await live.countsIfReachable() ?? counts)
     reads.next = response.next
+    progress.note(
+      "Watching \(response.peers) peers for \(Quantity.duration(Int(duration / .seconds(1)))). "
+        + "Ctrl-C ends that early.")
     do {
       try await reads.take(live, for: duration, progress, interrupt)
     } catch {
@@ -61,8 +78,25 @@ struct LiveReads {
     return reads
   }
 
+  /// Returns the reads as a trace, with the nodes and racks that delayed others meanwhile.
+  func trace(_ live: LiveOptions, _ links: LinkOptions, names: Bool = false) async -> TraceWriter {
+    var trace = TraceWriter(
+      includesFileNames: names,
+      links: TraceWriter.Links(
+        peer: links.link?.bytesPerSecond, mds: links.mdsLink?.bytesPerSecond,
+        rack: links.rackLink?.bytesPerSecond))
+    for document in documents { trace.add(document) }
+    trace.culprits = recent(await live.statusIfReachable()).filter { $0.culprit != nil }
+    return trace
+  }
+
+  /// Returns the limits that nodes met during the interval.
+  func recent(_ status: StatusDocument?) -> [Bottleneck] {
+    status?.bottlenecks?.filter { Double($0.secondsAgo ?? 0) <= after.time - before.time } ?? []
+  }
+
   /// Prints a warning if an outage of the metadata server left a gap in the data.
-  func warnAboutGaps() {
+  private func warnAboutGaps() {
     if isCutShort {
       printError("the metadata server did not answer at the end; earlier data was kept")
     } else if outageSeconds > 0 {

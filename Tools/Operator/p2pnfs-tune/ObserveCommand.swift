@@ -34,16 +34,7 @@ struct ObserveCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let progress = ProgressLine()
-    let interrupt = Interrupt()
-    let reads: LiveReads
-    do {
-      reads = try await LiveReads.follow(live, for: duration, progress, interrupt)
-    } catch is Interrupted {
-      progress.clear()
-      throw Exit.failed
-    }
-    reads.warnAboutGaps()
+    let reads = try await LiveReads.follow(live, for: duration)
     let cluster = try await live.node.get("/v1/cluster") {
       try ClusterDocument(json: $0)
     }

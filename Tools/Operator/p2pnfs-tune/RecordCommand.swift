@@ -29,14 +29,7 @@ struct RecordCommand: AsyncParsableCommand {
   @Flag(help: "Identify files by path instead of by number.")
   var names = false
 
-  @Option(help: ArgumentHelp("The bandwidth of a peer's link, such as 10Gbit.", valueName: "RATE"))
-  var link: RateLimit?
-
-  @Option(help: ArgumentHelp("The bandwidth of the metadata server's link.", valueName: "RATE"))
-  var mdsLink: RateLimit?
-
-  @Option(help: ArgumentHelp("The bandwidth of a rack's uplink.", valueName: "RATE"))
-  var rackLink: RateLimit?
+  @OptionGroup var links: LinkOptions
 
   @Argument(help: "The file to write.", completion: .file())
   var file: String
@@ -49,22 +42,8 @@ struct RecordCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile(path: file).check()
-    let progress = ProgressLine()
-    let interrupt = Interrupt()
-    let reads: LiveReads
-    do {
-      reads = try await LiveReads.follow(live, for: duration, progress, interrupt)
-    } catch is Interrupted {
-      progress.clear()
-      printError("\(programName): interrupted before recording began; no file was written")
-      throw Exit.failed
-    }
-    reads.warnAboutGaps()
-    var trace = TraceWriter(
-      includesFileNames: names,
-      links: TraceWriter.Links(
-        peer: link?.bytesPerSecond, mds: mdsLink?.bytesPerSecond, rack: rackLink?.bytesPerSecond))
-    for document in reads.documents { trace.add(document) }
+    let reads = try await LiveReads.follow(live, for: duration)
+    let trace = await reads.trace(live, links, names: names)
     guard trace.readCount > 0 else {
       printError(
         "\(programName): peers served no reads except from memory; no file was written")
@@ -83,11 +62,6 @@ struct RecordCommand: AsyncParsableCommand {
       \(Int((reads.after.time - reads.before.time).rounded())) s, \(Quantity.bytes(byteCount))
       Try it with: p2pnfs-tune simulate \(file)
       """)
-    let unknown = trace.peersWithoutLink(reads.after)
-    if unknown > 0 {
-      printError(
-        "the bandwidth of \(unknown) peers is unknown and recorded as unlimited; pass --link RATE")
-    }
     if trace.lost > 0 {
       printError("\(trace.lost) reads were dropped because the read rate was too high")
     }
@@ -96,6 +70,18 @@ struct RecordCommand: AsyncParsableCommand {
         "the recording is too large to simulate; record for a shorter time")
     }
   }
+}
+
+/// The bandwidths that replace the measured ones in a simulation.
+struct LinkOptions: ParsableArguments {
+  @Option(help: ArgumentHelp("The bandwidth of a peer's link, such as 10Gbit.", valueName: "RATE"))
+  var link: RateLimit?
+
+  @Option(help: ArgumentHelp("The bandwidth of the metadata server's link.", valueName: "RATE"))
+  var mdsLink: RateLimit?
+
+  @Option(help: ArgumentHelp("The bandwidth of a rack's uplink.", valueName: "RATE"))
+  var rackLink: RateLimit?
 }
 
 extension RateLimit: ExpressibleByArgument {

@@ -1,7 +1,6 @@
 import ArgumentParser
 import Commands
 import Foundation
-import Placement
 import Settings
 import Simulation
 import Terminal
@@ -46,8 +45,7 @@ struct ReportCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile(path: output).check()
-    let defaults = TriedPolicy(name: "defaults", settings: PolicyFile(policy: Policy()))
-    let tried = try [defaults] + policies.map { try TriedPolicy(file: $0, over: defaults.settings) }
+    let tried = try [TriedPolicy()] + policies.map(TriedPolicy.init(file:))
     let runs = SimulatedRuns(ProgressLine())
     var records: [FlowRecord] = []
     var texts: [String] = []

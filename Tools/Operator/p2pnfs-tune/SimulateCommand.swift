@@ -1,6 +1,7 @@
 import ArgumentParser
 import Commands
 import Foundation
+import Placement
 import Settings
 import Simulation
 import Swarm
@@ -20,8 +21,8 @@ struct SimulateCommand: AsyncParsableCommand {
 
       With --policy, each policy file gets a column next to the defaults. A policy file is either \
       a node's complete configuration, or a YAML file with only its 'placement' section and, to \
-      vary block_bytes or bytes, its 'cache' section. Settings passed as options apply to every \
-      column that does not override them.
+      vary block_bytes or bytes, its 'cache' section. For a recording, the defaults are the \
+      settings that the cluster ran, and the output compares the simulated time with the real one.
       """)
 
   @Argument(help: "Scenario files, or recordings.", completion: .file())
@@ -32,8 +33,6 @@ struct SimulateCommand: AsyncParsableCommand {
     help: ArgumentHelp("Compare these policies with the defaults.", valueName: "FILE"),
     completion: .file())
   var policies: [String] = []
-
-  @OptionGroup(title: "Settings to try") var options: PolicyOptions
 
   @Option(help: "Run only this seed. (default: the seeds that the scenario lists)")
   var seed: UInt64?
@@ -58,11 +57,7 @@ struct SimulateCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let policies =
-      try [TriedPolicy(name: "defaults", settings: options.settings())]
-      + policies.map {
-        try TriedPolicy(file: $0, over: options.settings())
-      }
+    let policies = try [TriedPolicy()] + policies.map(TriedPolicy.init(file:))
     let runs = SimulatedRuns(ProgressLine())
     var results: [SimulatedRun] = []
     for file in scenarios {
@@ -85,7 +80,10 @@ struct SimulateCommand: AsyncParsableCommand {
         }
       }
       runs.progress.clear()
-      if !json { show(results.suffix(items.count), policies, scenario, file) }
+      guard !json else { continue }
+      show(results.suffix(items.count), policies, scenario, file)
+      let seconds = results.suffix(items.count).first?.report.makespanSeconds
+      if let replay = Replay(scenario, simulatedSeconds: seconds) { print(replay.text) }
     }
     if json { try printJSON(results) }
     if results.contains(where: { !$0.report.isComplete }) { throw Exit.failed }
@@ -113,22 +111,16 @@ extension Heuristic: ExpressibleByArgument {}
 
 /// A policy with its display name.
 struct TriedPolicy: Sendable {
-  var name: String
-  var settings: PolicyFile
+  var name = "defaults"
+  var settings = PolicyFile(policy: Policy())
 
-  init(name: String, settings: PolicyFile) {
-    self.name = name
-    self.settings = settings
-  }
+  init() {}
 
   /// Loads a policy file. Prints the error and exits if the file is invalid.
-  init(file: String, over other: PolicyFile) throws {
-    let read = try configured(PolicyFile.load(file: file))
+  init(file: String) throws {
+    settings = try configured(PolicyFile.load(file: file))
     let name = file.split(separator: "/").last.map(String.init) ?? file
     self.name = name.hasSuffix(".yml") ? String(name.dropLast(4)) : name
-    settings = PolicyFile(
-      policy: read.policy.over(other.policy), blockBytes: read.blockBytes ?? other.blockBytes,
-      cacheBytes: read.cacheBytes)
   }
 }
 
@@ -160,6 +152,8 @@ struct SimulatedRun: Encodable {
   /// The names of the heuristics that were switched off.
   var without: [String]
   var report: StormReport
+  /// The real time of a recording.
+  var recordedSeconds: Double?
   /// The number of events in the run. Identical runs have the same count and digest.
   var eventCount: Int
   var traceDigest: String
@@ -180,6 +174,7 @@ struct SimulatedRun: Encodable {
     policy = tried.name
     without = Set(disabled).map(\.rawValue).sorted()
     report = StormReport(counters)
+    recordedSeconds = scenario.recordedSeconds
     eventCount = cluster.trace.eventCount
     traceDigest = String(cluster.trace.digest, radix: 16)
     wallSeconds = (ContinuousClock.now - started) / .seconds(1)

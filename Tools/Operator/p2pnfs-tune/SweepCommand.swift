@@ -4,7 +4,6 @@ import Foundation
 import Placement
 import Settings
 import Simulation
-import Support
 import Terminal
 
 /// A search for better settings in simulation.
@@ -18,12 +17,9 @@ struct SweepCommand: AsyncParsableCommand {
       confidence, and is recommended if it is also better on seeds that the search did not use. \
       The output is a configuration section with a reason and the expected gain for each line.
 
-      The search varies the 'placement' keys (except min_file_bytes, first_read_bytes, \
-      client_hysteresis and direct_load, whose gains are not simulated), cache.block_bytes, \
-      and cache.bytes if you pass --cache-bytes. \
-      The protocol fixes a chunk at four blocks; --chunk-blocks estimates the effect of \
-      other sizes. The search does not vary memory_bytes, disk speed, read-ahead or gossip, which \
-      are either not simulated or constant in this version.
+      The search varies turn_length, upload_slots, hedge_after, origin_slots and \
+      cache.block_bytes. It refuses a recording that the simulator does not \
+      reproduce. For a live cluster, use 'p2pnfs-tune advise'.
 
       Metrics for --minimize and --limit:
         makespan    seconds from the first reader's start to the last one's end
@@ -47,22 +43,15 @@ struct SweepCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The policy that nodes run now. (default: built-in settings)", valueName: "FILE"),
+      "The policy that nodes run now. (default: the scenario's)", valueName: "FILE"),
     completion: .file())
   var policy: String?
 
   @Option(
-    parsing: .upToNextOption,
     help: ArgumentHelp(
-      "Candidate disk cache sizes. The smallest is taken as the current size.", valueName: "SIZE"))
-  var cacheBytes: [String] = []
-
-  @Option(
-    parsing: .upToNextOption,
-    help: ArgumentHelp(
-      "Chunk sizes in blocks, 1 to 32, to compare with the fixed size of 4.",
-      valueName: "NUMBER"))
-  var chunkBlocks: [Int] = []
+      "The least gain of a change. One below the default is within the simulator's error.",
+      valueName: "PERCENT"))
+  var leastGain = 20.0
 
   @Option(help: "The number of seeds per scenario, 2 to 100. More seeds detect smaller gains.")
   var seeds = 8
@@ -87,18 +76,7 @@ struct SweepCommand: AsyncParsableCommand {
     try check("seeds", seeds, 2...100)
     try check("max-runs", maxRuns, 1...10_000_000)
     try check("max-minutes", maxMinutes, 0.01...100_000)
-    for size in chunkBlocks { try check("chunk-blocks", size, 1...32) }
-    _ = try cacheSizes()
-  }
-
-  private func cacheSizes() throws -> [Int] {
-    try cacheBytes.map { text in
-      guard let size = ByteSize(text), size.bytes >= 16 << 20 else {
-        throw ValidationError(
-          "--cache-bytes: invalid value \(text), expected a size of at least 16MiB")
-      }
-      return size.bytes
-    }
+    try check("least-gain", leastGain, 0.1...99)
   }
 
   func run() async throws {
@@ -113,25 +91,15 @@ struct SweepCommand: AsyncParsableCommand {
     let start = try policy.map { file in try configured(PolicyFile.load(file: file)) }
     let plan = SimulationSweep(
       loaded, minimize: minimize, limits: limit, start: start ?? PolicyFile(policy: Policy()),
-      cacheSizes: try cacheSizes(), chunkSizes: chunkBlocks, seed: seed)
-    let caseCount = seeds * loaded.count
-    var sweep = Sweep(knobs: plan.knobs, caseCount: caseCount)
-    var reports: [Sweep.Run: StormReport] = [:]
+      seed: seed)
     let runs = SimulatedRuns(ProgressLine())
-    let findings = await sweep.search { batch in
-      // Reserve a quarter of the budget for confirming the findings.
-      let part = batch.knob == nil ? 1 : 0.75
-      guard Double(reports.count + batch.runs.count) <= part * Double(maxRuns),
-        runs.seconds < part * 60 * maxMinutes
-      else { return nil }
-      let results = await runs(
-        batch.runs, ahead: batch.runsAhead, title: batch.knob ?? "confirming"
-      ) { run, part in plan.report(run, watch: part) }
-      for (run, report) in zip(batch.runs, results) { reports[run] = report }
-      return results.map(plan.outcome)
+    for (file, scenario) in zip(scenarios, loaded) {
+      guard let replay = await runs.replay(scenario), !replay.isFaithful else { continue }
+      printError("\(programName): \(file): \(replay.text)")
+      throw Exit.failed
     }
-    runs.progress.clear()
-    let recommendation = Recommendation(plan, findings, reports, caseCount: caseCount)
+    let recommendation = await runs.search(
+      plan, seeds: seeds, leastGain: leastGain / 100, maxRuns: maxRuns, maxMinutes: maxMinutes)
     let yaml = recommendation.yaml
     do {
       try output?.write(yaml.utf8)

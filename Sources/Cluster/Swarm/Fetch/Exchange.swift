@@ -28,7 +28,7 @@ public struct Exchange: Sendable {
     /// elsewhere. The timeout grows with the source's reply time.
     public var hedgeAfter = Policy.fields.hedgeAfter.default
     /// A source is abandoned if it is this many times slower than other members.
-    public var hysteresis = Policy.fields.hysteresis.default
+    public var hysteresis = 4.0
     public var tracker = Tracker.Settings()
     public var uploads = UploadScheduler.Settings()
 

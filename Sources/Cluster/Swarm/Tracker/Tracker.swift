@@ -11,10 +11,10 @@ import Support
 public struct Tracker: Sendable {
   public struct Settings: Hashable, Sendable {
     /// The penalty per existing child when choosing a parent by cost, in block transfer times.
-    public var fanoutCost = Policy.fields.fanoutCost.default
+    public let fanoutCost = 20.0
     /// The penalty for a parent in another rack, in block transfer times. It is doubled for another
     /// zone.
-    public var tierCost = Policy.fields.tierCost.default
+    public let tierCost = 40.0
     /// The number of readers in a rack that take turns uploading to another rack; at least 1.
     public var turnLength = Policy.fields.turnLength.default
     /// The number of blocks per chunk. It must be the same on all members.

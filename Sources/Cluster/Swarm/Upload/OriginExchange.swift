@@ -16,7 +16,7 @@ public struct OriginExchange: Sendable {
       tracker.chunkLimit = 32_768
       tracker.memberLimit = 64
       uploads.slots = Policy.fields.originSlots.default
-      uploads.slotsPerMember = Policy.fields.originSlotsPerMember.default
+      uploads.slotsPerMember = 3
       uploads.limit = 32_768
       // The MDS already prepares the blocks of a manifest together.
       uploads.formsRuns = false

@@ -17,9 +17,9 @@ public struct UploadScheduler: Sendable {
     /// of demand reads.
     public var slots = Policy.fields.uploadSlots.default
     /// The maximum number of blocks being sent to one member.
-    public var slotsPerMember = Policy.fields.uploadSlotsPerMember.default
+    public var slotsPerMember = 2
     /// The maximum number of blocks being sent to other racks.
-    public var slotsFar = Policy.fields.uploadSlotsFar.default
+    public var slotsFar = 1
     /// The maximum number of extra slots for blocks that are still being read. More keep more
     /// processors busy; fewer reduce the latency of demand reads.
     public var extraSlots = 16

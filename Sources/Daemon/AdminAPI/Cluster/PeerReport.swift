@@ -134,6 +134,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var jobs: [JobProgress] = []
   /// The placement policy that overrides the configuration file, if any.
   public var policy: Policy?
+  /// The placement settings in the configuration file; nil if it has none.
+  public var configuredPolicy: Policy?
   /// The highest measured throughput of the peer's link, or nil if not measured yet.
   public var capacityBytesPerSecond: Int?
   /// The configured egress limit.

@@ -1,3 +1,4 @@
+import Placement
 import Telemetry
 
 /// The cumulative counters of every node: `GET /v1/counts`. The difference between two documents
@@ -12,6 +13,8 @@ public struct CountsDocument: Codable, Hashable, Sendable {
     public var egressBytes: Int
     /// The part of `egressBytes` that clients read directly.
     public var readBytes: Int
+    /// The placement settings from its file and from any override; nil from version 0.1.0.
+    public var policy: Policy?
 
     /// Creates the counters of the MDS.
     public init(
@@ -54,6 +57,10 @@ public struct CountsDocument: Codable, Hashable, Sendable {
     public var capacityBytesPerSecond: Int?
     /// The configured egress limit.
     public var egressLimitBytesPerSecond: Int?
+    /// The placement settings from its file and from any override. Version 0.1.0 omits the former.
+    public var policy: Policy?
+    /// The usage of its disk cache.
+    public var cache: PeerReport.Cache?
 
     /// The peer's `zone/rack`, omitting an unknown part.
     public var rackName: String { PeerReport.rackName(zone: zone, rack: rack) }
@@ -104,5 +111,7 @@ extension CountsDocument.Peer {
     latencies = report.latencies.values.reduce(Latencies(), +)
     capacityBytesPerSecond = report.capacityBytesPerSecond
     egressLimitBytesPerSecond = report.egressLimitBytesPerSecond
+    policy = (report.policy ?? Policy()).over(report.configuredPolicy ?? Policy())
+    cache = report.cache
   }
 }

@@ -121,7 +121,7 @@ package final class SharingMonitor: Sendable {
       !operations.withState({ $0.index.files.isClosedToPeers(file.handle) })
     else { return .changed }
     guard caller.relay == nil else { return .fallback }
-    guard version.size >= operations.policy.minFileBytes else { return .smallFile }
+    guard version.size >= operations.policy.thresholds.minFileBytes else { return .smallFile }
     let hasPeer = operations.selector.hasDataServer(for: file, caller: caller)
     return hasPeer ? .fallback : .noPeer
   }

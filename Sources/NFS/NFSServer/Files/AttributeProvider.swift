@@ -101,7 +101,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     if attributes.rdattrError == nil { attributes.rdattrError = .NFS4_OK }
     if mask.contains(bit: FATTR4.MDSTHRESHOLD) {
       attributes.mdsthreshold = [
-        .reading(below: policy.minFileBytes, type: policy.layoutDriver.type)
+        .reading(below: policy.thresholds.minFileBytes, type: policy.layoutDriver.type)
       ]
     }
     // Offer only one layout type, because a stock client offered both prefers flexible files. The
@@ -146,9 +146,10 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   func threshold(
     of object: FileSystem.Object, _ attributes: FileAttributes, _ context: inout Context
   ) -> ThresholdItem4 {
-    var readBytes = policy.minFileBytes
+    var readBytes = policy.thresholds.minFileBytes
     if policy.grantsLayouts, !context.isRelayed,
-      let size = attributes.size, size > 0, size >= readBytes, size <= policy.firstReadBytes,
+      let size = attributes.size, size > 0, size >= readBytes,
+      size <= policy.thresholds.firstReadBytes,
       let change = attributes.change, servePolicy.mayBeServedByPeers(object),
       firstReads.withLock({ $0.isLikelyOnly(object.handle, change: change) }),
       !cluster.isHeldByPeers(object.handle, change: change)

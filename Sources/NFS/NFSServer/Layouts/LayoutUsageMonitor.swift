@@ -60,9 +60,9 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
   /// Accounts for a READ or READ_PLUS that the MDS has served.
   func recordRead(_ byteCount: UInt64, of file: NfsFh4, size: UInt64, _ context: Context) {
     counters.read(byteCount, of: file)
-    guard policy.grantsLayouts, size >= policy.minFileBytes else { return }
+    guard policy.grantsLayouts, size >= policy.thresholds.minFileBytes else { return }
     if context.caller.usesKerberos { checkForStall(file, context) }
-    let isSmall = size <= policy.firstReadBytes
+    let isSmall = size <= policy.thresholds.firstReadBytes
     let clientid = context.clientid
     let now = now
     let event = withState { state -> LayoutUsageEvent? in

@@ -48,7 +48,7 @@ extension MetadataOperations {
       else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     }
     let version = try currentVersion(of: object)
-    guard version.size >= policy.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
+    guard version.size >= policy.thresholds.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try awaitSettling(of: object, version, &context)
     if readsDirectly(object.handle, version, context) { throw .NFS4ERR_BADLAYOUT }
     let isServable = version.size > 0 && version.isSettled

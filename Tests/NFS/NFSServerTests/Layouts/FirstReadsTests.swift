@@ -35,7 +35,7 @@ import Testing
     _ change: (inout MetadataPolicy) -> Void = { _ in }
   ) throws -> (TestServer, TestClient) {
     let server = TestServer {
-      $0.firstReadBytes = 7
+      $0.thresholds.firstReadBytes = 7
       change(&$0)
     }
     try server.addPeer()
@@ -82,7 +82,7 @@ import Testing
 
   @Test("OPEN tells the client the size below which files never get a layout")
   func smallest() throws {
-    let (server, client) = try server { $0.minFileBytes = 100 }
+    let (server, client) = try server { $0.thresholds.minFileBytes = 100 }
     server.tree.add("file")
     #expect(try open("file", client) == (100, .NFS4ERR_LAYOUTUNAVAILABLE))
   }
@@ -98,7 +98,7 @@ import Testing
   @Test("no first-read threshold is sent when layouts are disabled")
   func withoutPeers() throws {
     let server = TestServer {
-      $0.firstReadBytes = 7
+      $0.thresholds.firstReadBytes = 7
       $0.grantsLayouts = false
     }
     let client = try TestClient(server)
@@ -108,7 +108,7 @@ import Testing
 
   @Test("mdsthreshold is the same in every operation, except directly after an OPEN")
   func elsewhere() throws {
-    let (server, client) = try server { $0.minFileBytes = 3 }
+    let (server, client) = try server { $0.thresholds.minFileBytes = 3 }
     let file = server.tree.add("file")
     let mask = Bitmap4(attributes: [FATTR4.MDSTHRESHOLD])
     var attributes = FileAttributes()

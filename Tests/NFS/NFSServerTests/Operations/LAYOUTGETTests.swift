@@ -33,7 +33,7 @@ import Testing
 
   @Test("an unsupported I/O mode or an ineligible file gets LAYOUTUNAVAILABLE")
   func unavailable() throws {
-    let server = TestServer { $0.minFileBytes = 7 }
+    let server = TestServer { $0.thresholds.minFileBytes = 7 }
     let client = try TestClient(server)
     try server.addPeer()
     let (file, small) = (server.tree.add("file"), server.tree.add("small", content: [1, 2]))

@@ -59,6 +59,42 @@ import Testing
     #expect(try JSONText.line(lines[3]).contains("\"began\":1"))
   }
 
+  @Test("the usual link is the best rate of a peer while it had requests outstanding")
+  func usualRate() {
+    var writer = TraceWriter(includesFileNames: false)
+    writer.add(
+      document([
+        read(1, at: 0, seconds: 1), read(1, at: 0, seconds: 2), read(1, at: 9, seconds: 1),
+        read(2, at: 0, seconds: 4), read(3, at: 0, use: .others),
+      ]))
+    let idle = counts(at: 0, read: [0, 0, 0])
+    #expect(writer.usualRate(before: idle, after: idle) == 100 * 1514 / 1448)
+  }
+
+  @Test("only a culprit gets a link of its own, in the direction that is slow")
+  func culprit() throws {
+    var writer = TraceWriter(includesFileNames: false)
+    writer.add(document([read(1, at: 1, seconds: 1)]))
+    var slow = Bottleneck(
+      limit: "uplink", detail: "", remedy: "", bytesPerSecond: 10, uptimeSeconds: 0)
+    slow.node = "pp"
+    slow.culprit = .init(kind: .peer, usualBytesPerSecond: 100, delaySeconds: 1, delayedNodes: 1)
+    writer.culprits = [slow]
+    guard case .array(let nodes)? = try lines(writer)[0]["topology"]?["nodes"] else {
+      throw CocoaError(.coderValueNotFound)
+    }
+    #expect(nodes.map { $0["up"] } == [nil, "80bit", nil] && nodes[1]["down"] == nil)
+  }
+
+  @Test("the busiest period excludes other periods and blocks that were cached beforehand")
+  func busiest() {
+    var writer = TraceWriter(includesFileNames: false)
+    writer.add(
+      document([read(1, at: 1), read(1, at: 10), read(2, at: 11), read(3, at: 11, from: "here")]))
+    writer.keepBusiestPeriod()
+    #expect(writer.readCount == 2)
+  }
+
   @Test("a trace contains file paths only on request", arguments: [true, false])
   func names(isNamed: Bool) throws {
     var writer = TraceWriter(includesFileNames: isNamed)

@@ -1,6 +1,8 @@
+import Placement
 import Settings
-import Simulation
 import Testing
+
+@testable import Simulation
 
 @Suite struct RecordingTests {
   private static let first = """
@@ -34,6 +36,30 @@ import Testing
     let first = Self.first.replacing(#""reads":2"#, with: #""reads":3"#)
     let scenario = try scenario(([first, others] + Self.reads).joined(separator: "\n") + "\n")
     #expect(Workload(scenario, seed: 1).plans.map(\.steps.count) == [0, 2, 0, 1])
+  }
+
+  /// Returns a recording in which the second peer reads a block at each of these offsets.
+  private func recording(_ reads: [(block: Int, time: Double, began: Double)]) throws -> Scenario {
+    let lines = reads.map {
+      #"{"file":"f","length":262144,"offset":\#($0.block << 18),"peer":2,"#
+        + #""time":\#($0.time),"began":\#($0.began),"seconds":1.1}"#
+    }
+    let first = Self.first.replacing(#""reads":2"#, with: #""reads":\#(reads.count)"#)
+    return try scenario(([first] + lines).joined(separator: "\n") + "\n")
+  }
+
+  @Test("reads that a client sent together are replayed in the order of the file")
+  func order() throws {
+    let scenario = try recording([(2, 0, 0), (1, 0, 0.01), (3, 0, 0.02), (0, 0, 0.5)])
+    #expect(Workload(scenario, seed: 1).plans[2].steps.map(\.block) == [1, 2, 3, 0])
+  }
+
+  @Test("a program's own time is added to its waits")
+  func ownTime() throws {
+    let scenario = try recording([(0, 0, 0), (1, 1, 2.1), (2, 2, 4.2)])
+    let report = StormReport(Workload(scenario, seed: 1).run(Policy()).counters)
+    let ratio = try #require(report.makespanSeconds) / #require(scenario.recordedSeconds)
+    #expect(Scenario.tolerance.contains(ratio))
   }
 
   @Test("a truncated recording is reported with the line number")

@@ -95,6 +95,9 @@ arrival:
   daemons: first        # when the peers' daemons start: first, or with_reader
   # late: [{whom: peer-16, at: 60s}]
 
+# The placement settings that the nodes run, as in their configuration files.
+# placement: {upload_slots: 4}
+
 # Faults are documented in killed-parent.yml.
 # faults: [{at: 2s, what: kill, whom: peer-3}]
 

@@ -1,4 +1,5 @@
 import AdminAPI
+import Placement
 import Telemetry
 
 /// The activity of a cluster between two snapshots of its counters.
@@ -92,5 +93,18 @@ extension CountsDocument.Peer {
   var names: Set<String> {
     let host = address.lastIndex(of: ":").map { String(address[..<$0]) }
     return Set([name, address, rackName, node, rack, zone, host].compactMap { $0 })
+  }
+}
+
+extension CountsDocument {
+  /// The placement settings in effect: the MDS's own, and otherwise those of most peers.
+  public var policy: Policy {
+    let groups = Dictionary(grouping: peers.compactMap(\.policy)) { $0 }
+    let common = peers.compactMap(\.policy).max { groups[$0]?.count ?? 0 < groups[$1]?.count ?? 0 }
+    var policy = Policy()
+    for knob in Policy.Knob.allCases {
+      policy[knob] = (knob.isMDSOnly ? mds.policy : common)?[knob]
+    }
+    return policy
   }
 }

@@ -1,4 +1,5 @@
 import AdminAPI
+import Placement
 import Telemetry
 import Terminal
 
@@ -26,11 +27,19 @@ public struct TraceWriter: Sendable {
   /// The maximum size of a trace file that can be loaded.
   public static let limitBytes = 256 << 20
 
+  /// A longer time without any read separates two periods.
+  private static let pauseSeconds = 3.0
+
   private let includesFileNames: Bool
   private let links: Links
   private var paths: [Int: String] = [:]
   private var reads: [ReadsDocument.Read] = []
   private var blockBytes = 256 << 10
+  /// The uncompressed bytes that peers downloaded.
+  private var downloadedBytes = 0
+  /// The nodes and racks that get the links at which they were measured. All others get the usual
+  /// one.
+  public var culprits: [Bottleneck] = []
   /// The number of reads that were dropped because a trace buffer was full.
   public private(set) var lost = 0
 
@@ -53,13 +62,91 @@ public struct TraceWriter: Sendable {
       for file in document.files where file.path != nil { paths[file.id] = file.path }
     }
     reads += document.reads
+    downloadedBytes += document.reads.reduce(0) { $0 + ($1.from == "here" ? 0 : $1.length) }
     readCount += document.reads.count { $0.use != .others }
   }
 
-  /// Returns the number of peers whose bandwidth is unknown. Their links are unlimited in the
-  /// trace.
-  public func peersWithoutLink(_ counts: CountsDocument) -> Int {
-    links.peer == nil ? counts.peers.count { $0.capacityBytesPerSecond == nil } : 0
+  /// Keeps only the busiest period without a pause, because idle time would hide any gain. It also
+  /// drops the blocks that a peer had cached beforehand, which a simulated peer would download.
+  public mutating func keepBusiestPeriod() {
+    let downloaded = Set(reads.lazy.filter { $0.from != "here" }.flatMap(blocks).map(\.block))
+    var periods: [[ReadsDocument.Read]] = []
+    var end = -Double.infinity
+    for read in reads.sorted(by: { $0.time < $1.time })
+    where blocks(of: read).contains(where: { downloaded.contains($0.block) }) {
+      if read.time > end + Self.pauseSeconds { periods.append([]) }
+      periods[periods.count - 1].append(read)
+      end = max(end, read.time + read.seconds)
+    }
+    let sizes = periods.map { $0.reduce(0) { $0 + $1.length } }
+    reads = zip(periods, sizes).max { $0.1 < $1.1 }?.0 ?? []
+    readCount = reads.count { $0.use != .others }
+  }
+
+  // MARK: Measurements
+
+  private struct Block: Hashable {
+    var peer: String
+    var file: Int
+    var offset: Int
+  }
+
+  private func blocks(of read: ReadsDocument.Read) -> [(block: Block, bytes: Int)] {
+    let end = read.offset + read.length
+    return stride(from: read.offset, to: end, by: max(1, blockBytes)).map {
+      (Block(peer: read.peer, file: read.file, offset: $0), min(blockBytes, end - $0))
+    }
+  }
+
+  /// Returns the compressed size of the distinct blocks that each peer obtained, by its ID.
+  public func workingSets(before: CountsDocument, after: CountsDocument) -> [String: Int] {
+    let sizes = Dictionary(reads.lazy.flatMap(blocks).map { ($0.block, $0.bytes) }) { max($0, $1) }
+    let ratio = compression(before, after) ?? 1
+    return Dictionary(sizes.map { ($0.key.peer, $0.value) }, uniquingKeysWith: +)
+      .mapValues { Int(Double($0) / ratio) }
+  }
+
+  /// Returns the usual bandwidth of a link in bytes per second, or nil if nothing was downloaded.
+  ///
+  /// It is the best rate of any peer from its first request on, over the time in which it had
+  /// requests outstanding. Unlike a peak, this rate never exceeds the link's, and the first peer of
+  /// a chain comes close to it.
+  public func usualRate(before: CountsDocument, after: CountsDocument) -> Int? {
+    if let rate = links.peer { return rate }
+    let transfers = reads.filter { $0.from != "here" && $0.use != .others && $0.seconds > 0 }
+    var samples: [(bytes: Double, seconds: Double)] = []
+    for own in Dictionary(grouping: transfers, by: \.peer).values {
+      let events = own.flatMap { [($0.time, 0), ($0.time + $0.seconds, $0.length)] }.sorted(by: <)
+      var sample = (bytes: 0.0, seconds: 0.0)
+      var outstanding = 0
+      var last = 0.0
+      for (time, bytes) in events {
+        if outstanding > 0 { sample.seconds += time - last }
+        last = time
+        outstanding += bytes == 0 ? 1 : -1
+        sample.bytes += Double(bytes)
+        if bytes > 0, sample.seconds > 0 { samples.append(sample) }
+      }
+    }
+    // The times of different reports are only approximately comparable.
+    let least = min(0.5, (samples.map(\.seconds).max() ?? 0) / 2)
+    let best = samples.filter { $0.seconds >= least }.map { $0.bytes / $0.seconds }.max()
+    return best.map { Self.onTheWire($0 / (compression(before, after) ?? 1)) }
+  }
+
+  /// Adds the headers of full Ethernet packets to a rate.
+  private static func onTheWire(_ bytesPerSecond: Double) -> Int {
+    Int(min(1e15, bytesPerSecond * 1514 / 1448))
+  }
+
+  /// Returns the measured rate of a culprit that has one of these names.
+  private func rate(
+    of kind: Bottleneck.Culprit.Kind, _ names: [String]?, unless spared: String = ""
+  ) -> Int? {
+    culprits.filter {
+      $0.culprit?.kind == kind && names?.contains($0.node) != false && $0.limit != spared
+        && $0.bytesPerSecond > 0
+    }.map { Self.onTheWire(Double($0.bytesPerSecond)) }.min()
   }
 
   // MARK: Text
@@ -98,14 +185,19 @@ public struct TraceWriter: Sendable {
     _ before: CountsDocument, _ after: CountsDocument, readCount: Int
   ) throws -> JSONValue {
     let seconds = max(0, after.time - before.time)
-    let capacity = after.peers.compactMap(\.capacityBytesPerSecond).max()
-    var topology: [String: JSONValue] = ["nodes": .array(after.peers.map(node))]
-    if let rate = links.peer ?? capacity { topology["link"] = Self.link(rate) }
+    let usual = usualRate(before: before, after: after)
+    let distinct = DistinctNames(after.peers.lazy.map(\.name))
+    let ratio = compression(before, after)
+    let nodes = after.peers.map {
+      node($0, names: [$0.name, distinct($0.name, at: $0.address)], compression: ratio ?? 1)
+    }
+    var topology: [String: JSONValue] = ["nodes": .array(nodes)]
+    if let usual { topology["link"] = Self.link(usual) }
     if let rate = links.rack { topology["rack_link"] = Self.link(rate) }
     var mds: [String: JSONValue] = ["rack": .string(rackOfServer(after))]
-    if let rate = links.mds { mds["link"] = Self.link(rate) }
+    if let rate = rate(of: .mds, nil) ?? links.mds { mds["link"] = Self.link(rate) }
     var files: [String: JSONValue] = ["block_bytes": .int(blockBytes)]
-    if let ratio = compression(before, after) { files["trace_compresses"] = .double(ratio) }
+    if let ratio { files["trace_compresses"] = .double(ratio) }
     return [
       "title": .string(
         "\(after.peers.count) peers of \(after.mds.address) for \(Int(seconds.rounded())) s"),
@@ -114,21 +206,29 @@ public struct TraceWriter: Sendable {
         "at": .int(Int(before.time)),
       ],
       "topology": .object(topology), "mds": .object(mds), "files": .object(files),
-      "readers": ["read_ahead": "4MiB", "across_files": true, "in_flight": 16],
+      "placement": JSONValue(after.policy),
+      // The exchange's own window is the limit.
+      "readers": ["read_ahead": "256MiB", "across_files": true, "in_flight": 1024],
       "limit": .string("\(3600 + 4 * Int(seconds))s"),
     ]
   }
 
-  private func node(_ peer: CountsDocument.Peer) -> JSONValue {
+  private func node(
+    _ peer: CountsDocument.Peer, names: [String], compression: Double
+  ) -> JSONValue {
     var node: [String: JSONValue] = [
       "name": .string(peer.name), "zone": .string(peer.zone ?? "-"),
       "rack": .string(peer.rack ?? "-"),
     ]
-    let rate = links.peer ?? peer.capacityBytesPerSecond
-    if let rate { node["down"] = Self.rate(rate) }
-    if let up = [rate, peer.egressLimitBytesPerSecond].compactMap({ $0 }).min() {
-      node["up"] = Self.rate(up)
+    node["egress_limit"] = peer.egressLimitBytesPerSecond.map {
+      Self.rate(Int(min(1e15, max(0, Double($0) / compression))))
     }
+    // An egress limit looks like a slow uplink, and is simulated already.
+    let isLimited = peer.egressLimitBytesPerSecond != nil
+    node["up"] = isLimited ? nil : rate(of: .peer, names, unless: "downlink").map(Self.rate)
+    node["down"] = rate(of: .peer, names, unless: "uplink").map(Self.rate)
+    node["rack_link"] = rate(of: .rack, [peer.rackName]).map(Self.link)
+    if let bytes = peer.cache?.quotaBytes, bytes >= 1 << 20 { node["cache"] = .int(bytes) }
     return .object(node)
   }
 
@@ -151,7 +251,7 @@ public struct TraceWriter: Sendable {
   /// Returns the compression ratio of the blocks transferred during the recording.
   private func compression(_ before: CountsDocument, _ after: CountsDocument) -> Double? {
     let packed = ClusterSpan(from: before, to: after).peers.reduce(0) { $0 &+ $1.receivedBytes }
-    let plain = reads.reduce(0) { $0 + ($1.from == "here" ? 0 : $1.length) }
+    let plain = downloadedBytes
     guard packed > 0, plain > packed else { return nil }
     return min(1000, (Double(plain) / Double(packed) * 100).rounded() / 100)
   }

@@ -29,6 +29,8 @@ public struct Topology: Hashable, Sendable {
     public var disk = DiskSpeed()
     /// The CPU time that messages cost, or nil if they are free.
     public var processor: ProcessorCost?
+    /// A peer's `limits.egress_bytes_per_second`, if it has one.
+    public var egressBytesPerSecond: Int?
   }
 
   /// Machines under one switch.

@@ -116,6 +116,10 @@ public struct ExchangeNode: SimulatedNode {
       cache = SimulatedCache(topology.nodes[node].disk, for: files)
       if workload.scenario.diskMatters(at: node) { recent = RecentArrivals() }
       peer = StormCounters.PeerState(reader: workload.reader(of: node))
+      var settings = settings
+      if let limit = topology.nodes[node].egressBytesPerSecond {
+        settings.uploads.bytesPerSecond = Double(limit)
+      }
       var exchange = Exchange(
         local: local, availability: AvailabilityView(local: local.id), settings: settings)
       exchange.neighborhood.setOrigin(Self.id(of: mds), locality: neighbor(mds).locality)

@@ -8,6 +8,8 @@ public struct ReadPlan: Hashable, Sendable {
     public var bytes: Int32
     /// The earliest time of the read after the reader's start. 0 means as soon as possible.
     public var notBeforeNanoseconds: Int64
+    /// Whether a wait for this step postpones the times of all later steps.
+    var isAwaited = false
   }
 
   /// The reads, in the order in which the application consumes them.
@@ -46,7 +48,7 @@ public struct ReadPlan: Hashable, Sendable {
   /// Creates a plan from recorded reads, split at block boundaries and truncated at end of file.
   init(_ reads: [RecordedRead], of set: FileSet, fileIndex: [String: Int]) {
     steps = []
-    for read in reads {
+    for read in RecordedRead.inOrderOfUse(reads) {
       guard let file = fileIndex[read.file] else { continue }
       let blocks = set.blocks(of: file)
       let end = min(read.offset + read.length, set.files[file].bytes)
@@ -57,7 +59,7 @@ public struct ReadPlan: Hashable, Sendable {
         steps.append(
           Step(
             block: Int32(blocks.lowerBound + index), bytes: Int32(count),
-            notBeforeNanoseconds: read.nanoseconds))
+            notBeforeNanoseconds: read.nanoseconds, isAwaited: read.isAwaited))
         offset += count
       }
     }

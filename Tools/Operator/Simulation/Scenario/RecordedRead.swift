@@ -14,6 +14,10 @@ struct RecordedRead: Hashable {
   var length: Int
   /// Whether the peer fetched the data only for other peers. Simulated readers skip such reads.
   var isForOthers = false
+  /// When the read really began and ended, in seconds; nil unless `record` wrote it.
+  var span: ClosedRange<Double>?
+  /// Whether the application waited for it, so that the wait is missing from later times.
+  var isAwaited = false
 
   /// The maximum size of a trace file.
   static let fileByteLimit = 256 << 20
@@ -30,6 +34,9 @@ struct RecordedRead: Hashable {
     var offset: Int
     var length: Int
     var others: Bool?
+    var ahead: Bool?
+    var began: Double?
+    var seconds: Double?
   }
 
   /// Parses a trace and logs malformed lines with their line numbers.
@@ -80,5 +87,26 @@ struct RecordedRead: Hashable {
     offset = line.offset
     length = line.length
     isForOthers = line.others ?? false
+    guard let began = line.began, let seconds = line.seconds, seconds >= 0 else { return }
+    span = began...began + seconds
+    isAwaited = line.ahead != true
+  }
+
+  /// Returns one peer's reads in the order in which its application consumes them. A client sends
+  /// the READs of a sequential reader together, and the peer handles them in any order.
+  static func inOrderOfUse(_ reads: [RecordedRead]) -> [RecordedRead] {
+    var ordered: [RecordedRead] = []
+    for var read in reads {
+      let index = ordered.indices.suffix(32).first { index in
+        guard let earlier = ordered[index].span, let began = read.span?.lowerBound else {
+          return false
+        }
+        return ordered[index].file == read.file && ordered[index].offset > read.offset
+          && began < min(earlier.upperBound, earlier.lowerBound + 0.1)
+      }
+      if let index { read.nanoseconds = ordered[index].nanoseconds }
+      ordered.insert(read, at: index ?? ordered.endIndex)
+    }
+    return ordered
   }
 }

@@ -54,3 +54,22 @@ struct Recording {
     return reads.filter { !$0.isForOthers }
   }
 }
+
+extension Scenario {
+  /// The simulated time of a recording, divided by the real one, within which the simulation
+  /// counts as reproducing it. A smaller gain than this error is no reason to change anything.
+  public static let tolerance = 0.8...1.25
+
+  /// The real time from the start of a recording's first read to the end of its last; nil for any
+  /// other scenario.
+  public var recordedSeconds: Double? {
+    let spans = files.reads.compactMap(\.span)
+    guard let first = spans.map(\.lowerBound).min(), let last = spans.map(\.upperBound).max(),
+      last > first
+    else { return nil }
+    return last - first
+  }
+
+  /// The time that the last reader of a recording would have needed if it had never waited.
+  public var applicationSeconds: Double { Double(files.reads.map(\.nanoseconds).max() ?? 0) / 1e9 }
+}

@@ -1,4 +1,5 @@
 import Membership
+import Placement
 import Settings
 import Support
 
@@ -26,6 +27,8 @@ public struct Scenario: Hashable, Sendable {
   public var faults: [ScheduledFault]
   /// The simulated time after which the run is aborted.
   public var limit: Instant
+  /// The placement settings that the nodes run. The policy of a run overrides them.
+  public var policy: Policy
 
   /// A fault and its time.
   public struct ScheduledFault: Hashable, Sendable {
@@ -49,7 +52,7 @@ public struct Scenario: Hashable, Sendable {
 
   private static let keys = [
     "title", "seeds", "topology", "mds", "network", "gossip", "files", "readers", "arrival",
-    "faults", "limit",
+    "faults", "limit", "placement",
   ]
   private static let recordingKeys = keys + ["recorded"]
   /// The maximum number of peers.
@@ -146,6 +149,7 @@ public struct Scenario: Hashable, Sendable {
       section in
       ScheduledFault.read(section, plan.nodeNames, topology)
     }
+    policy = PlacementSettings(in: root).policy
     limit = Instant(sinceOrigin: root.duration("limit") ?? .seconds(3600))
   }
 }

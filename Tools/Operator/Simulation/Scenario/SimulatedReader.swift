@@ -68,6 +68,8 @@ public struct SimulatedReader: Sendable {
   private var inFlightCount = 0
   private var busyUntil: Int64 = 0
   private var waitingSince: Int64?
+  /// The total wait for awaited steps, during which the application's own time stood still.
+  private var pausedNanoseconds: Int64 = 0
   /// The index of the replayed call in progress.
   private var callIndex = 0
   private var callState = CallState.new
@@ -188,7 +190,7 @@ public struct SimulatedReader: Sendable {
     while position < plan.steps.count {
       if busyUntil > now { return busyUntil }
       let step = plan.steps[position]
-      let due = start + step.notBeforeNanoseconds
+      let due = start + pausedNanoseconds + step.notBeforeNanoseconds
       if due > now { return due }
       guard has(Int(step.block)) else {
         waitingSince = waitingSince ?? now
@@ -222,6 +224,7 @@ public struct SimulatedReader: Sendable {
     waitingSince = nil
     longestStallNanoseconds = max(longestStallNanoseconds, now - since)
     stalledNanoseconds += now - since
+    if step.isAwaited { pausedNanoseconds += now - since }
     stalls.append(now - since)
     stallEnds.append(now)
   }
@@ -238,6 +241,8 @@ public struct SimulatedReader: Sendable {
 
   /// Requests the needed block and the read-ahead window.
   private mutating func ask(_ now: Int64, _ start: Int64, _ needs: inout Needs) {
+    let isPaused = position < plan.steps.count && plan.steps[position].isAwaited
+    let ownTime = (isPaused ? waitingSince ?? now : now) - start - pausedNanoseconds
     while ahead < plan.steps.count, inFlightCount < max(1, settings.inFlightLimit) {
       let step = plan.steps[ahead]
       if ahead > position {
@@ -247,7 +252,7 @@ public struct SimulatedReader: Sendable {
             || settings.acrossFiles
         else { return }
       }
-      guard start + step.notBeforeNanoseconds <= now else { return }
+      guard step.notBeforeNanoseconds <= ownTime else { return }
       if request(Int(step.block)) { needs.blocks.append(Int(step.block)) }
       ahead += 1
       aheadBytes += Int(step.bytes)

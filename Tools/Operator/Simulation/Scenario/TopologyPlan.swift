@@ -11,7 +11,9 @@ struct TopologyPlan {
     "zones", "racks", "peers", "link", "rack_link", "zone_link", "latency", "jitter",
     "loss_percent", "disk", "cpu", "nodes",
   ]
-  private static let nodeKeys = ["name", "zone", "rack", "up", "down"]
+  private static let nodeKeys = [
+    "name", "zone", "rack", "up", "down", "rack_link", "cache", "egress_limit",
+  ]
 
   init(_ root: Section) {
     let section = root.section("topology", keys: Self.keys)
@@ -34,7 +36,10 @@ struct TopologyPlan {
     for (peer, rack) in nodeNames.rackOfPeer.enumerated() {
       var node = Topology.Node(
         name: "peer-\(peer + 1)", rack: rack, link: link, disk: disk, processor: processor)
-      if nodes.indices.contains(peer) { node.take(nodes[peer]) }
+      if nodes.indices.contains(peer) {
+        node.take(nodes[peer])
+        topology.racks[rack].link = nodes[peer].link("rack_link", topology.racks[rack].link)
+      }
       topology.nodes.append(node)
     }
     self.topology = topology
@@ -101,6 +106,9 @@ extension Topology.Node {
     name = section.optional("name", .text("a name")) ?? name
     if let rate = section.rate("up") { link.up = rate.bytesPerSecond }
     if let rate = section.rate("down") { link.down = rate.bytesPerSecond }
+    egressBytesPerSecond = section.rate("egress_limit")?.bytesPerSecond
+    disk.capacityBytes =
+      section.optional("cache", .bytes(1 << 20...Int.max, such: "100GiB")) ?? disk.capacityBytes
   }
 }
 

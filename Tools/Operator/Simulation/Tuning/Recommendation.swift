@@ -21,6 +21,30 @@ public struct Recommendation: Sendable {
     self.caseCount = caseCount
   }
 
+  /// A recommended change, with its values as in a configuration file.
+  public struct Change: Sendable {
+    public var section, key, from, to, reason: String
+    var gain: Interval
+  }
+
+  /// The recommended changes.
+  public var changes: [Change] {
+    findings.changes.map { change in
+      let path = sweep.knobs[change.knob].name.split(separator: ".").map(String.init)
+      let key = path[path.count - 1]
+      return Change(
+        section: path.count > 1 ? path[0] : "placement", key: key, from: text(change.from, key),
+        to: text(change.to, key), reason: Self.reason(key, isMore: change.to > change.from),
+        gain: change.gain)
+    }
+  }
+
+  /// How many times lower the metric is with all changes; nil if there are none.
+  public var factor: Double? { findings.gain.map { 1 / (1 - $0.mean) } }
+
+  /// Whether the search finished within its budget.
+  public var isComplete: Bool { findings.isComplete }
+
   /// The YAML, with a trailing newline. It has only comments if no change is recommended.
   public var yaml: String {
     var lines = metrics
@@ -28,24 +52,6 @@ public struct Recommendation: Sendable {
     guard brokenLimits.isEmpty else {
       lines.append("# No tested settings satisfy: \(brokenLimits.joined(separator: ", ")).")
       return lines.joined(separator: "\n") + "\n"
-    }
-    let isProtocol = { (change: Sweep.Change) in
-      sweep.knobs[change.knob].name == SimulationSweep.chunkKey
-    }
-    if let change = findings.changes.first(where: isProtocol) {
-      lines += [
-        "# These results use chunks of \(Int(change.to)) blocks, not \(Int(change.from)). "
-          + gain(change.gain),
-        "# The protocol fixes the chunk size. Omit --chunk-blocks to get usable settings.",
-      ]
-    } else if findings.isComplete,
-      sweep.knobs.contains(where: { $0.name == SimulationSweep.chunkKey })
-    {
-      lines.append("# Other chunk sizes give no improvement.")
-    }
-    let changes = findings.changes.filter { !isProtocol($0) }.map { change in
-      let key = sweep.knobs[change.knob].name.split(separator: ".").map(String.init)
-      return (section: key.count > 1 ? key[0] : "placement", key: key[key.count - 1], change)
     }
     if findings.changes.isEmpty {
       lines.append(
@@ -55,11 +61,10 @@ public struct Recommendation: Sendable {
     }
     for section in ["placement", "cache"] where changes.contains(where: { $0.section == section }) {
       lines.append("\(section):")
-      for (_, key, change) in changes.filter({ $0.section == section }) {
-        let isMore = change.to > change.from
+      for change in changes where change.section == section {
         lines += [
-          "  # Currently \(text(change.from, key)). \(gain(change.gain))",
-          "  # \(Self.reason(key, isMore: isMore))", "  \(key): \(text(change.to, key))",
+          "  # Currently \(change.from). \(gain(change.gain))", "  # \(change.reason)",
+          "  \(change.key): \(change.to)",
         ]
       }
     }
@@ -123,14 +128,6 @@ public struct Recommendation: Sendable {
   /// Returns a one-line explanation of a change.
   static func reason(_ key: String, isMore: Bool) -> String {
     switch key {
-    case "fanout_cost":
-      isMore
-        ? "Favours chains over trees: each peer forwards a block about once."
-        : "Favours trees over chains: fewer hops to the last peer."
-    case "tier_cost":
-      isMore
-        ? "Prefers waiting for a peer in the same rack to fetching from another rack."
-        : "Prefers fetching from another rack to waiting for a peer in the same rack."
     case "turn_length":
       isMore
         ? "Each rack serves fewer other racks, which uses less of its bandwidth."
@@ -139,29 +136,14 @@ public struct Recommendation: Sendable {
       isMore
         ? "More concurrent uploads keep the link busy."
         : "With fewer concurrent uploads, each block arrives and can be forwarded sooner."
-    case "upload_slots_per_member", "origin_slots_per_member":
-      isMore
-        ? "More uploads to one peer avoid idle time between its blocks."
-        : "More peers are served concurrently."
-    case "upload_slots_far":
-      isMore
-        ? "More uploads go to other racks, whose links have spare bandwidth."
-        : "Fewer uploads go to other racks, so uploads within the rack wait less."
     case "hedge_after":
       isMore
         ? "Sources are slow rather than dead, so a longer wait avoids duplicate downloads."
         : "An unresponsive source is abandoned sooner."
-    case "hysteresis":
-      isMore
-        ? "Slower peers keep uploading, so fewer blocks are requested twice."
-        : "Downloaders switch from a slow peer to a faster one sooner."
-    case "block_bytes":
+    default:
       isMore
         ? "Larger blocks need fewer requests. Change all peers together; caches are reset."
         : "Smaller blocks are forwarded sooner. Change all peers together; caches are reset."
-    default:
-      isMore
-        ? "Blocks stay cached until they are read again." : "A larger cache would not be used."
     }
   }
 }

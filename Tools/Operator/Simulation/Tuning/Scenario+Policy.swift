@@ -18,21 +18,19 @@ extension Workload {
   /// Runs the scenario with the daemons' block exchange under a policy, until every reader whose
   /// node is up has finished or the scenario's time limit is reached.
   /// - Parameters:
-  ///   - chunkBlocks: the number of blocks per chunk, 1 to 32.
   ///   - disabled: the heuristics to switch off.
   ///   - interval: how often `watch` is called, in simulated time.
   ///   - part: called periodically with the fraction of reads completed. It does not affect the
   ///     run.
   public func run(
-    _ policy: Policy, chunkBlocks: UInt32 = Chunk.blockCount, without disabled: Set<Heuristic> = [],
+    _ policy: Policy, without disabled: Set<Heuristic> = [],
     text: TraceText? = nil, every interval: Duration = .milliseconds(500),
     watch: (Cluster<ExchangeNode>) -> Void = { _ in }, part: (Double) -> Void = { _ in }
   ) -> (cluster: Cluster<ExchangeNode>, counters: StormCounters) {
+    let policy = policy.over(scenario.policy)
     var peer = Exchange.Settings()
     var origin = OriginExchange.Settings()
     policy.apply(to: &peer)
-    peer.tracker.chunkBlocks = chunkBlocks
-    origin.tracker.chunkBlocks = chunkBlocks
     peer.tracker.disabled = disabled
     peer.uploads.disabled = disabled
     origin.uploads.disabled.formUnion(disabled)

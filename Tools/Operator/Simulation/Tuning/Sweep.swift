@@ -155,7 +155,8 @@ public struct Sweep: Sendable {
         gain: gain(of: rival, over: present, on: cases)?.mean ?? 0
       )
     }
-    let hopeful = judged.filter { $0.excess <= allowed && ($0.gain > -0.02 || allowed > 0) }
+    let least = leastGain / 2 - 0.025
+    let hopeful = judged.filter { $0.excess <= allowed && ($0.gain > least || allowed > 0) }
     return hopeful.sorted {
       $0.excess == $1.excess ? $0.gain > $1.gain : $0.excess < $1.excess
     }.map(\.valueIndices)
