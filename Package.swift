@@ -126,7 +126,7 @@ let package = Package(
     .program("Tools/Developer/p2pnfs-demo", ["Commands", "Lab"]),
     .program(
       "Tools/Developer/p2pnfs-bench",
-      ["Benchmarks", "BlockStore", "ClusterRPC", "Commands", "ImportBenchmark"]),
+      ["Benchmarks", "BlockStore", "ClusterRPC", "Commands", "ImportBenchmark", "Reports"]),
     .program(
       "Tools/Developer/p2pnfs-fuzz", ["MetadataServer", "PeerServer", "RawNFS"], exclude: ["Corpus"]
     ),

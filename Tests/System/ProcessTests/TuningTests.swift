@@ -27,6 +27,16 @@ extension ProcessTests {
       try await cluster.expectCleanExit()
     }
 
+    @Test("advise finds a setting that keeps clients at the MDS, and applying its file cures that")
+    func advice() async throws {
+      let ended = try await Cluster.create().mdsNode.tool(
+        "p2pnfs-bench storm --advise --peers 2 --rate 1gbit --sizes 1x8MiB "
+          + "--config-mds placement.min_file_bytes=1GiB")
+      #expect(ended.status == 0, "\(ended.text)")
+      #expect(ended.text.contains("Set placement.min_file_bytes to 0."), "\(ended.text)")
+      #expect(ended.text.contains("2.00 before, 1.00 after"), "\(ended.text)")
+    }
+
     @Test("a policy applies to all nodes without a restart, and a reset removes it")
     func policy() async throws {
       let cluster = try await Cluster.startWithPolicy()
@@ -34,7 +44,7 @@ extension ProcessTests {
       #expect(applied.status == 0, "\(applied.text)")
       #expect(applied.text.contains("kept: all nodes run the policy"))
       let now = try await cluster.statuses()
-      let line = "placement policy override: fanout_cost 7, origin_slots 9"
+      let line = "placement policy override: origin_slots 9, turn_length 7"
       #expect(now.mds.contains(line), "\(now.mds)")
       #expect(now.peer.contains(line), "\(now.peer)")
 
@@ -65,12 +75,12 @@ extension ProcessTests {
       try await cluster.expectCleanExit()
     }
 
-    @Test("a trial policy is rolled back automatically if reads stop after it is applied")
-    func worse() async throws {
+    @Test("a trial policy is not judged if the readers end meanwhile")
+    func readersEnd() async throws {
       let cluster = try await Cluster.startWithPolicy()
       let script = #"""
         tune=$1; status=$2; bench=$3; log=$4; shift 4
-        "$bench" read 127.0.0.1 large --rate 20 --seconds 60 >/dev/null 2>&1 & r=$!
+        "$bench" read 127.0.0.1 large --rate 100 --seconds 60 >/dev/null 2>&1 & r=$!
         "$tune" apply "$@" --for 3s --watch egress >"$log" 2>&1 & p=$!
         until "$status" status | grep -q 'policy override' || ! kill -0 $p 2>/dev/null
         do sleep 0.05; done
@@ -78,11 +88,7 @@ extension ProcessTests {
         """#
       let ended = try await cluster.runTrial(
         script, programs: ["p2pnfs-tune", "p2pnfs", "p2pnfs-bench"])
-      #expect(ended.status == 1)
-      #expect(ended.text.contains("reads almost stopped"), "\(ended.text)")
-      #expect(ended.text.contains("rolled back: the metric got worse"))
-      let now = try await cluster.statuses()
-      #expect(!now.mds.contains("policy override") && !now.peer.contains("policy override"))
+      #expect(ended.status == 0 && ended.text.contains("not judged"), "\(ended.text)")
       try await cluster.expectCleanExit()
     }
 
@@ -94,6 +100,14 @@ extension ProcessTests {
       #expect(malformed.status == 78)
       #expect(
         malformed.text.contains("policy.yml.bad:1: placement.upload_slots: invalid value '0'"))
+      for (line, key) in [
+        ("cache: {block_bytes: 64KiB}\nplacement: {upload_slots: 8}", "cache.block_bytes"),
+        ("placement: {upload_slots: 8, tier_cost: 1}", "tier_cost"),
+      ] {
+        try cluster.write(line + "\n", to: cluster.policyPath + ".bad")
+        let refused = try await cluster.apply(cluster.policyPath + ".bad")
+        #expect(refused.status == 78 && refused.text.contains(key), "\(refused.text)")
+      }
       let token = try cluster.network.makeKey("wrong")
       let wrong = try await cluster.tune("apply --token-file \(token) \(cluster.policyPath)")
       #expect(wrong.status == 1 && wrong.text.contains("admin.token_file"), "\(wrong.text)")
@@ -122,7 +136,7 @@ extension Cluster {
 
   fileprivate static func startWithPolicy() async throws -> Cluster {
     let cluster = try await startWithToken()
-    try cluster.write("placement: {fanout_cost: 7, origin_slots: 9}\n", to: cluster.policyPath)
+    try cluster.write("placement: {turn_length: 7, origin_slots: 9}\n", to: cluster.policyPath)
     return cluster
   }
 

@@ -32,11 +32,22 @@ struct StormCommand: AsyncParsableCommand {
   @Flag(help: "Leave everything running at the end, until Ctrl-C.")
   var keep = false
 
+  @Flag(help: "Let 'p2pnfs-tune advise' watch each run, follow its advice, and print the gain.")
+  var advise = false
+
   func validate() throws {
+    guard !advise || json == nil && svg == nil && !keep else {
+      throw ValidationError("--advise cannot be combined with --json, --svg or --keep")
+    }
     try check("repeat", `repeat`, 1...100)
   }
 
   func run() async throws {
+    guard !advise else {
+      return try await interruptible {
+        for _ in 1...`repeat` { try await followAdvice(ProgressLine()) }
+      }
+    }
     try OutputFile.check(json == "-" ? nil : json, svg)
     let report = try await interruptible { try await measure(ProgressLine()) }
     try publish(report)

@@ -7,10 +7,11 @@ import Support
 struct TuneProgram: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "p2pnfs-tune",
-    abstract: "Evaluate placement and transfer settings before deploying them.",
+    abstract: "Find what limits a cluster, and evaluate settings before deploying them.",
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     subcommands: [
-      SimulateCommand.self, ImportCommand.self, FaultsCommand.self, CacheCommand.self,
+      AdviseCommand.self, SimulateCommand.self, ImportCommand.self, FaultsCommand.self,
+      CacheCommand.self,
       RecordCommand.self, ObserveCommand.self, ApplyCommand.self, SweepCommand.self,
       ReportCommand.self,
     ])
