@@ -1,15 +1,26 @@
 import NFSv4
 import Synchronization
 
-/// Estimates the most heavily read files by sampling one in every `sampling` READs.
+/// Estimates the most heavily read files from a sample of the READs.
 ///
 /// When the table is full, a new file replaces the least read one and inherits its count, so hot
 /// files stay in the table (Space-Saving: Metwally, Agrawal and El Abbadi, 2005).
 package final class FileUses: Sendable {
-  static let sampling = 16
+  /// After each `take`, this many READs count exactly, so that a slow reader is not missed. Then
+  /// one in this many does.
+  private static let sampling = 16
   private static let limit = 256
 
   private let uses = Mutex<[NfsFh4: Int]>([:])
+  private let readCount = Atomic(0)
+  /// The files of the last `take`.
+  private let taken = Mutex<[NfsFh4]>([])
+
+  func read(_ byteCount: Int, of file: NfsFh4) {
+    let number = readCount.wrappingAdd(1, ordering: .relaxed).newValue
+    if number <= Self.sampling { return add(file, byteCount) }
+    if number.isMultiple(of: Self.sampling) { add(file, byteCount * Self.sampling) }
+  }
 
   func add(_ file: NfsFh4, _ byteCount: Int) {
     uses.withLock { uses in
@@ -25,11 +36,19 @@ package final class FileUses: Sendable {
   }
 
   /// Returns the `count` most read files since the last call, in descending order of bytes.
-  package func take(_ count: Int) -> [(file: NfsFh4, byteCount: Int)] {
+  /// - Parameter isWaiting: whether READs wait for blocks. If none has ended, the files of the last
+  ///   call are then still being read.
+  package func take(_ count: Int, isWaiting: Bool = false) -> [(file: NfsFh4, byteCount: Int)] {
+    readCount.store(0, ordering: .relaxed)
     let uses = uses.withLock { uses in
       defer { uses = [:] }
       return uses
     }
-    return uses.sorted { $0.value > $1.value }.prefix(count).map { ($0.key, $0.value) }
+    return taken.withLock { taken in
+      if !uses.isEmpty || !isWaiting {
+        taken = uses.sorted { $0.value > $1.value }.prefix(count).map(\.key)
+      }
+      return taken.map { ($0, uses[$0] ?? 0) }
+    }
   }
 }

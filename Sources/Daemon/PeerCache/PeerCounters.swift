@@ -56,16 +56,16 @@ package final class PeerCounters: Sendable {
   /// READ latency histograms, by the most distant source of each READ's data.
   private let durations = PeerCounters.sources.map { _ in Histogram() }
   package let waits = ReadWaits()
+  package let uploads = UploadMeter()
   package let fileUses = FileUses()
 
   package init() {}
 
   /// Records a successful READ that returned `byteCount` bytes.
   package func read(_ byteCount: Int, of file: NfsFh4) {
-    let earlier = readCount.wrappingAdd(1, ordering: .relaxed).oldValue
+    readCount.wrappingAdd(1, ordering: .relaxed)
     readBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    // Sample the first READ and every sixteenth one after it.
-    if earlier % FileUses.sampling == 0 { fileUses.add(file, byteCount * FileUses.sampling) }
+    fileUses.read(byteCount, of: file)
   }
 
   /// Records the latency of successful READs that were answered together.

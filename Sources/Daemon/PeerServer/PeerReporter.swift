@@ -272,7 +272,8 @@ extension PeerStatus {
     report.cache.savedBytes = disk.savedBytes
     report.cache.quotaBytes = settings.cache.bytes
     report.cache.pinnedBytes = store.pinnedBytes
-    report.files = counters.fileUses.take(PeerReporter.fileCount).map { file, byteCount in
+    let files = counters.fileUses.take(PeerReporter.fileCount, isWaiting: exchange.isLoading)
+    report.files = files.map { file, byteCount in
       PeerReport.FileUse(
         handle: Data(file.bytes.readableBytesView).base64EncodedString(), bytes: byteCount)
     }

@@ -20,4 +20,15 @@ import Testing
     #expect(top.count == 2)
     #expect(uses.take(2).isEmpty)
   }
+
+  @Test("a file is listed after a single READ, and for as long as its next READ waits")
+  func slow() {
+    let uses = FileUses()
+    for _ in 0..<3 {
+      uses.read(100, of: file(1))
+      #expect(uses.take(2).map(\.byteCount) == [100])
+    }
+    #expect(uses.take(2, isWaiting: true).map(\.file) == [file(1)])
+    #expect(uses.take(2, isWaiting: false).isEmpty)
+  }
 }

@@ -159,6 +159,9 @@ package struct PeerReportTable: Sendable {
   mutating func reportedUnchanged(by peer: MemberID, now: Instant) {
     guard let known = entries[peer] else { return }
     var entry = Entry(report: known.report, heard: now, uptime: known.uptime, answer: known.answer)
+    // Files whose READs are still waiting are reported without bytes.
+    entry.files = known.files.filter { $0.bytes == 0 }
+    entry.seconds = known.seconds
     entry.report.uptimeSeconds = Self.sum(
       known.uptime.seconds, Int((now - known.uptime.at) / .seconds(1)))
     entries[peer] = entry

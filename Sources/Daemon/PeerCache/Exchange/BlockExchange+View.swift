@@ -155,6 +155,9 @@ extension BlockExchange {
 }
 
 extension BlockExchange {
+  /// Whether any block is being loaded.
+  package var isLoading: Bool { loads.count > 0 }
+
   package var tableSizes: [TableSize] {
     let local = [
       TableSize("member_calls", pending.count),
