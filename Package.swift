@@ -94,7 +94,8 @@ let package = Package(
         "AdminAPI", "Settings", "Swarm", .hummingbird, .hummingbirdCore, .lifecycle, .nioHTTPTypes,
         .nioTLS,
       ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
-    .library("Sources/Daemon/Origin", ["Backends", "BlockStore", "ClusterNode", "NFSServer"]),
+    .library(
+      "Sources/Daemon/Origin", ["AdminAPI", "Backends", "BlockStore", "ClusterNode", "NFSServer"]),
     .library(
       "Sources/Daemon/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
     .library(

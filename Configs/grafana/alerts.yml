@@ -6,7 +6,7 @@ groups:
     rules:
       # The excluded kinds are expected after a restart, or have a rule of their own below.
       - alert: P2pnfsProblem
-        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_not_shared|export_unresponsive|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable"})
+        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_not_shared|export_unresponsive|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable|node_slow|reads_slow"})
         labels: {severity: warning}
         annotations:
           summary: "On {{ $labels.node }}: {{ $labels.summary }} ({{ $labels.subject }})."
@@ -115,6 +115,15 @@ groups:
         annotations:
           summary: A peer sent a block that failed verification.
           action: "Find the peer's ID in the metadata server's log and drain it (p2pnfs drain --peers ID). Test its memory; if that passes, check the node for a compromise."
+
+      - alert: P2pnfsSlowNode
+        # An MDS that is slower than the peers is no fault.
+        expr: p2pnfs_culprit_delay_seconds{kind!="mds"} > 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} has delayed other nodes by {{ printf `%.1f` $value }} seconds. Its limit is {{ $labels.limit }}."
+          action: "Run p2pnfs status on the MDS, which shows the measured rate, the usual rate and the remedy."
 
       - alert: P2pnfsReadsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(p2pnfs_read_duration_seconds_bucket[10m]))) > 1

@@ -13,7 +13,7 @@ public struct Bottleneck: Codable, Hashable, Sendable {
     /// How much longer its transfers took than they would have at the usual rate. Transfers that
     /// overlap count once.
     public var delaySeconds: Double
-    /// The number of nodes that waited for it directly. Others may have waited for those.
+    /// The number of nodes that waited for it, or for a node that did.
     public var delayedNodes: Int
 
     /// Creates the description.
@@ -27,8 +27,9 @@ public struct Bottleneck: Codable, Hashable, Sendable {
 
   /// The name of the peer. A culprit can also be the MDS, or a rack as `zone/rack`.
   public var node = ""
-  /// For a culprit `uplink`, `downlink`, `rack_link`, `packet_loss`, `cache_disk`, `storage` or
-  /// `cpu`. Otherwise `link`, `cache_disk`, `cpu` or `connection`.
+  /// For a culprit `uplink`, `downlink`, `rack_link`, `packet_loss`, `cache_disk`, `storage`,
+  /// `cpu`, or `link` if the other end may be the slow one. Otherwise `link`, `cache_disk`, `cpu`
+  /// or `connection`.
   public var limit: String
   /// The measurement that shows the limit.
   public var detail: String
@@ -52,6 +53,12 @@ public struct Bottleneck: Codable, Hashable, Sendable {
     self.remedy = remedy
     self.bytesPerSecond = bytesPerSecond
     self.uptimeSeconds = uptimeSeconds
+  }
+
+  /// Returns the list for a status document. A peer cannot tell its link from a slow source, so
+  /// peers that have waited for the network are omitted as victims if there is a culprit.
+  public static func list(culprits: [Bottleneck], limits: [Bottleneck]) -> [Bottleneck] {
+    culprits + limits.filter { $0.culprit == nil && (culprits.isEmpty || $0.limit != "link") }
   }
 
   /// Returns the entry for a status document, given the peer's name and its present uptime.

@@ -6,7 +6,6 @@ package struct ClusterTables: Sendable {
   package var reports: PeerReportTable
   var jobs = JobTable()
   var policies = PolicyRollout()
-  var load = OriginLoad()
   var reads = ReadTable()
   var decisions = DecisionTable()
   /// Until the stored jobs are loaded, peers' jobs must not be cancelled as unknown.
@@ -43,10 +42,8 @@ package struct ClusterTables: Sendable {
       jobs: parts, policy: policies.update(for: member, running: report.policy),
       wantsReads: isRecording ? true : nil)
     reply.protocolVersion = reports.protocolVersion
-    // A new reply would make every idle peer send a full report.
-    if load.isShortOfCPU, reports.entries[member]?.rates.fetched ?? 0 > 0 {
-      reply.isShortOfCpu = true
-    }
+    reply.culprits = reports.culprits(for: member)
+    reply.linkTest = reports.linkTests[member]
     return reply
   }
 

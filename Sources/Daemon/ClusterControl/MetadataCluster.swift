@@ -26,6 +26,7 @@ package final class MetadataCluster: ClusterSource {
   let threads: AdminThreads
   let events: EventLog
   let documents: ClusterDocuments
+  private let culprits: CulpritMonitor
   /// See `ReportReply.farFilers`.
   private let farFilers = Mutex<[ReportReply.FarFiler]>([])
 
@@ -40,6 +41,7 @@ package final class MetadataCluster: ClusterSource {
     self.service = service
     threads = AdminThreads(service.operations.fileSystem)
     self.events = events
+    culprits = CulpritMonitor(origin: service.origin)
     fileSettings = service.origin.withExchange { $0.settings }
     state = Mutex(
       ClusterTables(
@@ -75,10 +77,8 @@ package final class MetadataCluster: ClusterSource {
       PeerReport.FileUse(
         handle: Data(file.bytes.readableBytesView).base64EncodedString(), bytes: byteCount)
     }
-    var load = state.withLock { $0.load }
-    load.tick(sentBytes: blockBytes, now: now)
+    culprits.tick(state, now: now)
     state.withLock { state in
-      state.load = load
       state.reports.servedDirectly(files, now: now)
       state.reports.tick(
         readBytes: readBytes, blockBytes: blockBytes,
@@ -138,6 +138,8 @@ package final class MetadataCluster: ClusterSource {
     let time = EventLog.wallClock()
     let reads = report.reads.take()
     let decisions = report.decisions.take()
+    culprits.add(report.uploads ?? [], by: member, in: state, now: now)
+    report.uploads?.removeAll()
     let (work, exports) = state.withLock { state in
       let isKnown = state.reports.reported(report, by: member, now: now)
       if let reads { state.reads.reported(reads, by: member, time: time, now: now) }
@@ -332,7 +334,7 @@ package final class MetadataCluster: ClusterSource {
 
 extension MetadataCluster {
   package var tableSizes: [TableSize] {
-    let sharing = service.sharing.tableSizes
+    let sharing = service.sharing.tableSizes + culprits.tableSizes
     return state.withLock { state -> [TableSize] in
       let parts = [
         state.reports.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,

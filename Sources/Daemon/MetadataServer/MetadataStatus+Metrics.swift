@@ -16,7 +16,7 @@ extension MetadataStatus {
       service.sessions.metrics(role: "mds", paths: exportPaths), trafficMetrics, stateMetrics,
       recoveryMetrics, MetricFamily.memberCalls, registry.families(), service.gossipMetrics,
       [MetricFamily(countsOf: service.problems)], credentials.metrics,
-      service.sharing.metrics, filerMetrics,
+      service.sharing.metrics, filerMetrics, culpritMetrics,
     ]
     return Array(parts.joined())
   }
@@ -105,6 +105,34 @@ extension MetadataStatus {
       .family(
         "filer_written_bytes_total", "Bytes written to the filer for an export.",
         .counter, "export_id", samples(\.filerWrittenBytes)),
+    ]
+  }
+
+  private var culpritMetrics: [MetricFamily] {
+    let entries = culprits()
+    func metric(_ name: String, _ help: String, _ value: (Bottleneck, Bottleneck.Culprit) -> Double)
+      -> MetricFamily
+    {
+      var seen = Set<[MetricFamily.Label]>()
+      let samples = entries.compactMap { entry -> MetricFamily.Sample? in
+        guard let culprit = entry.culprit else { return nil }
+        let labels: [MetricFamily.Label] = [
+          .init("kind", culprit.kind.rawValue), .init("name", entry.node),
+          .init("limit", entry.limit),
+        ]
+        guard seen.insert(labels).inserted else { return nil }
+        return MetricFamily.Sample(labels: labels, value: value(entry, culprit))
+      }
+      return MetricFamily(name: name, help: help, kind: .gauge, samples: samples)
+    }
+    return [
+      metric(
+        "p2pnfs_culprit_delay_seconds",
+        "How long a slow node or rack has delayed others in the last ten minutes."
+      ) { $1.delaySeconds },
+      metric("p2pnfs_culprit_rate_ratio", "The rate of a slow node or rack over the usual rate.") {
+        Double($0.bytesPerSecond) / Double(max(1, $1.usualBytesPerSecond))
+      },
     ]
   }
 

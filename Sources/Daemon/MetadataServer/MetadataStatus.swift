@@ -35,6 +35,7 @@ struct MetadataStatus: ServingLeader {
   private let peerProblems: @Sendable () -> [Problem]
   private let versions: @Sendable () -> (protocol: UInt32, peers: [String: Int])
   private let bottlenecks: @Sendable () -> [Bottleneck]
+  let culprits: @Sendable () -> [Bottleneck]
   private let spared: @Sendable () -> Savings?
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
@@ -57,6 +58,10 @@ struct MetadataStatus: ServingLeader {
     }
     versions = { cluster.state.withLock { ($0.reports.protocolVersion, $0.reports.versions) } }
     bottlenecks = { cluster.state.withLock { $0.reports }.bottlenecks(now: cluster.now) }
+    culprits = {
+      let now = cluster.now
+      return cluster.state.withLock { $0.reports.listedCulprits(now: now) }
+    }
     spared = { cluster.state.withLock { $0.reports.spared } }
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live

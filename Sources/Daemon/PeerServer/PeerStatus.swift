@@ -121,8 +121,7 @@ struct PeerStatus: AdminSource {
         "exchange": exchange.account, "policy": JSONValue(exchange.policy),
       ])
     document.protocolVersion = exchange.links.version
-    let bottleneck = monitor.bottleneck?.listed(for: name, uptimeSeconds: document.uptimeSeconds)
-    document.bottlenecks = bottleneck.map { [$0] } ?? []
+    document.bottlenecks = monitor.listed(for: name, uptimeSeconds: document.uptimeSeconds)
     let descriptors = MetricFamily.process.first { $0.name == "process_open_fds" }?.samples.first
     document.hostShares =
       HostShare.ofProcess + [

@@ -60,8 +60,8 @@ import Testing
     "AdminServer": ["AdminAPI", "CResources", "Placement", "Settings", "Swarm"],
     "Supervision": ["CMemoryLock", "RPC", "Settings"],
     "Origin": [
-      "Availability", "Backends", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
-      "ClusterWire",
+      "AdminAPI", "Availability", "Backends", "BlockCache", "BlockStore", "ClusterNode",
+      "ClusterRPC", "ClusterWire",
       "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSState", "Placement", "RPC",
       "Swarm", "VFS",
     ],

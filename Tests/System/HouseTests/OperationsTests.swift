@@ -67,6 +67,7 @@ import Yams
       "cache_disk_failing": "P2pnfsCachePassThrough", "not_registered": "P2pnfsPeerNotRegistered",
       "no_leader": "P2pnfsNoLeader", "no_standby": "P2pnfsNoStandby",
       "etcd_unreachable": "P2pnfsEtcdUnreachable", "export_not_shared": "P2pnfsExportNotShared",
+      "node_slow": "P2pnfsSlowNode", "reads_slow": "P2pnfsReadsSlow",
     ]
     let excluded = try #require(rules.firstMatch(of: #/kind!~"([a-z_|]+)"/#)).output.1
     for kind in excluded.split(separator: "|") where kind != "grace_period" {

@@ -1,3 +1,4 @@
+import AdminAPI
 import Foundation
 import Glibc
 import Lab
@@ -71,6 +72,27 @@ extension ProcessTests {
         #expect(try await daemon.status().problems.isEmpty)
       }
       try await reading
+    }
+
+    @Test("the MDS names a peer whose slow uplink delays another, and not the one that waits")
+    func culprit() async throws {
+      let cluster = try await Cluster.create(peerCount: 3)
+      try Noise.write(Cluster.largeBytes, seed: 1, to: cluster.exportPath + "/large")
+      let mds = try await cluster.mds.start()
+      for peer in cluster.peers { _ = try await peer.start() }
+      try await cluster.peerNode.inside { try PeerReader(cluster).readWhole() }
+      try await cluster.peerNode.run(
+        "tc qdisc replace dev eth0 root tbf rate 8mbit burst 72k latency 25ms"
+          .split(separator: " ").map(String.init))
+      let waiting = cluster.nodes[1]
+      try await waiting.inside { try PeerReader(cluster, at: waiting).readWhole() }
+      try await eventually("the MDS lists a slow node", within: .seconds(60)) {
+        try await !mds.problems("node_slow").isEmpty
+      }
+      let name = try await cluster.peer.status().name
+      let document = try ClusterDocument(json: try await mds.get("/v1/cluster"))
+      #expect(document.culprits?.map { [$0.node, $0.limit] } == [[name, "uplink"]])
+      #expect(document.peers.filter { !$0.warnings.isEmpty }.map(\.name) == [name])
     }
 
     @Test("32 clients that start on one cold peer are all served by it")

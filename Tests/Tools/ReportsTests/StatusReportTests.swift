@@ -67,6 +67,22 @@ import Testing
     #expect(text.contains("waited\n  and 2 more, which --json lists\n    remedy: move it\n"))
   }
 
+  @Test("a culprit is shown once with its remedy, and peers that waited for it are not")
+  func culprit() {
+    var document = StatusDocument.sample
+    let victim = Bottleneck(
+      limit: "link", detail: "waited", remedy: "warm", bytesPerSecond: 1, uptimeSeconds: 10)
+    var slow = Bottleneck(
+      limit: "rack_link", detail: "slow", remedy: "repair", bytesPerSecond: 1, uptimeSeconds: 10)
+    slow.culprit = .init(kind: .rack, usualBytesPerSecond: 10, delaySeconds: 3, delayedNodes: 2)
+    document.bottlenecks = Bottleneck.list(
+      culprits: [slow.listed(for: "r2", uptimeSeconds: 15)], limits: [victim])
+    document.problems = [Problem(.init("node_slow", summary: "s", remedy: "r"), subject: "r2")]
+    let text = StatusReport(document).summary
+    #expect(text.hasPrefix("DEGRADED"))
+    #expect(text.contains("delayed by\n  rack r2, 5s ago: slow\n    remedy: repair\n\nlistening"))
+  }
+
   @Test("problems follow the health line, with a bounded list and one remedy for each kind")
   func problems() {
     var document = StatusDocument.sample

@@ -12,8 +12,9 @@ struct ObserveCommand: AsyncParsableCommand {
     discussion: """
       Ideally the metadata server sends each block once, each block enters each rack once, all \
       peers upload the same amount, and no peer downloads a block twice. The output lists the \
-      peers that upload much more or less than the others, the most-read files, and why certain \
-      peers were chosen as sources. Unless you are root on the metadata server's host, \
+      nodes and racks that delay others, the peers that upload much more or less than the rest, \
+      the most-read files, and why certain peers were chosen as sources. \
+      Unless you are root on the metadata server's host, \
       pass a token with --token-file.
       """)
 
@@ -41,9 +42,10 @@ struct ObserveCommand: AsyncParsableCommand {
     let decisions = try await live.node.get("/v1/decisions") {
       try DecisionDocument.list(json: $0)
     }
-    let observation = Observation(
+    var observation = Observation(
       from: reads.before, to: reads.after, reads: reads.documents, files: cluster.files,
       decisions: decisions.filter { $0.time >= reads.before.time })
+    observation.culprits = cluster.culprits
     print(json ? String(decoding: try observation.json(), as: UTF8.self) : observation.text)
     if reads.isCutShort { throw Exit.failed }
   }

@@ -12,8 +12,9 @@ struct Status: AsyncParsableCommand {
       not serve clients). A standby without problems is healthy. The metadata server also lists \
       the problems of its peers. For live rates, use "p2pnfs top".
 
-      If the link, the cache disk, the CPU or one connection has limited the reads through a peer \
-      for some seconds, that is shown for ten minutes. It does not affect the health.
+      A node or rack that is far slower than the others and delays them is shown for ten minutes, \
+      or until it is fast again. It makes the metadata server DEGRADED. What has limited the reads \
+      through a single peer is shown as long, but does not affect the health.
 
       The exit status does not depend on the health unless you pass --ready or --healthy. It is 2 \
       if the daemon does not reply.

@@ -17,7 +17,8 @@ extension PeerReportTable {
       guard now - entry.heard > silence else { return report.problems }
       return [Problem(.peerUnresponsive, subject: report.address, detail: report.name)]
     }
-    return Dictionary(grouping: all, by: \.kind).sorted { $0.key < $1.key }.flatMap { _, problems in
+    let kinds = Dictionary(grouping: all + slownessProblems(now: now), by: \.kind)
+    return kinds.sorted { $0.key < $1.key }.flatMap { _, problems in
       problems.sorted { ($0.node ?? "", $0.subject) < ($1.node ?? "", $1.subject) }
         .prefix(ProblemTracker.subjectLimit)
     }
@@ -52,6 +53,7 @@ extension PeerReportTable {
     document.time = time
     document.mds = mds
     document.history = history
+    document.culprits = listedCulprits(now: now)
     document.bytesBySource = bytesBySource
     var latencies: [String: Latencies] = [:]
     var flows: [RackPair: Double] = [:]
@@ -74,6 +76,9 @@ extension PeerReportTable {
         // The peer has unregistered or lost its connection since its last report.
         case .unregistered: peer.state = PeerReport.State.unregistered.rawValue
         }
+      }
+      for culprit in culprits where culprit.member == id {
+        peer.warnings.append("delays others (\(culprit.entry.limit))")
       }
       document.peers.append(peer)
       guard !isUnresponsive else { continue }

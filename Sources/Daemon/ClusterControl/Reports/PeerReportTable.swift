@@ -26,6 +26,8 @@ package struct PeerReportTable: Sendable {
   /// The interval between history samples, and the number of samples kept (half an hour).
   static let pointSeconds = 5
   static let pointLimit = 360
+  /// The p99 of READ latency from which the cluster is not healthy.
+  static let slowReadSeconds = 2.5
   /// The valid sources of the data that a peer sends to clients.
   static let sources: Set<String> = ["ram", "disk", "peer", "mds"]
 
@@ -63,7 +65,7 @@ package struct PeerReportTable: Sendable {
     let boot: UInt64
   }
 
-  private let start: Instant
+  let start: Instant
   var entries: [MemberID: Entry] = [:]
   /// The boot verifier of each peer that has left, and until when its reports are ignored.
   private var departures = BoundedCache<MemberID, (boot: UInt64, until: Instant)>(
@@ -80,6 +82,15 @@ package struct PeerReportTable: Sendable {
   /// The highest version of the protocol that the MDS and all peers speak, except for peers that
   /// have no version in common with the MDS.
   package private(set) var protocolVersion = BlockProtocol.versions.lowerBound
+  var culprits: [Culprit] = []
+  /// When there last was one.
+  var hadCulpritAt: Instant?
+  /// The tests that peers are asked to run, by sender.
+  var linkTests: [MemberID: ReportReply.LinkTest] = [:]
+  /// The latency of all READs since the last sample of `history`.
+  private var recentReads = Latencies()
+  /// The last such latency whose p99 reached `slowReadSeconds`.
+  private(set) var slowReads: (p99Seconds: Double, time: Instant)?
   var history: [ClusterDocument.Point] = []
   /// Bytes per second that clients read at the MDS, by filehandle in base64.
   private(set) var directFileRates: [String: Double] = [:]
@@ -147,6 +158,7 @@ package struct PeerReportTable: Sendable {
     entry.readLatencies = report.latencies.reduce(into: [:]) { readLatencies, tier in
       readLatencies[tier.key] = tier.value - (latencies[tier.key] ?? Latencies())
     }
+    recentReads = entry.readLatencies.values.reduce(recentReads, +)
     entry.files = report.files
     entry.exports = delta.exports ?? []
     entry.uptime = (report.uptimeSeconds, now)
@@ -215,6 +227,8 @@ package struct PeerReportTable: Sendable {
     mds.withoutPeersBytesPerSecond =
       Double(max(0, mds.withoutPeersBytes - pointAt.withoutPeers)) / seconds
     mds.readBytesPerSecond = Double(readBytes.growth(since: pointAt.read)) / seconds
+    if let p99 = recentReads.quantile(0.99), p99 >= Self.slowReadSeconds { slowReads = (p99, now) }
+    recentReads = Latencies()
     pointAt = (now, mds.egressBytes, mds.withoutPeersBytes, readBytes)
     history.append(
       ClusterDocument.Point(
@@ -255,14 +269,23 @@ package struct PeerReportTable: Sendable {
     return Dictionary(names.map { ($0, 1) }, uniquingKeysWith: +)
   }
 
-  /// What has recently limited the reads through each peer, the slowest first.
+  /// Whether all peers that are reporting measure their uploads.
+  func hasAllUploads(now: Instant) -> Bool {
+    entries.values.allSatisfy { $0.report.uploads != nil || now - $0.heard > silence }
+  }
+
+  /// The culprits, and then what has recently limited the reads through each peer, slowest first.
   package func bottlenecks(now: Instant) -> [Bottleneck] {
     let names = distinctNames
-    return entries.compactMap { peer, entry in
+    let limits = entries.compactMap { peer, entry in
       entry.report.bottleneck?.listed(
         for: names[peer] ?? entry.report.name,
         uptimeSeconds: Self.sum(entry.uptime.seconds, Int((now - entry.uptime.at) / .seconds(1))))
     }.sorted { ($0.bytesPerSecond, $0.node) < ($1.bytesPerSecond, $1.node) }
+    // The victims of a culprit stay omitted after it has recovered.
+    let clearSeconds = hadCulpritAt.map { Int((now - $0).inSeconds) } ?? .max
+    let own = limits.filter { $0.limit != "link" || $0.secondsAgo ?? 0 < clearSeconds }
+    return Bottleneck.list(culprits: listedCulprits(now: now), limits: own)
   }
 
   /// A unique display name for each peer.

@@ -1,3 +1,4 @@
+import AdminAPI
 import Availability
 import Backends
 import ClusterNode
@@ -62,6 +63,7 @@ package final class BlockOrigin: MemberCallHandler {
   package let grantSecret = GrantSecret()
   package let clock: @Sendable () -> Instant
   package let ruleScanner: RuleScanner
+  package let uploadMeter = UploadMeter()
   let redirects: Counter
   let accusations: Counter
   private let decodedReports: Counter
@@ -348,7 +350,9 @@ package final class BlockOrigin: MemberCallHandler {
     let isDemand = read.request.isDemand
     threads.submit(UInt64(id), for: isDemand ? read.member.rawValue : nil) { turn in
       if turn == .now, isDemand || meter.stalledAt == nil {
-        FilerMeter.$isPrefetching.withValue(!isDemand) { self.prepare(read) }
+        FilerMeter.$isPrefetching.withValue(!isDemand) {
+          self.uploadMeter.reading { self.prepare(read) }
+        }
       } else {
         for token in read.tokens { self.refuse(token, .stalled) }
       }
@@ -425,7 +429,7 @@ package final class BlockOrigin: MemberCallHandler {
     guard let (call, request) = take(token) else { return sent(token, bytes: 0) }
     let meter = export.meter(ofExport: request.file.version.file.export)
     FilerMeter.$isPrefetching.withValue(!request.isDemand) {
-      send(token, index, of: request, to: call, isFar: meter?.isFar == true)
+      uploadMeter.reading { send(token, index, of: request, to: call, isFar: meter?.isFar == true) }
     }
   }
 
@@ -454,6 +458,7 @@ package final class BlockOrigin: MemberCallHandler {
       promise.futureResult.whenComplete {
         self.sent(token, bytes: (try? $0.get()) == nil ? 0 : bytes)
       }
+      uploadMeter.willSend(bytes, to: call.member, on: call.connection.channel)
       let loan = lend(block, of: request.file, for: audience, to: call.member)
       call.reply(loan.map { FETCH1res.loan(block, $0) } ?? .block(block), promise: promise)
     } catch {
@@ -509,7 +514,7 @@ extension BlockOrigin {
       ]
     }
     let parts: [[TableSize]] = [
-      withExchange { $0.tableSizes }, export.tableSizes,
+      withExchange { $0.tableSizes }, export.tableSizes, uploadMeter.tableSizes,
       access?.tableSizes ?? [],
     ]
     return local + parts.joined()

@@ -1,3 +1,4 @@
+import AdminAPI
 import Availability
 import BlockCache
 import ClusterNode
@@ -145,11 +146,14 @@ extension BlockExchange: MemberCallHandler {
     }
     for part in Dictionary(grouping: stored, by: { $0.call.connection.id }).values {
       threads.submit { [self] _ in
-        let adjacent = store.readAdjacent(part.filter { !$0.call.isDescribeOnly }.map { $0.key })
+        let keys = part.filter { !$0.call.isDescribeOnly }.map { $0.key }
+        let adjacent = counters.uploads.reading { store.readAdjacent(keys) }
         let ready = part.compactMap { call, token, key -> Outgoing? in
           let block =
             adjacent[key] ?? recentBlock(key)
-            ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
+            ?? counters.uploads.reading {
+              call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false)
+            }
           return prepare(call, token, with: block, as: key)
         }
         part[0].call.connection.eventLoop.execute { self.write(ready[...]) }
@@ -190,6 +194,7 @@ extension BlockExchange: MemberCallHandler {
       self.sent(token, bytes: (try? $0.get()) == nil ? 0 : byteCount)
     }
     counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)
+    counters.uploads.willSend(byteCount, to: call.member, on: call.connection.channel)
     call.reply(FETCH1res.block(block), promise: promise)
   }
 

@@ -1,3 +1,4 @@
+import AdminAPI
 import Availability
 import ClusterNode
 import Dispatch
@@ -165,7 +166,7 @@ extension BlockExchange {
     ]
     let parts: [[TableSize]] = [
       state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
-      gate.tableSizes, requester.tableSizes,
+      gate.tableSizes, requester.tableSizes, counters.uploads.tableSizes,
       [
         TableSize("recent_blocks", recent.withLock { $0.count }),
         TableSize("spare_buffers", BufferPool.spareCount),

@@ -53,8 +53,8 @@ final class BottleneckMonitor: Sendable {
     var history = BottleneckHistory()
   }
 
-  /// What the MDS has last said about itself.
-  let isMDSShortOfCPU = Atomic(false)
+  /// The culprits that the MDS has last named to this peer.
+  let culprits = Mutex<[Bottleneck]>([])
   private let counters: PeerCounters
   private let state: Mutex<State>
 
@@ -73,16 +73,23 @@ final class BottleneckMonitor: Sendable {
     state.withLock { $0.history.bottleneck(now: MonotonicClock.now()) }
   }
 
+  /// Returns the entries for the peer's own status.
+  func listed(for name: String, uptimeSeconds now: Int) -> [Bottleneck] {
+    Bottleneck.list(
+      culprits: culprits.withLock { $0 }.map { $0.listed(for: $0.node, uptimeSeconds: now) },
+      limits: bottleneck.map { [$0.listed(for: name, uptimeSeconds: now)] } ?? [])
+  }
+
   /// Call it about once a second.
   func tick() {
+    counters.uploads.tick(diskWrites: counters.waits.totals.diskWrites.total)
     var next = Snapshot(counters)
     let (last, loops) = state.withLock { ($0.last, $0.loops) }
     // Behind a very slow link or disk, seconds pass between replies. The sample then lasts longer.
     let least = Duration.seconds(next.readBytes == last.readBytes && last.threads != nil ? 8 : 0.5)
     guard next.time - last.time >= least else { return }
     if next.sample(since: last, loops: loops).isReading { next.threads = ThreadTimes.all() }
-    var sample = last.threads == nil ? nil : next.sample(since: last, loops: loops)
-    sample?.isMDSShortOfCPU = isMDSShortOfCPU.load(ordering: .relaxed)
+    let sample = last.threads == nil ? nil : next.sample(since: last, loops: loops)
     state.withLock { state in
       state.last = next
       if let sample, sample.isReading { state.history.add(sample, now: next.time) }

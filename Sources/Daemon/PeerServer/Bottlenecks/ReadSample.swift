@@ -10,8 +10,8 @@ enum ReadLimit: String, Sendable {
         + "than this, check the server's storage and the load and egress limits of the sources"
     case .cacheDisk: "move cache.path to a faster disk, or raise cache.memory_bytes"
     case .cpu:
-      "give the peer, or the MDS if it is named, more processors: check the jobs on its node, its "
-        + "CPU request, weight and limit, and a peer's limits.threads"
+      "give the peer more processors: check the jobs on its node, its CPU request, weight and "
+        + "limit, and limits.threads"
     case .connection:
       "raise the mount option nconnect (at most 16); it takes effect after all of the client's "
         + "mounts of this cluster have been unmounted"
@@ -48,7 +48,6 @@ struct ReadSample: Sendable {
   var localBacklogBytes = 0
   var remoteBacklogBytes = 0
   var threads: [Thread] = []
-  var isMDSShortOfCPU = false
 
   /// Whether the peer did enough for readers that it could be holding them up.
   var isReading: Bool {
@@ -91,9 +90,6 @@ struct ReadSample: Sendable {
     if diskWriteWait >= 0.5 || disk > networkWait {
       let work = diskWriteWait > disk / 2 ? "write" : "read"
       return (.cacheDisk, "READs waited \(percent(disk)) of the time for the disk to \(work)")
-    }
-    if isMDSShortOfCPU, mdsBytes > peerBytes {
-      return (.cpu, "the MDS was short of CPU time while READs waited for its blocks")
     }
     let megabits = Int(Double(mdsBytes + peerBytes) * 8e-6 / seconds)
     let source = mdsBytes > peerBytes ? "the MDS" : "other peers"

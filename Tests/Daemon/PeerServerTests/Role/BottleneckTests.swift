@@ -28,8 +28,7 @@ import Testing
     (.cpu, .init(readBytes: bytes, threads: loops(8, running: 0.02, queued: 0.1))),
     (.cpu, .init(readBytes: bytes, threads: loops(64, running: 0.9))),
     (.cpu, .init(networkWait: 1, threads: [.init(running: 0.95)])),
-    (.cpu, .init(mdsBytes: bytes, networkWait: 1, isMDSShortOfCPU: true)),
-    (.link, .init(peerBytes: bytes, networkWait: 1, isMDSShortOfCPU: true)),
+    (.link, .init(peerBytes: bytes, networkWait: 1)),
     (.connection, .init(networkWait: 0.7, threads: loops(1, running: 0.9, queued: 0.05))),
     (.connection, .init(readBytes: bytes, localBacklogBytes: 2 << 20)),
   ]

@@ -21,7 +21,8 @@ public struct ClusterReport: Sendable {
       let more = peers.count > 3 ? " and \(peers.count - 3) more" : ""
       return TextTable.printable("\(names)\(more): \(state)")
     }
-    return ([table(limit: .max)] + (notes.isEmpty ? [] : [""]) + notes).joined(separator: "\n")
+    let lines = [table(limit: .max)] + (notes.isEmpty ? [] : [""]) + notes
+    return (lines + CulpritReport.lines(document.culprits)).joined(separator: "\n")
   }
 
   /// - Parameter limit: the maximum number of peers to show.

@@ -54,6 +54,8 @@ public struct StatusReport: Sendable {
   private var problemLines: [String] {
     var lines: [String] = []
     var kinds = Dictionary(grouping: document.problems, by: \.kind)
+    // The culprits are listed separately, each with its own remedy.
+    kinds["node_slow"] = nil
     for problem in document.problems {
       guard let group = kinds.removeValue(forKey: problem.kind) else { continue }
       lines += ["", problem.kind]
@@ -72,7 +74,8 @@ public struct StatusReport: Sendable {
       "link": "the link", "cache_disk": "the cache disk", "cpu": "the CPU",
       "connection": "one connection",
     ]
-    let groups = Dictionary(grouping: document.bottlenecks ?? [], by: \.limit)
+    let limits = (document.bottlenecks ?? []).filter { $0.culprit == nil }
+    let groups = Dictionary(grouping: limits, by: \.limit)
     return groups.sorted { $0.key < $1.key }.flatMap { limit, group in
       var lines = ["", "reads were limited by \(names[limit] ?? limit)"]
       lines += group.prefix(Self.problemLimit).map {
@@ -88,7 +91,8 @@ public struct StatusReport: Sendable {
 
   /// The health line, the problems with their remedies, and the node's main figures.
   public var summary: String {
-    var lines = [healthLine] + problemLines + bottleneckLines
+    var lines = [healthLine] + CulpritReport.lines(document.bottlenecks)
+    lines += problemLines + bottleneckLines
     let uptime = Quantity.duration(document.uptimeSeconds)
     lines += ["", "listening on \(document.nfs), up \(uptime), version \(document.version)"]
     if case .object(let detail) = document.detail, detail["trial"] == .bool(true) {

@@ -5,6 +5,7 @@ extension Observation {
   public var text: String {
     var lines = ["Clients read \(Quantity.bytes(readBytes)) in \(Quantity.ratio(seconds)) s", ""]
     lines += TextTable.lines([["", "MEASURED", "IDEAL", ""]] + rows, alignedRight: [1, 2])
+    lines += CulpritReport.lines(culprits)
     lines += Self.peers("Overloaded peers (upload above 1.5 times the mean)", overloaded)
     lines += Self.peers("Idle peers (upload below 0.2 times the mean)", idle)
     if !files.isEmpty {

@@ -50,6 +50,8 @@ public struct Observation: Codable, Hashable, Sendable {
   public var decisions: [DecisionDocument]
   /// The number of reads that are missing from the results because a trace buffer was full.
   public var lost: Int
+  /// The nodes and racks that have delayed others in the last ten minutes, the worst first.
+  public var culprits: [Bottleneck]?
 
   /// Computes the observation from two counter snapshots and the reads recorded between them.
   public init(
