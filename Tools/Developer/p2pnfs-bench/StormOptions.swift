@@ -132,6 +132,9 @@ struct StormOptions: ParsableArguments {
   @Option(help: "Measure the idle peers for this many seconds, half a minute after the storm.")
   var idle = 0
 
+  @Flag(help: "After each run, wait for the diagnosis and list the culprits that the MDS names.")
+  var culprits = false
+
   @Option(help: "Fail if no reader makes progress for this many seconds.")
   var stallTimeout = 60
 

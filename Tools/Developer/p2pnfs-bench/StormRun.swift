@@ -211,6 +211,12 @@ struct StormRun {
     if let late = peers.first(where: { $0.fate == .late }) {
       try await measureLate(late, before: before, since: start, &measurement)
     }
+    if options.culprits {
+      // The MDS waits for all reports, has the suspects' links tested, and waits again.
+      try await Task.sleep(for: .seconds(14))
+      measurement.culprits = try await mds.status().bottlenecks?.filter { $0.culprit != nil }
+        .map { "\($0.node) (\($0.limit)): \($0.detail)" }
+    }
     alternation?.cancel()
     _ = await alternation?.result
     try await release(&measurement)

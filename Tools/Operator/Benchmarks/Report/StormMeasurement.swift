@@ -129,9 +129,11 @@ public struct StormMeasurement: Codable, Equatable, Sendable {
   public var lateMDSSentBytes: Int?
   public var coreCount: Int
   public var idle: Idle?
+  /// The nodes and racks that the MDS named as slow; nil unless it was asked.
+  public var culprits: [String]?
 
   enum CodingKeys: String, CodingKey {
-    case peers, mds, samples, idle
+    case peers, mds, samples, idle, culprits
     case rackLinkBytes = "rack_link_bytes"
     case lateMDSSentBytes = "late_mds_sent_bytes"
     case coreCount = "cores"

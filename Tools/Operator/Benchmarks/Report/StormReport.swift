@@ -30,6 +30,10 @@ public struct StormReport: Sendable {
       let words = refusals.sorted { $0.value > $1.value }.map { "\($0.key) \($0.value)" }
       lines.append("READs that peers did not serve: " + words.joined(separator: ", "))
     }
+    for (index, run) in runs.enumerated() {
+      guard let culprits = run.culprits else { continue }
+      lines += (culprits.isEmpty ? ["none"] : culprits).map { "culprit of run \(index + 1): \($0)" }
+    }
     if let share = metrics.first(where: { $0.key == "cpu_share" })?.value, share > 0.9 {
       lines.append("The CPUs were saturated; the results may reflect this machine, not the links.")
     }
