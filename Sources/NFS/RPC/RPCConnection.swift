@@ -68,6 +68,7 @@ public final class RPCConnection: Sendable {
   let handler: NIOLoopBound<RPCChannelHandler>
   private let lastReceived = Atomic<Int64>(0)
   private let receivedBytes = Atomic<UInt64>(0)
+  private let unsentLimit = Atomic<Int>(0)
 
   private static let nextID = Atomic<UInt64>(1)
 
@@ -190,6 +191,7 @@ public final class RPCConnection: Sendable {
   /// Urgent replies can then overtake it, and the promise of `reply` succeeds shortly before the
   /// reply is transmitted.
   public func keepUnsentBytesLow(_ byteCount: Int) {
+    guard unsentLimit.exchange(byteCount, ordering: .relaxed) != byteCount else { return }
     let notSentLowWater = ChannelOptions.Types.SocketOption(
       level: .tcp, name: .init(rawValue: 25))
     channel.setOption(notSentLowWater, value: .init(byteCount)).whenFailure { _ in

@@ -668,6 +668,12 @@ public struct Exchange: Sendable {
   public var receivedBytesPerSecond: Double { uploads.speeds.incoming.bytesPerSecond }
   /// A member that downloads from this one many times more slowly than others do.
   public var slowDownloader: MemberID? { uploads.speeds.slowest }
+  /// How many unsent bytes a socket should take: enough to keep the link busy while this process
+  /// waits for a processor. More would make a slow upload look fast at first.
+  public var unsentBytes: Int {
+    let bytes = uploads.speeds.outgoing.bytesPerSecond * Timing.tick.inSeconds
+    return max(64 << 10, Int(min(bytes, 0x1p30).powerOfTwoBelow))
+  }
   /// The number of blocks that other peers have requested and not yet received.
   public var waitingCount: Int { waiterCount + uploads.count }
   /// The number of uploads of cached blocks that are queued or in progress.

@@ -178,7 +178,11 @@ extension BlockExchange: MemberCallHandler {
     }
     let wire = call.needed(of: whole)
     let byteCount = wire.bytes.readableBytes
-    state.withLock { $0.exchange.sending(token, bytes: byteCount, now: MonotonicClock.now()) }
+    let unsentBytes = state.withLock {
+      $0.exchange.sending(token, bytes: byteCount, now: MonotonicClock.now())
+      return $0.exchange.unsentBytes
+    }
+    call.connection.keepUnsentBytesLow(min(unsentBytes, BlockLinks.unsentBytes))
     return (call, token, wire)
   }
 
