@@ -31,9 +31,13 @@ struct LoadReporter: Sendable {
     let receivesMore = load.receivedBytesPerSecond > announced.receivedBytesPerSecond
     // Other members assume overload until they learn that a long queue has drained.
     let isRelieved = announced.queueMilliseconds >= 1000 && load.queueMilliseconds < 1000
+    let (capacity, previous) = (load.capacityBytesPerSecond, announced.capacityBytesPerSecond)
+    // A capacity below the download rate is that of a slow uplink.
+    let isSlow = capacity > 0 && capacity < load.receivedBytesPerSecond / 2
+    let wasSlow = previous > 0 && previous < announced.receivedBytesPerSecond / 2
     let isUrgent =
       load.slowDownloader != announced.slowDownloader || isReportedSlow && receivesMore
-      || isRelieved
+      || isRelieved || isSlow != wasSlow
     // A higher download rate is also sent sooner, to preempt a wrong report of slowness.
     let usual = max(1, Double(context.clusterSize) / 64) / (receivesMore ? 5 : 1)
     let interval = context.settings.loadInterval * (isUrgent ? 0.2 : usual)

@@ -46,14 +46,16 @@ enum Timing {
 public enum Heuristic: String, CaseIterable, Hashable, Sendable {
   /// A seeder with an unmeasured link swaps places with its child, which reveals a slow link.
   case seederTrial = "seeder-trial"
-  /// Uploaders report slow downloaders, which then move to the end of their chain.
+  /// Uploaders report slow transfers, and the end that causes them moves to the end of its chain.
   case slowDownloaders = "slow-downloaders"
   /// The racks of a large zone form a tree instead of one long chain.
   case rackTree = "rack-tree"
   /// The first reader of a rack waits until the chain that feeds the rack has formed.
   case chainWait = "chain-wait"
-  /// A peer delays its uploads to another rack while the readers in its own rack are behind.
-  case ownRackFirst = "own-rack-first"
+  /// A member that joins its rack's chain late takes over the uploads to the next rack.
+  case exportHandover = "export-handover"
+  /// The MDS prefers the seeder that is slightly behind in the same file.
+  case fileOrder = "file-order"
   /// The members of a chain keep their order from one chunk to the next.
   case stableOrder = "stable-order"
 }

@@ -223,8 +223,7 @@ import Testing
   func slowSource(hysteresis: Double) throws {
     peer.exchange.settings.hysteresis = hysteresis
     _ = try peer.fetch([0], of: file, from: 3)
-    peer.exchange.neighborhood.setLoad(
-      member(2), capacity: 0, queueSeconds: 0, slowDownloader: member(3))
+    peer.exchange.neighborhood.setLoad(mds, capacity: 0, queueSeconds: 0, slowDownloader: member(3))
     #expect(peer.wait(Timing.tick).cancels.isEmpty == (hysteresis > 8))
   }
 
@@ -234,13 +233,34 @@ import Testing
   func ownSlowness(parent: UInt64?) throws {
     let fetch = try peer.fetch([0], of: file, from: parent)
     _ = peer.fetchRequested(7, by: 2, file, 0, rank: 11)
-    peer.exchange.neighborhood.setLoad(
-      member(3), capacity: 0, queueSeconds: 0, slowDownloader: member(1))
-    let moved = peer.wait(Timing.tick)
+    for witness in [member(3), member(4)] {
+      peer.exchange.neighborhood.setLoad(
+        witness, capacity: 0, queueSeconds: 0, slowDownloader: member(1))
+    }
+    let moved = peer.wait(Timing.ratePeriod, isQueued: true)
     #expect(moved.cancels == [fetch.from.id])
     #expect(moved.exclusions == [[1]])
     #expect(moved.uploads.refusals == [7: .busy])
     #expect(moved.locates.first?.request.rank == Rank.highest)
     #expect(peer.wait(Timing.tick).isEmpty)
+  }
+
+  @Test(
+    "a peer leaves a parent that reports it, unless it is receiving much",
+    arguments: [0, 4_000_000])
+  func reported(bytesPerTick: Int) throws {
+    _ = try peer.fetch([0], of: file, from: 3)
+    _ = peer.fetchRequested(7, by: 2, file, 0, rank: 11)
+    peer.exchange.neighborhood.setLoad(
+      member(3), capacity: 0, received: 1e7, queueSeconds: 0, slowDownloader: member(1))
+    let other = try peer.fetch([4], of: file, from: 3)
+    var directives: [ExchangeDirective] = []
+    for tick in 1...8 {
+      let total = UInt64(tick * max(4096, bytesPerTick))
+      peer.exchange.heard(from: member(3), at: peer.now, byteCount: total)
+      directives += peer.fetched(other, .arrived(bytes: bytesPerTick)) + peer.wait(Timing.tick)
+    }
+    #expect(directives.exclusions == (bytesPerTick == 0 ? [[3]] : []))
+    #expect(directives.uploads.refusals.isEmpty, "it keeps its children")
   }
 }

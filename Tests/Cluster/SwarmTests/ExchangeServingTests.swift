@@ -98,4 +98,17 @@ import Testing
     #expect(peer.fetchRequested(3, by: 3, file, 0, held: [0]).uploads.sends.sorted() == [2, 3])
     #expect(peer.exchange.waitingCount == 3)
   }
+
+  @Test(
+    "a late member of this rack takes over an export that no reader waits for",
+    arguments: [false, true])
+  func handover(isDemand: Bool) {
+    for (one, rack) in [(1, "a"), (2, "a"), (3, "b")] as [(UInt64, String)] {
+      peer.exchange.neighborhood.insert(neighbor(one, rack: rack))
+    }
+    let request = FetchRequest(file: file, indices: 0..<4, isDemand: isDemand)
+    _ = peer.exchange.fetchRequested(10, by: member(3), request, now: peer.now) { _ in false }
+    let refusals = peer.fetchRequested(20, by: 2, file, 0).uploads.refusals
+    #expect(refusals.keys.sorted() == (isDemand ? [] : [10, 11, 12, 13]))
+  }
 }

@@ -143,21 +143,16 @@ import Testing
     for chunk in chunks { #expect((trackerID(chunk, members)?.rawValue ?? 1) % 2 == 0) }
   }
 
-  @Test("a member with an eighth of the others' capacity tracks few chunks")
-  func weights() {
+  @Test("a member that sends slowly stays a tracker, so that its records of chains are not lost")
+  func slowSender() {
     var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
-    for one in flat {
-      view.setLoad(
-        one.id, capacity: one.id == member(2) ? 1_000_000 : 10_000_000, queueSeconds: 0)
+    func trackers() -> [MemberID?] {
+      (0..<100).map { view.trackers(of: chunk(1, $0 * Chunk.regionChunks)).first?.trackerID }
     }
-    var counts: [MemberID: Int] = [:]
-    for region: UInt32 in 0..<2000 {
-      let chunk = chunk(1, region * Chunk.regionChunks)
-      let trackerID = view.trackers(of: chunk, avoiding: []).first?.trackerID
-      counts[trackerID ?? mds, default: 0] += 1
-    }
-    #expect(counts[member(2), default: 0] < 50, "\(counts)")
-    #expect(counts.filter { $0.key != member(2) }.values.allSatisfy { $0 > 200 }, "\(counts)")
+    let before = trackers()
+    view.setLoad(member(2), capacity: 1e6, received: 1e7, queueSeconds: 0)
+    #expect(view.sendsSlowly(member(2)), "its own download rate is the only comparison")
+    #expect(!view.canFeed(member(2)) && trackers() == before)
   }
 
   @Test("small differences in capacity do not change trackers")

@@ -5,16 +5,13 @@ import Testing
 @testable import Swarm
 
 @Suite struct RendezvousTests {
-  private func winner(_ chunk: Chunk, _ members: [(UInt64, weight: Double)]) -> UInt64? {
-    let weights = members.filter { $0.weight != 1 }.map { (member($0.0), $0.weight) }
-    return Rendezvous.best(
-      of: members.map { member($0.0) }, for: chunk, weights: .init(uniqueKeysWithValues: weights)
-    )?.rawValue
+  private func winner(_ chunk: Chunk, _ members: [UInt64]) -> UInt64? {
+    Rendezvous.best(of: members.map(member), for: chunk)?.rawValue
   }
 
   @Test("the tracker depends on the file, the version and the chunk")
   func spread() {
-    let members = (UInt64(1)...8).map { ($0, weight: 1.0) }
+    let members = Array(UInt64(1)...8)
     let versions = (UInt64(1)...200).map { change in
       Chunk(version: FileVersion(file: version(1).file, change: change), number: 0)
     }
@@ -28,8 +25,9 @@ import Testing
     arguments: [(1.0, 1.0), (1.0, 0.25), (0.0625, 1.0), (3.0, 1.0)])
   func shares(one: Double, other: Double) {
     let count = 4000
-    let won = (0..<count).count {
-      winner(chunk(5, UInt32($0)), [(1, weight: one), (2, weight: other)]) == 1
+    let won = (0..<UInt64(count)).count {
+      Rendezvous.score(Rendezvous.draw($0, member(1)), weight: one)
+        > Rendezvous.score(Rendezvous.draw($0, member(2)), weight: other)
     }
     let expected = one / (one + other)
     #expect(abs(Double(won) / Double(count) - expected) < 0.03)
@@ -37,11 +35,11 @@ import Testing
 
   @Test("when a member leaves, only its chunks move, spread over all others")
   func minimalMovement() {
-    let members = (1...8).map { (UInt64($0), weight: 1.0) }
+    let members = Array(UInt64(1)...8)
     var heirs: [UInt64: Int] = [:]
     for number: UInt32 in 0..<2000 {
       let before = winner(chunk(1, number), members)
-      let after = winner(chunk(1, number), members.filter { $0.0 != 3 })
+      let after = winner(chunk(1, number), members.filter { $0 != 3 })
       if before == 3 {
         heirs[after ?? 0, default: 0] += 1
       } else {

@@ -107,8 +107,8 @@ import Testing
     try announce([2, 3, 4, 5, 6, 7])
     peer.exchange.neighborhood.insert(neighbor(5, rack: "b"))
     peer.exchange.neighborhood.insert(neighbor(9, rack: "a"))
-    peer.exchange.neighborhood.setLoad(
-      member(6), capacity: 0, queueSeconds: 5, slowDownloader: member(7))
+    peer.exchange.neighborhood.setLoad(member(6), capacity: 0, queueSeconds: 5)
+    peer.exchange.neighborhood.setLoad(mds, capacity: 0, queueSeconds: 0, slowDownloader: member(7))
     let parents = (UInt32(1)..<40).flatMap { ask([9], chunk: $0) }
     #expect(Set(parents) == [2, 3, 4])
     #expect(ask([9], excluded: [2, 3, 4, 6, 7]) == [5])

@@ -200,45 +200,57 @@ import Testing
     #expect(scheduler.steady.seconds == 2)
   }
 
-  @Test("only a downloader in the same rack is judged as slow", arguments: [false, true])
-  func judged(isFar: Bool) {
+  @Test(
+    "the MDS judges only downloaders in its own rack", arguments: [false, true], [false, true])
+  func judged(isFar: Bool, isRelay: Bool) {
+    scheduler.settings.isRelay = isRelay
     for _ in 0..<20 { scheduler.speeds.incoming.count(blockBytes, now: now) }
     add(1...1, isFar: isFar)
-    advance(400)
-    #expect((scheduler.speeds.slowest == nil) == isFar)
+    for _ in 0..<3 { advance(200) }
+    #expect((scheduler.speeds.slowest == nil) == (isFar && !isRelay))
+  }
+
+  @Test("a block that takes long to read counts as a slow upload of a peer")
+  func slowDisk() {
+    for _ in 0..<20 { scheduler.speeds.incoming.count(blockBytes, now: now) }
+    add(1...1, bytes: blockBytes)
+    for milliseconds in [0, 200, 400] { _ = scheduler.tick(now: .milliseconds(milliseconds)) }
+    #expect(scheduler.speeds.slowest == member(1))
+  }
+
+  /// Returns how many of the next 68 uploads go to the member with the tokens above 100.
+  private func shareOfSecond() -> Int {
+    (0..<68).count { number in
+      // Connections share the link equally.
+      let token: UInt64 = active.first { ($0 > 100) == (number % 2 == 1) } ?? active[0]
+      finish(token)
+      return token > 100
+    }
   }
 
   @Test(
-    "another rack gets about a quarter of the uploads until the local rack is ahead",
-    arguments: [0, 20, 35, 36] as [UInt32])
-  func rackFirst(near: UInt32) {
-    add(1...50, block: near)
-    add(101...150, to: 2, block: 20, isFar: true)
-    var count = 0
-    for number in 0..<40 {
-      // Connections share the link equally.
-      let isFar = number % 2 == 1
-      let token: UInt64 = active.first { ($0 > 100) == isFar } ?? active[0]
-      finish(token)
-      if token > 100 { count += 1 }
-    }
-    let expected: ClosedRange<Int> = near < 36 ? 10...14 : 20...20
-    #expect(expected.contains(count))
+    "a seeder that is slightly ahead in a file gets few uploads until the other has caught up",
+    arguments: [0, 7, 8, 128, 129] as [UInt32])
+  func fileOrder(lead: UInt32) {
+    scheduler.settings.isRelay = false
+    add(1...100, block: 20)
+    add(101...200, to: 2, block: 20 + lead)
+    let expected = (8...128).contains(lead) ? 3...5 : 34...34
+    #expect(expected.contains(shareOfSecond()))
   }
 
-  @Test("a single chunk for another rack is not held back")
-  func turn() {
-    var rackFirst = RackFirst()
-    for index in [UInt32(0)..<4, 40..<48].joined() {
-      let key = BlockKey(version: version(0), index: index)
-      #expect(rackFirst.holdsBack(key) == (index >= 44))
-      rackFirst.begin(
-        .init(token: 1, key: key, member: member(2), isDemand: true, bytes: 1, isFar: true))
-    }
+  @Test("a member that cannot pass blocks on gets few uploads while another wants some")
+  func yielding() {
+    add(1...100)
+    add(101...200, to: 2)
+    active += scheduler.tick(now: now) { $0 == member(2) }.sends
+    #expect((4...7).contains(shareOfSecond()))
+    #expect(drain().count == 200 - 68)
   }
 
-  @Test("another rack does not wait for stalled local uploads")
-  func stalledRack() {
+  @Test("a member that is ahead does not wait for stalled uploads")
+  func stalledSeeder() {
+    scheduler.settings.isRelay = false
     add(1...9, block: 0)
     add(10...10, to: 2, block: 20, isFar: true)
     advance(400)

@@ -98,7 +98,7 @@ struct ChunkFetch: Sendable {
   }
 
   /// Whether the fetch may still be moved for the sake of speed.
-  var isMovable: Bool { attempts < Self.peerAttempts / 2 }
+  var isMovable: Bool { attempts < Self.peerAttempts - 1 }
 
   /// Returns whether the back-off has ended, or a reader has waited too long for the parent.
   /// - Parameters:
@@ -162,8 +162,9 @@ struct ChunkFetch: Sendable {
   func requests(for bits: UInt32, excluding excluded: [MemberID]) -> [ExchangeDirective] {
     guard let source, let call else { return [] }
     return chunk.runs(in: bits).map { run in
-      var request = FetchRequest(
-        file: file, indices: run, isDemand: demanded & bits != 0, rank: rank)
+      // A request that has been moved twice is urgent too, so that it is not handed over again.
+      let isDemand = demanded & bits != 0 || attempts >= 2
+      var request = FetchRequest(file: file, indices: run, isDemand: isDemand, rank: rank)
       if source == .origin {
         request.rank = rankLimit
         request.excluded = excluded

@@ -75,6 +75,7 @@ public struct Exchange: Sendable {
   private var tracker: Tracker
   private var uploads: UploadScheduler
   private var window = FetchWindow()
+  private var downloads = RecentRate()
   /// Whether this member was considered slow at the last tick.
   private var wasSlow = false
   private var callCount: UInt64 = 0
@@ -298,6 +299,7 @@ public struct Exchange: Sendable {
     _ key: BlockKey, bytes: Int, from source: FetchSource, by call: ExchangeCall, now: Instant
   ) {
     uploads.speeds.incoming.count(bytes, now: now)
+    downloads.bytes &+= bytes
     let chunk = tracker.chunk(of: key)
     let bit = chunk.bit(of: key.index)
     let isWanted = (fetches[chunk]?.wanted ?? 0) & bit != 0
@@ -375,15 +377,12 @@ public struct Exchange: Sendable {
     return min(regular, tracker.nextDeadline ?? regular, uploads.nextAllowed(now: now) ?? regular)
   }
 
-  /// Rates say nothing about links while the processors are the bottleneck.
-  private var comparesRates: Bool { slack < Timing.ratePeriod }
-
   /// Runs the timers.
   /// - Parameter lateness: how much later than intended this call is.
   public mutating func tick(now: Instant, lateness: Duration = .zero) -> [ExchangeDirective] {
     if lateness > Timing.tick { sources.resumedAt = now }
     sources.endBackoffs(now: now)
-    emit(uploads.tick(now: now, comparesRates: comparesRates))
+    emit(uploads.tick(now: now, slack: slack, sendsSlowly: neighborhood.sendsSlowly))
     deliver(tracker.tick(in: neighborhood, now: now), now: now)
     checkSources(now: now)
     bypassSlowMembers(now: now)
@@ -415,6 +414,7 @@ public struct Exchange: Sendable {
       uniquingKeysWith: min)
     for (member, since) in oldest.sorted(by: <) where member != neighborhood.local {
       let least = settings.hedgeAfter + slack
+      sources.sample(member, slack: slack, now: now)
       switch sources.check(member, since: since, least: least, now: now) {
       case .wait: break
       case .probe: directives.append(.askStatus(of: member))
@@ -426,39 +426,43 @@ public struct Exchange: Sendable {
 
   /// Moves slow members, including this one, to the end of their chain. Only the last member has
   /// bandwidth to spare for them. A member that only its parent reports tries another parent,
-  /// which shows whose link is slow.
+  /// which shows which of the two is slow (see `DownloaderSpeeds`).
   private mutating func bypassSlowMembers(now: Instant) {
-    neighborhood.setSlowDownloaders(Set(uploads.speeds.slow.keys))
-    let slow = awaitedMembers.filter {
-      neighborhood.members[$0].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
-    }
-    for member in slow.sorted() {
-      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable })
-      where !isOnTrial(member, for: chunk, now: now) {
-        retry(chunk, excluding: member, now: now)
-      }
-    }
+    uploads.speeds.resolve(in: neighborhood)
+    downloads.sample(now: now, slack: slack)
     let isSlow =
       neighborhood.isSeenToBeSlow(neighborhood.local)
       && Neighborhood.downloaderSlowness >= settings.hysteresis
-    for member in awaitedMembers.sorted()
-    where comparesRates && neighborhood.isSlowPath(from: member, to: neighborhood.local) {
-      let before = now - settings.hedgeAfter - slack
-      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable && $0.since < before }
-      ) {
-        // The parent is excluded only as a last resort, because that can lead to the MDS.
-        let isStuck = isSlow && fetches[chunk]?.attempts ?? 0 >= 2
-        retry(chunk, excluding: isStuck ? member : nil, now: now)
+    if !isSlow { wasSlow = false }
+    if isSlow, !wasSlow, downloads.bytesPerSecond.map(neighborhood.isLow) == true {
+      wasSlow = true
+      for chunk in chunks(where: \.isMovable) {
+        // The rank can rise only after the waiters have left.
+        refuse(release(chunk) { _ in true }, .busy)
+        fetches[chunk]?.seederWithin = nil
+        retry(chunk, excluding: neighborhood.local, now: now)
       }
     }
-    defer { wasSlow = isSlow }
-    guard isSlow, !wasSlow else { return }
-    for chunk in chunks(where: \.isMovable) {
-      // The rank can rise only after the waiters have left.
-      refuse(release(chunk) { _ in true }, .busy)
-      fetches[chunk]?.seederWithin = nil
-      retry(chunk, excluding: neighborhood.local, now: now)
+    for member in awaitedMembers.sorted() {
+      let isKnown =
+        neighborhood.members[member].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
+      let isSuspect = isStarved(by: member)
+      guard isKnown || isSuspect else { continue }
+      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable })
+      where isSuspect || !isOnTrial(member, for: chunk, now: now) {
+        retry(chunk, excluding: member, now: now)
+      }
     }
+  }
+
+  /// Whether a parent has reported that its uploads to this member are slow, and that is not
+  /// because other sources use this member's link.
+  private func isStarved(by member: MemberID) -> Bool {
+    guard neighborhood.isSlowPath(from: member, to: neighborhood.local),
+      let total = downloads.bytesPerSecond, let rate = sources.bytesPerSecond(from: member)
+    else { return false }
+    let sourceCount = Set(fetches.values.compactMap(\.source)).count
+    return neighborhood.isLow(bytesPerSecond: min(total, rate * Double(sourceCount)))
   }
 
   /// Whether a member that counts as slow still has time to deliver a chunk from its cache. One
@@ -558,9 +562,28 @@ public struct Exchange: Sendable {
         refuse([upload], .busy)
       }
     }
+    if request.rank > .lowest, let key = request.keys.first {
+      handOverExport(of: tracker.chunk(of: key), to: requester)
+    }
     emit(uploads.add(held, now: now))
     self.request(added, now: now)
     return finish()
+  }
+
+  /// Refuses another rack's prefetch of a chunk that a member of this rack has just requested, so
+  /// that the tracker assigns that member instead. This link would otherwise carry two streams, and
+  /// halve the rate of everything downstream.
+  private mutating func handOverExport(of chunk: Chunk, to member: MemberID) {
+    guard !neighborhood.isFar(member),
+      neighborhood.takesOverExports(member, settings.tracker.disabled)
+    else { return }
+    let waiting = fetches[chunk]?.waiters.map(\.upload).filter(\.isFar) ?? []
+    let exports = waiting + uploads.exports(of: chunk)
+    // A chunk that has begun to leave would cross the link between the racks twice.
+    guard exports.count == chunk.blockCount, let importer = exports.first?.member,
+      exports.allSatisfy({ $0.member == importer && !$0.isDemand })
+    else { return }
+    refuse(requests(of: importer, in: [chunk]) { chunk.contains($0.key) }, .busy)
   }
 
   /// Returns the reply to STATUS: whether a member's requests are waiting here for a parent, a
@@ -575,6 +598,7 @@ public struct Exchange: Sendable {
   public mutating func cancelRequested(by requester: MemberID, _ key: BlockKey)
     -> [ExchangeDirective]
   {
+    uploads.speeds.left(requester)
     let chunk = tracker.chunk(of: key)
     refuse(requests(of: requester, in: [chunk]) { chunk.contains($0.key) }, .busy)
     return finish()
@@ -681,10 +705,7 @@ public struct Exchange: Sendable {
   /// The totals of back-to-back uploads within this rack, used to estimate the link's capacity.
   public var steadySending: SteadySending {
     var steady = uploads.steady
-    guard comparesRates else { return steady }
-    steady.slowUplink = uploads.speeds.slowUplink {
-      neighborhood.downloaders.isReported($0, byOtherThan: neighborhood.local)
-    }
+    steady.slowUplink = uploads.speeds.slowUplink
     return steady
   }
 

@@ -1,18 +1,29 @@
 import Support
 
-/// Detects members that download many times more slowly than this member's link could send.
+/// Detects uploads that are many times slower than this member's link should allow, and decides
+/// whether this member is the cause.
 ///
-/// A member cannot tell that its own link is slow, because a slow parent looks the same. Its
-/// uploader can: data for that member is always waiting, and leaves far more slowly than other
-/// transfers have. The other members learn of it by gossip; see `SlowDownloaders`.
+/// A downloader cannot tell a slow parent from one that waits for its own parent. The uploader can:
+/// data for that member is always ready, and leaves slowly. It reports the downloader by gossip
+/// (see `SlowDownloaders`), although either end may be at fault. If the downloader is indeed short
+/// of data, it tries another parent, and the result shows which end it is:
+///
+///     reported ─▶ the downloader leaves ─┬▶ its next parent reports it too: it is the cause
+///                                        └▶ it is fast there: this member is the cause
+///
+/// From the moment that the downloader leaves until it is shown to be the cause, this member
+/// advertises its low rate as its capacity, so that others avoid it. The measurement covers all
+/// that an upload needs, so the limit may be a link, lost packets, the cache disk or the processor.
 struct DownloaderSpeeds: Sendable {
-  /// A downloader counts as slow if its rate is below its share of the link divided by this factor.
-  private static let factor = 4.0
+  /// An upload is slow if its rate is below its share of the link divided by this factor.
+  private static let factor = 3.0
 
   /// A period in which data for one member was always waiting to be sent.
   private struct Run: Sendable {
     var since: Instant
+    var isFar: Bool
     var sentBytes = 0
+    var sentCount = 0
     /// The size of the latest block, which may be nearly sent.
     var blockBytes = 0
     var activeCount = 0
@@ -20,80 +31,157 @@ struct DownloaderSpeeds: Sendable {
     var sharerCount = 1
   }
 
+  private enum Verdict: Hashable, Sendable {
+    case reported
+    /// The downloader has left, while all uploads together had this rate in bytes per second.
+    case left(rate: Double)
+    case downloaderIsSlow
+    case uploaderIsSlow(rate: Double)
+  }
+
+  /// The evidence that the uploads to one member are slow.
+  private struct Finding: Sendable {
+    var verdict = Verdict.reported
+    var isFar: Bool
+    /// When they became slow, and the bytes that had been sent to all members by then.
+    var start: (at: Instant, totalBytes: Int)
+    /// When they were last slow.
+    var at: Instant
+
+    var isReported: Bool { if case .uploaderIsSlow = verdict { false } else { true } }
+
+    var uploaderRate: Double? {
+      switch verdict {
+      case .left(let rate), .uploaderIsSlow(let rate): rate
+      case .reported, .downloaderIsSlow: nil
+      }
+    }
+  }
+
   var incoming = Pace()
   var outgoing = Pace()
+  /// The median capacity of the members' links; 0 if it is unknown.
+  var usualBytesPerSecond = 0.0
   private var runs: [MemberID: Run] = [:]
-  /// When each slow member was last observed to be slow.
-  private(set) var slow: [MemberID: Instant] = [:]
-  /// The bytes sent to all members in this period, and the rate of the last period that had any.
-  private var total = (bytes: 0, since: Instant.zero, rate: 0.0)
-  /// When the uploads to all members together were last fast.
-  private var fastAt = Instant.zero
-  /// The slow members that still receive blocks. A stopped one says nothing about this link.
-  private var moving: Set<MemberID> = []
+  private var findings: [MemberID: Finding] = [:]
+  /// The uploads to all members together.
+  private var total = RecentRate()
+
+  /// The number of members with findings.
+  var count: Int { findings.count }
 
   /// The link's estimated capacity, or 0 if unknown. In a chain each member has one downloader, so
-  /// the incoming rate is the only comparison. But if several members seem slow against it, this
-  /// link is probably asymmetric.
-  var bytesPerSecond: Double {
-    max(outgoing.bytesPerSecond, slow.count < 2 ? incoming.bytesPerSecond : 0)
+  /// the incoming rate may be the only evidence.
+  var bytesPerSecond: Double { max(outgoing.bytesPerSecond, incoming.bytesPerSecond) }
+
+  /// Returns whether a member in this rack is being reported.
+  func isSlow(_ member: MemberID) -> Bool {
+    findings[member].map { !$0.isFar && $0.isReported } ?? false
   }
 
-  /// The member that was most recently observed to be slow.
-  var slowest: MemberID? { slow.max { ($0.value, $0.key) < ($1.value, $1.key) }?.key }
-
-  /// Returns the upload rate if this member's own uplink is the likely reason why several members
-  /// seem slow.
-  /// - Parameter isConfirmed: whether another uploader has also found a member to be slow.
-  func slowUplink(isConfirmed: (MemberID) -> Bool) -> Double? {
-    let count = slow.count { $0.value > fastAt && moving.contains($0.key) && !isConfirmed($0.key) }
-    return count >= 2 && total.rate > 0 ? total.rate : nil
+  /// The member to report: the one most recently observed to be slow, preferably in this rack.
+  var slowest: MemberID? {
+    findings.lazy.filter(\.value.isReported)
+      .map { ($0.value.isFar ? 0 : 1, $0.value.at, $0.key) }.max(by: <)?.2
   }
 
-  mutating func began(_ bytes: Int, to member: MemberID, now: Instant) {
-    runs[member, default: Run(since: now)].activeCount += 1
-    runs[member]?.blockBytes = bytes
+  /// The upload rate, if this member is the likely cause of a slow upload.
+  var slowUplink: Double? { findings.values.lazy.compactMap(\.uploaderRate).max() }
+
+  mutating func began(_ bytes: Int, to member: MemberID, isFar: Bool = false, now: Instant) {
+    runs[member, default: Run(since: now, isFar: isFar)].activeCount += 1
+    resize(to: bytes, for: member)
   }
+
+  /// Corrects the size of a block that was given to `began` before it had been read.
+  mutating func resize(to bytes: Int, for member: MemberID) { runs[member]?.blockBytes = bytes }
 
   mutating func ended(_ bytes: Int, to member: MemberID) {
-    total.bytes += bytes
-    if bytes > 0, slow[member] != nil { moving.insert(member) }
+    total.bytes &+= bytes
     runs[member]?.sentBytes += bytes
+    runs[member]?.sentCount += 1
     runs[member]?.activeCount -= 1
     if runs[member]?.activeCount == 0 { runs[member] = nil }
   }
 
-  /// Judges the members with uploads in progress.
-  /// - Parameter sharerCount: the number of members whose uploads are making progress.
-  mutating func check(among sharerCount: Int, now: Instant) {
-    // A period that includes idle time would understate the rate.
-    if now - total.since > Timing.ratePeriod * 2 { total = (0, now, total.rate) }
-    if now - total.since >= Timing.ratePeriod {
-      let rate = Double(total.bytes) / (now - total.since).inSeconds
-      if rate * Self.factor > max(incoming.bytesPerSecond, outgoing.bytesPerSecond) { fastAt = now }
-      total = (0, now, rate > 0 ? rate : total.rate)
-    }
-    let capacity = bytesPerSecond
-    for (member, var run) in runs {
-      run.sharerCount = max(run.sharerCount, sharerCount)
-      defer { runs[member] = run }
-      let share = capacity * (now - run.since).inSeconds / Double(run.sharerCount)
-      guard now - run.since > Timing.ratePeriod / 2, share > 0 else { continue }
-      if Double(run.sentBytes + run.blockBytes) * Self.factor < share {
-        slow[member] = now
-      } else if Double(run.sentBytes) * 2 > share {
-        slow[member] = nil
-      } else if now - run.since < Timing.recentRate {
-        continue
+  /// Records that a member has cancelled requests.
+  mutating func left(_ member: MemberID) {
+    guard let finding = findings[member], finding.verdict == .reported, let run = runs[member],
+      let now = total.sampledAt, now > finding.start.at
+    else { return }
+    let bytes = max(total.bytes &- finding.start.totalBytes, run.blockBytes, 1)
+    let rate = Double(bytes) / (now - finding.start.at).inSeconds
+    let isLow = rate * Self.factor < reference
+    findings[member]?.verdict = isLow ? .left(rate: rate) : .downloaderIsSlow
+  }
+
+  /// Decides who was the cause where a downloader has left.
+  mutating func resolve(in neighborhood: Neighborhood) {
+    usualBytesPerSecond = neighborhood.medianCapacity
+    for (member, finding) in findings where finding.isReported {
+      if neighborhood.isReportedByOthers(member) {
+        findings[member]?.verdict = .downloaderIsSlow
+      } else if case .left(let rate) = finding.verdict,
+        neighborhood.members[member]?.receivedBytesPerSecond ?? 0 > 3 * rate
+      {
+        findings[member]?.verdict = .uploaderIsSlow(rate: rate)
       }
-      run.since = now
-      run.sentBytes = 0
-      run.sharerCount = 1
     }
   }
 
+  /// The rate that uploads are compared with.
+  private var reference: Double { max(bytesPerSecond, usualBytesPerSecond) }
+
+  /// Judges the members with uploads in progress.
+  /// - Parameters:
+  ///   - sharerCount: the number of members whose uploads are making progress.
+  ///   - slack: see ``Exchange/slack``.
+  mutating func check(among sharerCount: Int, slack: Duration = .zero, now: Instant) {
+    if !total.sample(now: now, slack: slack) {
+      for member in runs.keys { restartRun(of: member, now: now) }
+    }
+    let capacity = reference
+    if total.bytesPerSecond ?? 0 > capacity / 2 {
+      findings = findings.filter { $0.value.uploaderRate == nil }
+    }
+    for (member, run) in runs {
+      let sharerCount = max(run.sharerCount, sharerCount)
+      runs[member]?.sharerCount = sharerCount
+      let elapsed = (now - run.since).inSeconds
+      guard elapsed > Timing.ratePeriod.inSeconds / 2, capacity > 0 else { continue }
+      // On a busy host, each block also waits for the processor several times.
+      func usualTime(_ bytes: Int, _ count: Int) -> Double {
+        Double(bytes) * Double(sharerCount) / capacity + Double(count) * slack.inSeconds / 256
+      }
+      if usualTime(run.sentBytes + run.blockBytes, run.sentCount + 1) * Self.factor < elapsed {
+        record(run, of: member, now: now)
+      } else if usualTime(run.sentBytes, run.sentCount) * 2 > elapsed {
+        findings[member] = nil
+      } else if elapsed < Timing.recentRate.inSeconds {
+        continue
+      }
+      restartRun(of: member, now: now)
+    }
+  }
+
+  private mutating func record(_ run: Run, of member: MemberID, now: Instant) {
+    if findings[member].map({ $0.verdict == .reported && $0.at < run.since }) ?? true {
+      let start = (run.since, total.bytes &- run.sentBytes)
+      findings[member] = Finding(isFar: run.isFar, start: start, at: now)
+    }
+    findings[member]?.at = now
+  }
+
+  private mutating func restartRun(of member: MemberID, now: Instant) {
+    guard let run = runs[member] else { return }
+    runs[member] = Run(
+      since: now, isFar: run.isFar, blockBytes: run.blockBytes, activeCount: run.activeCount)
+  }
+
+  /// Forgets old findings. One on which nobody has acted was probably a single pause.
   mutating func expire(now: Instant) {
-    slow = slow.filter { now - $0.value < Timing.memory }
-    moving.formIntersection(slow.keys)
+    findings = findings.filter {
+      now - $0.value.at < ($0.value.verdict == .reported ? Timing.recentRate : Timing.memory)
+    }
   }
 }

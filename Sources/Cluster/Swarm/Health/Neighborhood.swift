@@ -22,6 +22,14 @@ public struct Neighbor: Hashable, Sendable {
     self.locality = locality
     self.isServing = isServing
   }
+
+  /// Its capacity or, if it only sends slowly, its download rate. In a first storm, that member may
+  /// be the only one with a known capacity.
+  fileprivate var linkBytesPerSecond: Double {
+    let sendsSlowly =
+      capacityBytesPerSecond > 0 && receivedBytesPerSecond >= 4 * capacityBytesPerSecond
+    return sendsSlowly ? receivedBytesPerSecond : capacityBytesPerSecond
+  }
 }
 
 /// A chunk's tracker in one tier.
@@ -60,7 +68,7 @@ public struct Neighborhood: Sendable {
   private var knownHomes: Homes?
   /// The cached result of `likelyParents`; nil if it must be recomputed.
   private var knownLikelyParents: [MemberID]?
-  private var medianCapacity = 0.0
+  private(set) var medianCapacity = 0.0
   /// Whether the link capacity of at least half of the serving members is known.
   private var knowsMostLinks = false
   /// The highest recent download rate of any member.
@@ -68,11 +76,8 @@ public struct Neighborhood: Sendable {
   private var reportsSinceMedian = 0
   private(set) var downloaders = SlowDownloaders()
   private var trackerIDs = BoundedCache<Chunk, [MemberID]>(capacity: 4096)
-  /// The cached weights of members whose weight is below 1; nil if they must be recomputed.
-  private var reducedWeights: [MemberID: Double]?
   /// The maximum number of a tier's members per tracker candidate.
   private static let requesterLimit = 64
-  private static let leastWeight = 0.0156_25
   /// The slowdown factor assumed for a slow member whose speed is unknown.
   static let downloaderSlowness = 8.0
 
@@ -117,7 +122,7 @@ public struct Neighborhood: Sendable {
   mutating func remove(_ id: MemberID) {
     guard id != local, members.removeValue(forKey: id) != nil else { return }
     racks[id] = nil
-    _ = downloaders.set(nil, saidBy: id)
+    setReport(of: nil, by: id)
     arrange()
   }
 
@@ -139,9 +144,9 @@ public struct Neighborhood: Sendable {
     slowDownloader: MemberID? = nil
   ) {
     guard members[id] != nil || id == origin else { return }
-    if downloaders.set(slowDownloader, saidBy: id) { forgetTrackers() }
+    setReport(of: slowDownloader, by: id)
     guard var member = members[id] else { return }
-    let previous = weight(of: member)
+    let previous = downloadsSlowly(member)
     let previousMost = mostReceived
     member.capacityBytesPerSecond = max(0, capacity)
     member.receivedBytesPerSecond = max(0, received)
@@ -152,30 +157,29 @@ public struct Neighborhood: Sendable {
     if medianCapacity == 0 && capacity > 0 || reportsSinceMedian > members.count / 4 {
       reportsSinceMedian = 0
       mostReceived = members.values.map(\.receivedBytesPerSecond).max() ?? 0
-      let known = members.values.map { $0.capacityBytesPerSecond }.filter { $0 > 0 }
+      let known = members.values.map(\.linkBytesPerSecond).filter { $0 > 0 }
       knowsMostLinks = 2 * known.count >= members.values.count { $0.isServing }
-      let median = Self.median(known)
-      if median != medianCapacity {
-        medianCapacity = median
-        forgetTrackers()
-      }
+      medianCapacity = Self.median(known)
     }
     // Whether a member counts as slow depends on the other members' download rates.
     let isNews = mostReceived != previousMost && !downloaders.slow.isEmpty
-    if isNews || weight(of: member) != previous { forgetTrackers() }
+    if isNews || downloadsSlowly(member) != previous { forgetTrackers() }
   }
 
-  /// Sets the members that this one has observed to download slowly. They get the lowest weight and
-  /// are not used as parents, unless their download rate matches that of other members.
-  mutating func setSlowDownloaders(_ members: Set<MemberID>) {
-    if downloaders.set(seen: members) { forgetTrackers() }
+  private mutating func setReport(of downloader: MemberID?, by id: MemberID) {
+    let report = downloader.map {
+      SlowDownloaders.Report(
+        downloader: $0, rack: areInOtherRacks($0, id) ? racks[$0] : nil,
+        isConclusive: id == origin || id == $0)
+    }
+    if downloaders.set(report, by: id) { forgetTrackers() }
   }
 
   /// Records a member's statement that others report it as slow. This lasts until its next load
   /// report, which is long enough to assign it a new position; after that only the others' reports
   /// count.
   mutating func recordLocalSlowness(of id: MemberID) {
-    if members[id] != nil, downloaders.set(id, saidBy: id) { forgetTrackers() }
+    if members[id] != nil { setReport(of: id, by: id) }
   }
 
   /// Returns the distance to a member. Unknown members are at the maximum distance.
@@ -258,13 +262,14 @@ public struct Neighborhood: Sendable {
     return found
   }
 
-  private mutating func best(
-    _ members: [MemberID], _ chunk: Chunk, where isEligible: (MemberID) -> Bool
+  /// Avoids slow downloaders, because requests to them wait behind their downloads.
+  private func best(
+    _ candidates: [MemberID], _ chunk: Chunk, where isEligible: (MemberID) -> Bool
   ) -> MemberID? {
-    let reducedWeights =
-      reducedWeights ?? self.members.mapValues(weight(of:)).filter { $0.value < 1 }
-    self.reducedWeights = reducedWeights
-    return Rendezvous.best(of: members.lazy.filter(isEligible), for: chunk, weights: reducedWeights)
+    let eligible = candidates.filter(isEligible)
+    let slow = downloaders.slow.filter(isSeenToBeSlow)
+    return Rendezvous.best(of: eligible.lazy.filter { !slow.contains($0) }, for: chunk)
+      ?? Rendezvous.best(of: eligible, for: chunk)
   }
 
   /// Returns whether a member is reported as a slow downloader and its own download rate does not
@@ -275,22 +280,23 @@ public struct Neighborhood: Sendable {
       && (member.receivedBytesPerSecond == 0 || 2 * member.receivedBytesPerSecond < mostReceived)
   }
 
-  /// Returns a member's weight as a tracker, a power of two that depends on its capacity relative
-  /// to the median. It is coarse so that members with slightly different views agree.
-  private func weight(of member: Neighbor) -> Double {
-    if downloadsSlowly(member) { return Self.leastWeight }
-    guard medianCapacity > 0, member.capacityBytesPerSecond > 0 else { return 1 }
-    let ratio = member.capacityBytesPerSecond / medianCapacity
-    return ratio >= 0.5 ? 1 : ratio >= 0.25 ? 0.25 : ratio >= 0.125 ? 0.0625 : Self.leastWeight
-  }
-
   /// Returns how many times slower a member's link is than the median. The result is 1 unless it is
   /// much slower, so measurement noise has no effect.
   func slowness(of member: Neighbor) -> Double {
-    guard weight(of: member) < 1 else { return 1 }
-    let least = downloadsSlowly(member) ? Self.downloaderSlowness : 1
-    guard medianCapacity > 0, member.capacityBytesPerSecond > 0 else { return least }
-    return max(least, min(64, medianCapacity / member.capacityBytesPerSecond))
+    max(downloadsSlowly(member) ? Self.downloaderSlowness : 1, uplinkSlowness(of: member))
+  }
+
+  private func uplinkSlowness(of member: Neighbor) -> Double {
+    let capacity = member.capacityBytesPerSecond
+    return capacity > 0 && 2 * capacity < medianCapacity ? min(64, medianCapacity / capacity) : 1
+  }
+
+  /// Returns whether a member takes a whole stream from its parent and can pass on little of it.
+  func sendsSlowly(_ id: MemberID) -> Bool { members[id].map(uplinkSlowness) ?? 1 >= 4 }
+
+  /// Returns whether a download rate is much lower than the members' links should allow.
+  func isLow(bytesPerSecond: Double) -> Bool {
+    2 * bytesPerSecond <= max(mostReceived, medianCapacity)
   }
 
   /// Returns whether a member's link is known to be much slower than the median.
@@ -302,7 +308,13 @@ public struct Neighborhood: Sendable {
   /// Returns whether uploads from one member to another are slow, and no other uploader has
   /// confirmed that the downloader is the cause.
   func isSlowPath(from uploader: MemberID, to member: MemberID) -> Bool {
-    downloaders.isSoleWitness(uploader, against: member)
+    downloaders.soleReports[uploader] == member
+  }
+
+  /// Returns whether another uploader has found a member, or the link to its rack, to be slow.
+  func isReportedByOthers(_ id: MemberID) -> Bool {
+    downloaders.isReported(id, byOtherThan: local)
+      || isFar(id) && racks[id].map(downloaders.slowRacks.contains) == true
   }
 
   func isServing(_ id: MemberID) -> Bool { members[id]?.isServing == true }
@@ -310,6 +322,12 @@ public struct Neighborhood: Sendable {
   /// Returns whether a member can be a parent: it serves blocks and is not slow.
   func canFeed(_ id: MemberID) -> Bool {
     members[id].map { $0.isServing && slowness(of: $0) == 1 } ?? false
+  }
+
+  /// Returns whether a member that joins a chain late should feed the next rack in place of its
+  /// parent. In a tree, a member feeds both by design.
+  func takesOverExports(_ id: MemberID, _ disabled: Set<Heuristic>) -> Bool {
+    members.count < Sections.sizeLimit && canFeed(id) && !disabled.contains(.exportHandover)
   }
 
   /// Returns whether a member's link is known to be no slower than most.
@@ -331,11 +349,8 @@ public struct Neighborhood: Sendable {
     knownHomes = nil
   }
 
-  /// Invalidates the cached trackers after weights changed.
-  private mutating func forgetTrackers() {
-    trackerIDs.removeAll()
-    reducedWeights = nil
-  }
+  /// Invalidates the cached trackers after their candidates changed.
+  private mutating func forgetTrackers() { trackerIDs.removeAll() }
 
   /// Recomputes the tiers and sections if the membership has changed.
   mutating func findTiers() {

@@ -1,41 +1,49 @@
 import Support
 
-/// The members that download many times more slowly than others, as observed locally or reported by
-/// gossip. A single report is enough, because in a chain only a member's parent sees its
-/// download speed. A wrong report merely moves the member to the end of the chain.
+/// The reports of slow uploads that the members gossip, at most one each, and what they show.
+///
+/// | reports | the likely cause |
+/// |---|---|
+/// | one by a peer | either end, so the downloader tries another parent |
+/// | several of one downloader, or one by the MDS or by itself | the downloader |
+/// | of several members of one rack, from outside | the link to that rack, so no member |
+///
+/// A wrong conclusion merely moves a member to the end of its chain.
 struct SlowDownloaders: Sendable {
+  struct Report: Hashable, Sendable {
+    var downloader: MemberID
+    /// The downloader's rack, if the uploader is in another one.
+    var rack: Section?
+    /// Whether it needs no second witness.
+    var isConclusive = false
+  }
+
+  /// The members that download slowly.
   private(set) var slow: Set<MemberID> = []
-  private var seen: Set<MemberID> = []
-  private var reports: [MemberID: MemberID] = [:]
+  /// The downloaders that only one uploader reports, by that uploader.
+  private(set) var soleReports: [MemberID: MemberID] = [:]
+  /// The racks behind a slow link. One stays here while any upload into it is reported.
+  private(set) var slowRacks: Set<Section> = []
+  private var reports: [MemberID: Report] = [:]
 
-  /// Sets the members observed locally.
-  /// - Returns: whether the set of slow members changed.
-  mutating func set(seen members: Set<MemberID>) -> Bool {
-    guard members != seen else { return false }
-    seen = members
-    return update()
+  /// Sets a member's report, and returns whether the set of slow members changed.
+  mutating func set(_ report: Report?, by member: MemberID) -> Bool {
+    guard reports[member] != report else { return false }
+    reports[member] = report
+    var importers: [Section: Set<MemberID>] = [:]
+    for report in reports.values {
+      if let rack = report.rack { importers[rack, default: []].insert(report.downloader) }
+    }
+    slowRacks = Set(importers.filter { $1.count > 1 || slowRacks.contains($0) }.keys)
+    let personal = reports.filter { $0.value.rack.map(slowRacks.contains) != true }
+    let weights = Dictionary(
+      personal.values.map { ($0.downloader, $0.isConclusive ? 2 : 1) }, uniquingKeysWith: +)
+    soleReports = personal.mapValues(\.downloader).filter { weights[$0.value] == 1 }
+    return exchange(&slow, with: Set(weights.filter { $0.value > 1 }.keys)) != slow
   }
 
-  /// Sets the slow downloader that `member` reports, and returns whether the set of slow members
-  /// changed.
-  mutating func set(_ downloader: MemberID?, saidBy member: MemberID) -> Bool {
-    guard reports[member] != downloader else { return false }
-    reports[member] = downloader
-    return update()
-  }
-
-  /// Returns whether only `uploader` reports a member as slow. Either link may be the cause.
-  func isSoleWitness(_ uploader: MemberID, against member: MemberID) -> Bool {
-    reports[uploader] == member && !isReported(member, byOtherThan: uploader)
-  }
-
+  /// Returns whether a member other than `uploader` reports a downloader.
   func isReported(_ member: MemberID, byOtherThan uploader: MemberID) -> Bool {
-    reports.contains { $0.value == member && $0.key != uploader && $0.key != member }
-  }
-
-  private mutating func update() -> Bool {
-    let latest = seen.union(reports.values)
-    defer { slow = latest }
-    return latest != slow
+    reports.contains { $0.value.downloader == member && $0.key != uploader }
   }
 }

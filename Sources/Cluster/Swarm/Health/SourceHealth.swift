@@ -28,6 +28,8 @@ struct SourceHealth: Sendable {
   var deliveredAt: Instant?
   /// When the source was first skipped, if it has made no progress since.
   var failingSince: Instant?
+  /// The rate of all data from the source, including parts of blocks.
+  var rate = RecentRate()
   /// When the outstanding STATUS was sent.
   private var probedAt: Instant?
   /// Whether the last reply to STATUS, with no progress since, was negative.
@@ -38,6 +40,8 @@ struct SourceHealth: Sendable {
   mutating func heard(at time: Instant, byteCount total: UInt64) {
     heardAt = max(heardAt, time)
     if total &- byteCount >= Self.partialBlockBytes { progressed(at: time) }
+    // The total starts again with a new connection.
+    rate.bytes &+= Int(truncatingIfNeeded: total - min(total, byteCount))
     byteCount = total
   }
 

@@ -64,6 +64,14 @@ struct Sources: Sendable {
     health[member, default: .init()].check(since: max(since, resumedAt), least: least, now: now)
   }
 
+  /// Updates the rate of a member whose replies are outstanding. Call it at every tick.
+  mutating func sample(_ member: MemberID, slack: Duration, now: Instant) {
+    health.update(member) { $0.rate.sample(now: now, slack: slack) }
+  }
+
+  /// Returns the recent rate of data from a member, or nil if it has not been awaited for long.
+  func bytesPerSecond(from member: MemberID) -> Double? { health[member]?.rate.bytesPerSecond }
+
   mutating func heard(from member: MemberID, at time: Instant, byteCount: UInt64) {
     health[member, default: .init()].heard(at: time, byteCount: byteCount)
   }

@@ -116,8 +116,9 @@ struct ParentPolicy {
   private func uploader(of feed: Sections.Feed) -> MemberID? {
     let chain = members.chain(of: feed.section)?.members ?? []
     guard let last = chain.last(where: isLink) else { return nil }
+    let takesOver = isNear(last) && neighborhood.takesOverExports(requester, settings.disabled)
     let isBusy = members[last]?.children.contains {
-      members[$0].map(isAvailable) == true && !neighborhood.isSeenToBeSlow($0)
+      members[$0].map(isAvailable) == true && canFeed($0) && (isNear($0) || !takesOver)
     }
     if feed.length == 1, isBusy != true { return last }
     let length = feed.length == 1 ? settings.turnLength : feed.length

@@ -1,32 +1,14 @@
 import Glibc
 import Support
 
-/// Weighted rendezvous hashing: the member with the highest score for a chunk is its tracker.
+/// Rendezvous hashing: the member with the highest score for a chunk is its tracker.
 /// Members with the same view find the same tracker without communicating. A new member takes its
 /// share evenly from all others, and a departing member's share is spread over all.
 enum Rendezvous {
   /// Returns the tracker of a chunk.
-  /// - Parameter weights: the weights that differ from 1.
-  static func best(
-    of members: some Sequence<MemberID>, for chunk: Chunk, weights: [MemberID: Double] = [:]
-  ) -> MemberID? {
+  static func best(of members: some Sequence<MemberID>, for chunk: Chunk) -> MemberID? {
     let key = chunk.mixed
-    // At equal weight the highest hash has the highest score, which avoids computing thousands of
-    // logarithms.
-    var first: (member: MemberID, draw: UInt64)?
-    var best: (member: MemberID, score: Double)?
-    for member in members {
-      let draw = draw(key, member)
-      if !weights.isEmpty, let weight = weights[member] {
-        let score = score(draw, weight: weight)
-        if best.map({ score > $0.score }) ?? true { best = (member, score) }
-      } else if first.map({ draw > $0.draw }) ?? true {
-        first = (member, draw)
-      }
-    }
-    guard let first else { return best?.member }
-    if let best, best.score > score(first.draw, weight: 1) { return best.member }
-    return first.member
+    return members.map { (draw(key, $0), $0) }.max(by: <)?.1
   }
 
   static func draw(_ key: UInt64, _ member: MemberID) -> UInt64 {

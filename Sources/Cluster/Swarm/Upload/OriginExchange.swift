@@ -21,8 +21,8 @@ public struct OriginExchange: Sendable {
       // The MDS already prepares the blocks of a manifest together.
       uploads.formsRuns = false
       // The MDS is not part of a chain, so it treats all racks alike.
+      uploads.isRelay = false
       uploads.slotsFar = uploads.limit
-      uploads.disabled = [.ownRackFirst]
       tracker.disabled = [.chainWait, .seederTrial]
     }
   }
@@ -114,6 +114,7 @@ public struct OriginExchange: Sendable {
   /// Handles CANCEL for the chunk that contains `key`. Uploads that have started continue.
   public mutating func cancelRequested(by requester: MemberID, _ key: BlockKey) -> [UploadDirective]
   {
+    uploads.speeds.left(requester)
     let chunk = tracker.chunk(of: key)
     let removed = uploads.remove(of: requester) { chunk.contains($0.key) }
     if !removed.isEmpty { tracker.withdraw(requester, from: chunk) }
@@ -131,7 +132,9 @@ public struct OriginExchange: Sendable {
   }
 
   /// Starts further uploads if active ones have stalled. Call it several times a second.
-  public mutating func tick(now: Instant) -> [UploadDirective] { uploads.tick(now: now) }
+  public mutating func tick(now: Instant) -> [UploadDirective] {
+    uploads.tick(now: now, sendsSlowly: neighborhood.sendsSlowly)
+  }
 
   /// Forgets the holders of chunks that are no longer requested. Call it about once a second.
   public mutating func expire(now: Instant) {

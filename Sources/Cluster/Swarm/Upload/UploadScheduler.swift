@@ -31,6 +31,9 @@ public struct UploadScheduler: Sendable {
     public var bytesPerSecond: Double?
     /// Whether a ``Run`` of blocks shares one slot on a fast link.
     public var formsRuns = true
+    /// Whether this member relays blocks that others could send instead. If so, the time to read a
+    /// block counts towards its speed, and so do uploads to other racks.
+    public var isRelay = true
     public var disabled: Set<Heuristic> = []
 
     public init() {}
@@ -73,6 +76,8 @@ public struct UploadScheduler: Sendable {
     var deadline: Instant?
     /// The length of the run that this block ends, or 0. Only that block occupies a slot.
     var runLength = 0
+    /// Whether `speeds` knows of it.
+    var isTimed = false
 
     /// Whether it competes with the uploads of an export.
     func competes(with export: UInt32) -> Bool {
@@ -111,11 +116,20 @@ public struct UploadScheduler: Sendable {
   /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
   /// that another reader has caught up with.
   private static let overtakeLimit = 64
+  /// See `yielding`. A higher value delays the others less, and that member more.
+  private static let yieldingTurns = 16
+  /// The leads at which a member waits for another. A longer one is not that of the same storm.
+  private static let catchUpBlocks = 8...128
+  /// Smaller blocks are timed without their reading, which takes long even on a fast disk.
+  private static let leastTimedReadBytes = 64 << 10
   /// Requests are refused instead of queued behind reads that have taken this long.
   private static let readLimit = Duration.seconds(5)
 
   var settings: Settings
   var speeds = DownloaderSpeeds()
+  /// The members that cannot pass blocks on. They get only spare bandwidth and one turn in
+  /// `yieldingTurns`, so that they do not take a share from a chain of others.
+  private var yielding: [MemberID] = []
   /// The number and total size of the uploads that are queued or in progress.
   private(set) var count = 0
   private(set) var bytes = 0
@@ -127,7 +141,6 @@ public struct UploadScheduler: Sendable {
   private var countsByExport: [UInt32: Int] = [:]
   private var active: [ExchangeToken: Active] = [:]
   private var startedCount = 0
-  private var rackFirst = RackFirst()
   /// The moving averages of the time to read a block and of its size.
   private var reading = (seconds: 0.0, bytes: 1.0)
   /// How long the last successful upload took, within the rack and to another rack.
@@ -140,6 +153,12 @@ public struct UploadScheduler: Sendable {
   /// When the next upload may start, if the rate limit is what delays it.
   func nextAllowed(now: Instant) -> Instant? {
     !queues.isEmpty && allowedAt > now ? allowedAt : nil
+  }
+
+  /// Returns the queued uploads of a chunk to other racks.
+  func exports(of chunk: Chunk) -> [Upload] {
+    queues.values.filter { $0.uploads.first?.isFar == true }
+      .flatMap { $0.uploads.filter { chunk.contains($0.key) } }
   }
 
   func isQueued(for member: MemberID) -> Bool { queues.keys.contains { $0.member == member } }
@@ -207,7 +226,14 @@ public struct UploadScheduler: Sendable {
     let usual = read.upload.isFar ? sendTime.far : sendTime.near
     active[token]?.since = now
     active[token]?.deadline = now + max(Policy.fields.hedgeAfter.default, usual * 2)
-    if !read.upload.isFar { speeds.began(bytes, to: read.upload.member, now: now) }
+    if settings.isRelay || !read.upload.isFar { time(token, bytes: bytes, now: now) }
+  }
+
+  private mutating func time(_ token: ExchangeToken, bytes: Int, now: Instant) {
+    guard let one = active[token] else { return }
+    guard !one.isTimed else { return speeds.resize(to: bytes, for: one.upload.member) }
+    active[token]?.isTimed = true
+    speeds.began(bytes, to: one.upload.member, isFar: one.upload.isFar, now: now)
   }
 
   /// Ends an upload and starts the next. `sentBytes` is 0 if it failed.
@@ -217,7 +243,7 @@ public struct UploadScheduler: Sendable {
     guard let ended = active.removeValue(forKey: token) else { return [] }
     let upload = ended.upload
     account(upload, -1)
-    if ended.deadline != nil, !upload.isFar { speeds.ended(sentBytes, to: upload.member) }
+    if ended.isTimed { speeds.ended(sentBytes, to: upload.member) }
     if sentBytes > 0 {
       speeds.outgoing.count(sentBytes, now: now)
       let time = min(now - ended.since, Timing.recentRate)
@@ -236,10 +262,14 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Looks for slow downloaders, and starts uploads in place of stalled ones.
-  mutating func tick(now: Instant, comparesRates: Bool = true) -> [UploadDirective] {
-    if comparesRates, !settings.disabled.contains(.slowDownloaders) {
+  /// - Parameter sendsSlowly: returns whether a member can pass on little of what it receives.
+  mutating func tick(
+    now: Instant, slack: Duration = .zero, sendsSlowly: (MemberID) -> Bool = { _ in false }
+  ) -> [UploadDirective] {
+    yielding = queues.keys.map(\.member).filter(sendsSlowly)
+    if !settings.disabled.contains(.slowDownloaders) {
       let moving = active.values.filter { isProgressing($0, now) }
-      speeds.check(among: Set(moving.map(\.upload.member)).count, now: now)
+      speeds.check(among: Set(moving.map(\.upload.member)).count, slack: slack, now: now)
     }
     return start(now: now) + refuseStuck(now: now)
   }
@@ -259,10 +289,7 @@ public struct UploadScheduler: Sendable {
       .map { .refuse($0, .stalled) }
   }
 
-  mutating func expire(now: Instant) {
-    speeds.expire(now: now)
-    rackFirst.expire(now: now)
-  }
+  mutating func expire(now: Instant) { speeds.expire(now: now) }
 
   /// Whether the counters agree with the queues.
   var isConsistent: Bool {
@@ -271,11 +298,11 @@ public struct UploadScheduler: Sendable {
   }
 
   private func measuresLink(_ upload: Upload) -> Bool {
-    !upload.isFar && speeds.slow[upload.member] == nil
+    !upload.isFar && !speeds.isSlow(upload.member)
   }
 
   private func isProgressing(_ one: Active, _ now: Instant) -> Bool {
-    now <= one.deadline ?? now && speeds.slow[one.upload.member] == nil
+    now <= one.deadline ?? now && !speeds.isSlow(one.upload.member)
   }
 
   private mutating func start(now: Instant) -> [UploadDirective] {
@@ -288,7 +315,9 @@ public struct UploadScheduler: Sendable {
       for upload in run {
         active[upload.token] = Active(
           upload: upload, since: now, runLength: upload == run.last ? run.count : 0)
-        rackFirst.begin(upload)
+        if settings.isRelay, upload.bytes >= Self.leastTimedReadBytes {
+          time(upload.token, bytes: upload.bytes, now: now)
+        }
       }
       if let limit = settings.bytesPerSecond {
         // Idle time earns a burst of at most one period.
@@ -302,7 +331,7 @@ public struct UploadScheduler: Sendable {
   /// Removes a flow's next upload and, on a fast link, those of the blocks that follow it.
   private mutating func takeRun(of flow: Flow) -> [Upload] {
     let isFast = settings.formsRuns && speeds.outgoing.bytesPerSecond >= Run.leastBytesPerSecond
-    let formsRuns = isFast && settings.bytesPerSecond == nil && speeds.slow[flow.member] == nil
+    let formsRuns = isFast && settings.bytesPerSecond == nil && !speeds.isSlow(flow.member)
     let limitBytes = speeds.outgoing.bytesPerSecond * Run.limitSeconds
     var run: [Upload] = []
     while let upload = queues[flow]?.uploads.popFirst() {
@@ -333,7 +362,7 @@ public struct UploadScheduler: Sendable {
       min(Double(extraLimit), speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
     // This runs several times for each block, and a large MDS has hundreds in progress.
     var started = (members: [MemberID](), far: 0)
-    var moving = (all: 0, far: 0)
+    var moving = (all: 0, far: 0, yielding: 0)
     started.members.reserveCapacity(active.count)
     for (_, one) in active where one.competes(with: export) {
       started.members.append(one.upload.member)
@@ -341,18 +370,20 @@ public struct UploadScheduler: Sendable {
       guard isProgressing(one, now) else { continue }
       moving.all += 1
       if one.upload.isFar { moving.far += 1 }
+      if yielding.contains(one.upload.member) { moving.yielding += 1 }
     }
     let limit = Self.stalledFactor * settings.slots + 2 * extra
     guard moving.all < settings.slots + extra, started.members.count < limit else { return nil }
-    let yields = !settings.disabled.contains(.ownRackFirst) && moving.all > moving.far
     // If the link between racks fails, all its uploads stall. Some slots remain for this rack.
     let hasFarSlot = moving.far < settings.slotsFar + extra && started.far < limit - settings.slots
     var best: (flow: Flow, order: (Int, ExchangeToken))?
     for (flow, queue) in queues where flow.export == export {
-      guard let first = queue.uploads.first,
-        !first.isFar || hasFarSlot && !(yields && rackFirst.holdsBack(first.key))
+      guard let first = queue.uploads.first, !first.isFar || hasFarSlot,
+        best.map({ (queue.turn, first.token) < $0.order }) ?? true
       else { continue }
-      let order = (queue.turn, first.token)
+      let yields = yielding.contains(flow.member) || isAhead(first, now)
+      let order = (queue.turn + (yields ? Self.yieldingTurns : 0), first.token)
+      guard order.0 <= startedCount || moving.all == moving.yielding else { continue }
       let slots = min(settings.slotsPerMember, first.isFar ? settings.slotsFar : .max) + extra
       if best.map({ order < $0.order }) ?? true,
         started.members.count(where: { $0 == flow.member }) < slots
@@ -363,11 +394,21 @@ public struct UploadScheduler: Sendable {
     return best
   }
 
+  /// Whether another seeder is receiving a slightly earlier part of the same file, and should catch
+  /// up first. All readers of a storm need that part sooner. Between peers, such delays would add up
+  /// over the racks of a tree.
+  private func isAhead(_ upload: Upload, _ now: Instant) -> Bool {
+    guard !settings.isRelay, !settings.disabled.contains(.fileOrder) else { return false }
+    return active.values.contains { one in
+      let other = one.upload
+      return other.key.version == upload.key.version && other.member != upload.member
+        && Self.catchUpBlocks.contains(Int(upload.key.index) - Int(other.key.index))
+        && !yielding.contains(other.member) && isProgressing(one, now)
+    }
+  }
+
   var tableSizes: [TableSize] {
-    [
-      TableSize("uploads", count), TableSize("slow_downloaders", speeds.slow.count),
-      TableSize("stream_regions", rackFirst.regions.count),
-    ]
+    [TableSize("uploads", count), TableSize("slow_downloaders", speeds.count)]
   }
 }
 

@@ -60,7 +60,7 @@ import Testing
     #expect(report.mdsEgressOverUnique <= 1.02 && report.duplicateFraction <= 0.002)
   }
 
-  @Test("a link that needs most of a second per block still carries each block once")
+  @Test("a link that needs most of a second per block carries few blocks twice")
   func thinLink() throws {
     let report = try storm(
       text: """
@@ -73,7 +73,9 @@ import Testing
         limit: 60s
         """)
     #expect(report.finishedCount == 16 && report.mdsEgressOverUnique <= 1.02)
-    #expect(try #require(report.rackBytesOverUnique) <= 1.02)
+    // The rack tries another parent and another importer, and each trial repeats up to two of the
+    // 32 blocks.
+    #expect(try #require(report.rackBytesOverUnique) <= 1.02 + 4.0 / 32)
   }
 
   @Test("a distant zone causes no wait cycle and no extra origin egress")
@@ -168,22 +170,29 @@ import Testing
     #expect(slowed <= even * 1.05, "\(slowed) s, \(even) s without")
   }
 
-  /// Peer 6 has one child, the last of the chain. Peer 7 has many behind it, and 4 is the seeder.
+  /// The slow peer's place in the chains depends on the seed. It may be the seeder, or feed or
+  /// supply the second rack. The storm takes 4.9 simulated seconds without it, and 43 at its rate.
   @Test(
-    "a peer with a tenth of the usual uplink is bypassed",
-    arguments: [(6, 6, 9.0), (7, 0, 11.0), (4, 6, 17.0)])
-  func slowUplink(peer: Int, second: Int, limit: Double) throws {
-    let text = """
-      topology: {peers: 8, link: {up: 100Mbit, down: 100Mbit}, jitter: {rack: 1ms}}
-      gossip: lan
-      files: {generate: {count: 4, min_size: 16MiB}}
-      readers: {read_ahead: 16MiB, in_flight: 64}
-      arrival: {at: 5s, pattern: stagger, over: 20ms}
-      faults: [{at: \(second)s, what: rate, whom: peer-\(peer), up: 10Mbit, down: 100Mbit}]
-      """
-    let (_, counters) = Workload(try scenario(text), seed: 1).runWithExchange()
-    // The storm takes 6 simulated seconds without the fault, and 54 at the rate of that uplink.
-    #expect(try #require(StormReport(counters).makespanSeconds) < limit)
+    "a peer with a tenth of the usual bandwidth is bypassed, wherever it is",
+    arguments: [("0s", "up", 6.3), ("6500ms", "up", 8.2), ("0s", "down", 7.6)])
+  func slowLink(since: String, direction: String, limit: Double) throws {
+    for peer in 1...8 {
+      let report = try storm(
+        text: """
+          topology:
+            racks: 2
+            peers: 4
+            link: {up: 50Mbit, down: 50Mbit}
+            rack_link: {up: 50Mbit, down: 50Mbit}
+            jitter: {rack: 1ms}
+          gossip: lan
+          files: {list: [{name: a, size: 24MiB}]}
+          readers: {read_ahead: 16MiB, in_flight: 64}
+          arrival: {at: 5s, pattern: stagger, over: 20ms}
+          faults: [{at: \(since), what: rate, whom: peer-\(peer), \(direction): 5Mbit}]
+          """, seed: UInt64(peer * 10))
+      #expect(try #require(report.makespanSeconds) < limit, "peer \(peer)")
+    }
   }
 
   @Test(
