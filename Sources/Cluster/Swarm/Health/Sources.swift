@@ -3,8 +3,8 @@ import Support
 /// The health of the peers that this one sends requests to, and which of them it skips.
 ///
 /// A busy peer, a broken connection and a dead peer look the same at first. Other peers therefore
-/// replace a source immediately, but the MDS does so only after ``Timing/busyLimit``. Until then the
-/// source is *excused*: it is still asked for the blocks that no other peer has.
+/// replace a source immediately, but the MDS does so only after ``Timing/busyLimit``. Until then
+/// the source is *excused*: it is still asked for the blocks that no other peer has.
 struct Sources: Sendable {
   /// Why a source is skipped, in order of severity.
   enum Fault: Comparable, Sendable {
