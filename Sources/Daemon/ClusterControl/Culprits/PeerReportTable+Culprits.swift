@@ -7,7 +7,7 @@ extension Problem.Kind {
     "node_slow", summary: "a node or a rack is far slower than the others, and delays them",
     remedy: "run p2pnfs status on the MDS")
   static let readsSlow = Self(
-    "reads_slow", summary: "READs through peers take seconds, and no single node is the cause",
+    "reads_slow", summary: "READs through peers take seconds",
     remedy: "see what limited them in p2pnfs status, and their sources in p2pnfs top")
 }
 
@@ -40,6 +40,7 @@ extension PeerReportTable {
       return Culprit(entry: entry, member: finding.part.member, time: finding.time)
     }
     if !culprits.isEmpty { hadCulpritAt = now }
+    if culprits.contains(where: { $0.member != CulpritFinder.mds }) { slowReads = nil }
   }
 
   /// Asks peers to test links. Each test's other end is a peer that is not under suspicion, if

@@ -90,7 +90,7 @@ package struct PeerReportTable: Sendable {
   /// The latency of all READs since the last sample of `history`.
   private var recentReads = Latencies()
   /// The last such latency whose p99 reached `slowReadSeconds`.
-  private(set) var slowReads: (p99Seconds: Double, time: Instant)?
+  var slowReads: (p99Seconds: Double, time: Instant)?
   var history: [ClusterDocument.Point] = []
   /// Bytes per second that clients read at the MDS, by filehandle in base64.
   private(set) var directFileRates: [String: Double] = [:]
