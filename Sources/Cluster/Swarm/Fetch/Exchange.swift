@@ -404,6 +404,7 @@ public struct Exchange: Sendable {
   public mutating func expire(now: Instant) {
     sources.expire(now: now)
     tracker.expire(in: neighborhood, now: now)
+    uploads.speeds.resolve(in: neighborhood)
     uploads.expire(now: now)
     neighborhood.expire(now: now)
   }
@@ -691,7 +692,7 @@ public struct Exchange: Sendable {
   /// The best recent download rate; 0 while it is unknown.
   public var receivedBytesPerSecond: Double { uploads.speeds.incoming.bytesPerSecond }
   /// A member that downloads from this one many times more slowly than others do.
-  public var slowDownloader: MemberID? { uploads.speeds.slowest }
+  public var slowDownloader: MemberID? { resolvedSpeeds.slowest }
   /// How many unsent bytes a socket should take: enough to keep the link busy while this process
   /// waits for a processor. More would make a slow upload look fast at first.
   public var unsentBytes: Int {
@@ -705,8 +706,15 @@ public struct Exchange: Sendable {
   /// The totals of back-to-back uploads within this rack, used to estimate the link's capacity.
   public var steadySending: SteadySending {
     var steady = uploads.steady
-    steady.slowUplink = uploads.speeds.slowUplink
+    steady.slowUplink = resolvedSpeeds.slowUplink
     return steady
+  }
+
+  /// A member that all its downloaders have left has no more ticks, but still learns who was slow.
+  private var resolvedSpeeds: DownloaderSpeeds {
+    var speeds = uploads.speeds
+    speeds.resolve(in: neighborhood)
+    return speeds
   }
 
   /// Returns the seconds needed to drain the upload queue at `bytesPerSecond`, or at the configured

@@ -282,6 +282,11 @@ public struct ExchangeNode: SimulatedNode {
         reportedReceived = -1
       }
       setLoad(load, of: member)
+      // The report may clear this node, which has no ticks once its downloaders have left.
+      if gossip == nil, load.slowDownloader != nil, reportedDownloader != nil {
+        sampledAt = .zero
+        sendLoad(&context)
+      }
     case .nfsReply:
       peer?.reader.forwardedCallEnded(hasReply: true)
       advance(&context)
