@@ -24,7 +24,7 @@ struct DownloaderSpeeds: Sendable {
     var isFar: Bool
     var sentBytes = 0
     var sentCount = 0
-    /// The size of the latest block, which may be nearly sent.
+    /// The size of the latest block, of which about half may have been sent.
     var blockBytes = 0
     var activeCount = 0
     /// The most members that shared the link at one time.
@@ -129,6 +129,9 @@ struct DownloaderSpeeds: Sendable {
     }
   }
 
+  /// Whether the recent uploads have used most of the link.
+  var isBusy: Bool { total.bytesPerSecond ?? 0 > reference / 2 }
+
   /// The rate that uploads are compared with.
   private var reference: Double { max(bytesPerSecond, usualBytesPerSecond) }
 
@@ -141,9 +144,7 @@ struct DownloaderSpeeds: Sendable {
       for member in runs.keys { restartRun(of: member, now: now) }
     }
     let capacity = reference
-    if total.bytesPerSecond ?? 0 > capacity / 2 {
-      findings = findings.filter { $0.value.uploaderRate == nil }
-    }
+    if isBusy { findings = findings.filter { $0.value.uploaderRate == nil } }
     for (member, run) in runs {
       let sharerCount = max(run.sharerCount, sharerCount)
       runs[member]?.sharerCount = sharerCount
@@ -153,7 +154,7 @@ struct DownloaderSpeeds: Sendable {
       func usualTime(_ bytes: Int, _ count: Int) -> Double {
         Double(bytes) * Double(sharerCount) / capacity + Double(count) * slack.inSeconds / 256
       }
-      if usualTime(run.sentBytes + run.blockBytes, run.sentCount + 1) * Self.factor < elapsed {
+      if usualTime(run.sentBytes + run.blockBytes / 2, run.sentCount + 1) * Self.factor < elapsed {
         record(run, of: member, now: now)
       } else if usualTime(run.sentBytes, run.sentCount) * 2 > elapsed {
         findings[member] = nil

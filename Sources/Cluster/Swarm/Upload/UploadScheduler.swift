@@ -141,6 +141,8 @@ public struct UploadScheduler: Sendable {
   private var countsByExport: [UInt32: Int] = [:]
   private var active: [ExchangeToken: Active] = [:]
   private var startedCount = 0
+  /// When an upload last started to a member that is not yielding.
+  private var precedenceAt = Instant.zero
   /// The moving averages of the time to read a block and of its size.
   private var reading = (seconds: 0.0, bytes: 1.0)
   /// How long the last successful upload took, within the rack and to another rack.
@@ -310,6 +312,7 @@ public struct UploadScheduler: Sendable {
     while allowedAt <= now, let flow = nextFlow(now) {
       let run = takeRun(of: flow)
       startedCount += 1
+      if !yielding.contains(flow.member) { precedenceAt = now }
       queues[flow]?.turn = startedCount
       if queues[flow]?.uploads.isEmpty == true { queues[flow] = nil }
       for upload in run {
@@ -376,6 +379,10 @@ public struct UploadScheduler: Sendable {
     guard moving.all < settings.slots + extra, started.members.count < limit else { return nil }
     // If the link between racks fails, all its uploads stall. Some slots remain for this rack.
     let hasFarSlot = moving.far < settings.slotsFar + extra && started.far < limit - settings.slots
+    // The uploads of a chain have gaps even on a full link, because sockets buffer them.
+    let hasSpareBandwidth =
+      moving.all == moving.yielding
+      && (!speeds.isBusy || now - precedenceAt > Timing.ratePeriod / 2)
     var best: (flow: Flow, order: (Int, ExchangeToken))?
     for (flow, queue) in queues where flow.export == export {
       guard let first = queue.uploads.first, !first.isFar || hasFarSlot,
@@ -383,7 +390,7 @@ public struct UploadScheduler: Sendable {
       else { continue }
       let yields = yielding.contains(flow.member) || isAhead(first, now)
       let order = (queue.turn + (yields ? Self.yieldingTurns : 0), first.token)
-      guard order.0 <= startedCount || moving.all == moving.yielding else { continue }
+      guard order.0 <= startedCount || hasSpareBandwidth else { continue }
       let slots = min(settings.slotsPerMember, first.isFar ? settings.slotsFar : .max) + extra
       if best.map({ order < $0.order }) ?? true,
         started.members.count(where: { $0 == flow.member }) < slots
