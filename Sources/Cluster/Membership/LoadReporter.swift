@@ -53,10 +53,15 @@ struct LoadReporter: Sendable {
     guard let due = announceAt, due <= context.now else { return }
     announceAt = nil
     announcedAt = context.now
-    announced = context.local.load
-    context.spread(
-      EncodedRumor.load(context.local.id, bootTag: context.local.bootTag, announced),
-      on: .member(context.local.id), in: .loads, random: &random)
+    let previous = exchange(&announced, with: context.local.load)
+    let rumor = EncodedRumor.load(context.local.id, bootTag: context.local.bootTag, announced)
+    context.spread(rumor, on: .member(context.local.id), in: .loads, random: &random)
+    // Everything behind a slow transfer waits until its downloader has heard of it.
+    if let id = announced.slowDownloader, id != previous.slowDownloader,
+      let row = context.table.row(of: id), row.state.isLive
+    {
+      context.send(.gossip, to: row.record.gossip, first: [rumor], piggyback: false)
+    }
   }
 
   /// Handles another member's load.
