@@ -402,8 +402,8 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Whether another seeder is receiving a slightly earlier part of the same file, and should catch
-  /// up first. All readers of a storm need that part sooner. Between peers, such delays would add up
-  /// over the racks of a tree.
+  /// up first. All readers of a storm need that part sooner. Between peers, such delays would add
+  /// up over the racks of a tree.
   private func isAhead(_ upload: Upload, _ now: Instant) -> Bool {
     guard !settings.isRelay, !settings.disabled.contains(.fileOrder) else { return false }
     return active.values.contains { one in
