@@ -69,13 +69,12 @@ import Testing
           peers: 8
           link: {up: 100Mbit, down: 100Mbit}
           rack_link: {up: 3Mbit, down: 3Mbit}
-        files: {generate: {count: 2, min_size: 4MiB}}
-        limit: 60s
+        files: {generate: {count: 16, min_size: 4MiB}}
+        limit: 5m
         """)
     #expect(report.finishedCount == 16 && report.mdsEgressOverUnique <= 1.02)
-    // The rack tries another parent and another importer, and each trial repeats up to two of the
-    // 32 blocks.
-    #expect(try #require(report.rackBytesOverUnique) <= 1.02 + 4.0 / 32)
+    // The rack first tries another parent and another importer, which repeats up to 8 blocks.
+    #expect(try #require(report.rackBytesOverUnique) <= 1 + 8.0 / 256)
   }
 
   @Test("a distant zone causes no wait cycle and no extra origin egress")
