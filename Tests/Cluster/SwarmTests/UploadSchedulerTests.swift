@@ -269,6 +269,15 @@ import Testing
     #expect((100...106).contains(count))
   }
 
+  @Test("a reply without data does not count against the rate limit")
+  func description() {
+    scheduler.settings.bytesPerSecond = 1000
+    add(1...3, bytes: 2000)
+    #expect(scheduler.nextAllowed(now: now) != nil)
+    scheduler.sending(1, bytes: 0, now: now)
+    #expect(scheduler.nextAllowed(now: now) == nil)
+  }
+
   @Test("idle time earns half a second's worth, and nextAllowed is when the next upload starts")
   func nextAllowed() {
     scheduler.settings.bytesPerSecond = 1000

@@ -218,8 +218,10 @@ public struct UploadScheduler: Sendable {
   mutating func sending(_ token: ExchangeToken, bytes: Int, now: Instant) {
     guard let read = active[token], read.deadline == nil else { return }
     if let limit = settings.bytesPerSecond {
-      // The estimate came from the file size that the requester claimed.
-      allowedAt += .seconds(Double(max(0, bytes - read.upload.bytes)) / limit)
+      // The estimate came from the file size that the requester claimed. A reply that only
+      // describes a block is free, or a slow source would be charged twice for each block.
+      let correction = bytes == 0 ? -read.upload.bytes : max(0, bytes - read.upload.bytes)
+      allowedAt += .seconds(Double(correction) / limit)
     }
     if read.runLength > 0 {
       reading.seconds += ((now - read.since).inSeconds - reading.seconds) / 8
