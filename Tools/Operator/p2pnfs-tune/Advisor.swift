@@ -140,6 +140,8 @@ struct Advisor {
         remedy: "set cache.bytes to \(size) in their files, and restart them"),
       trace: trace, counts: after)
     suspect.advice.settings = ["cache.bytes": "\(size)"]
+    let received = ClusterSpan(from: before, to: after).peers.map(\.receivedBytes).max() ?? 0
+    suspect.lostSeconds = Double(received - need) / Double(max(1, usualRate))
     for index in after.peers.indices { suspect.counts.peers[index].cache = nil }
     return suspect
   }
@@ -164,10 +166,10 @@ struct Advisor {
     if let limit = commonLimit {
       advice.limit = limit.limit
       advice.measurement = "on most peers, \(limit.detail)"
-    } else if unplaced > 0, replay.simulatedSeconds ?? .infinity < seconds {
+    } else if unplaced > 0, after.peers.count > 2, replay.simulatedSeconds ?? .infinity < seconds {
       advice.limit = "locality"
       advice.measurement = "\(unplaced) of \(after.peers.count) peers have no locality.rack"
-      advice.remedy += ". If those peers are in several racks, blocks cross the uplinks repeatedly"
+      advice.remedy += ". If those peers are in several racks, set their locality.rack"
     }
     return advice
   }
@@ -190,6 +192,9 @@ struct Advisor {
     } else if let limit = commonLimit {
       advice.limit = limit.limit
       advice.measurement = "on most peers, \(limit.detail). To raise this limit, \(limit.remedy)"
+    } else if after.peers.count > 2, after.peers.allSatisfy({ $0.rack == nil }) {
+      // Blocks that cross an uplink repeatedly look like slow links.
+      advice.remedy += ". That assumes one rack, because no peer has a locality.rack"
     }
     return advice
   }
