@@ -22,10 +22,6 @@ public struct ReadAhead: Sendable {
     public var hasFewSparseReads = false
   }
 
-  /// The sizes of a *page*, a small block for sparse readers. Pages are signed, cached and shared
-  /// like other blocks. The larger size needs fewer messages for longer READs.
-  public static let pageSizes = [4 << 10, 32 << 10]
-
   /// A window lasts at least this long at the rate at which blocks are loaded. One thread receives
   /// and verifies a chunk, so only a longer window uses more threads. It also takes more memory.
   public static let leadTime = Duration.milliseconds(40)
@@ -179,8 +175,10 @@ public struct ReadAhead: Sendable {
     readers.update(key) { reader in
       var run = reader.runs.take(extendedBy: access.bytes, gapLimit: baseBytes)
       // The cache has no keys for more pages than this.
-      if access.record(in: run, &reader, &ledger), size / Self.pageSizes[0] < 1 << 31 {
-        advice.pageBytes = Self.pageSizes.last { $0 <= access.bytes.count } ?? Self.pageSizes[0]
+      if access.record(in: run, &reader, &ledger), size / Pages.sizes[0] < 1 << 31 {
+        advice.pageBytes = Pages.size(
+          for: access.bytes, blockBytes: blockBytes,
+          mayPad: !isRemote && run.end - run.start == access.bytes.count)
         advice.hasFewSparseReads = reader.skipped.count < (isRemote ? Self.skippedLimit : 5)
       }
       budget.renew(&reader.claim, for: reader.runs.ahead)
@@ -244,8 +242,11 @@ public struct ReadAhead: Sendable {
     {
       reader.askedBytes += bytes.count
       let length = run.end - run.start
+      // After many misses, the rest of a short READ's block is unlikely to be read.
+      let isScattered =
+        length == bytes.count && length < baseBytes / 4 && reader.skipped.count == skippedLimit
       let allowance = max(
-        reader.askedBytes / 3, length >= baseBytes / 4 ? unusedAllowanceBytes : 0,
+        isScattered ? 0 : reader.askedBytes / 3, length >= baseBytes / 4 ? unusedAllowanceBytes : 0,
         readsAround ? farAllowanceBytes : 0)
       let needsBlocks =
         isSmallFile || length >= 4 * baseBytes || (run.start == 0 && reader.unfinishedFiles == 0)

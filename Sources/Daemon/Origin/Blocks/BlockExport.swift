@@ -252,7 +252,7 @@ package final class BlockExport: Sendable {
       if let failure, contents.isEmpty { throw Failure(failure) }
       return try compressAndSign(
         contents, from: key, of: [handle],
-        storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
+        storesManifest: BlockOrigin.blockSizes.contains(blockBytes))
     }
   }
 

@@ -228,7 +228,17 @@ package final class ObjectReader: Sendable {
     let needsPages = missing.contains { key in
       !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
     }
-    return needsPages ? start(in: object.divided(into: pageBytes)) : read
+    guard needsPages, let advised = start(in: object.divided(into: pageBytes)) else { return read }
+    if advised.missingKeys.allSatisfy(blocks.isHeldOrComing) { return advised }
+    let pages = Pages(fileBytes: Int(clamping: object.size), blockBytes: object.blockBytes) {
+      object.divided(into: $0).version
+    }
+    let size = exchange.state.withLock {
+      pages.size(
+        for: Int(range.lowerBound)..<Int(range.upperBound), advised: pageBytes,
+        holdings: $0.holdings, availability: $0.exchange.availability)
+    }
+    return size == object.blockBytes ? read : start(in: object.divided(into: size))
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.

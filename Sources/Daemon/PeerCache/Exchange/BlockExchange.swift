@@ -93,7 +93,8 @@ package final class BlockExchange: Sendable {
         holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
     gate = UploadGate(links: links, logger: logger)
-    requester = BlockRequester(links: links, store: store, threads: threads)
+    requester = BlockRequester(
+      links: links, store: store, threads: threads, baseBytes: geometry.baseBytes)
     self.geometry = geometry
     self.store = store
     self.memory = memory

@@ -46,6 +46,8 @@ package final class BlockRequester: Sendable {
   /// peer stops requesting manifests first, until it receives a duplicate. A lower value saves
   /// round trips; a higher one avoids downloading more duplicates.
   private static let newBlockLimit = 32
+  /// A page of a short READ counts this many times, because a manifest saves few of its bytes.
+  private static let shortReadWeight = 8
   /// Beyond that limit, one small file in this many is still described, because only the MDS knows
   /// whether another peer has its bytes.
   private static let sampleInterval = 16
@@ -56,12 +58,15 @@ package final class BlockRequester: Sendable {
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
+  private let baseBytes: Int
   /// For each file, the blocks that have arrived since the last one that was cached already.
   private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
   /// The same for all files of an export that are too small to reach `newBlockLimit` by themselves.
   private let newSmallBlocks = TableLock(BoundedCache<UInt32, Int>(capacity: 1024))
 
-  init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
+  /// - Parameter baseBytes: the size of an ordinary block.
+  init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool, baseBytes: Int) {
+    self.baseBytes = baseBytes
     self.links = links
     self.store = store
     self.threads = threads
@@ -132,7 +137,16 @@ package final class BlockRequester: Sendable {
       let export = file.version.file.export
       return newSmallBlocks.withLock { $0[export] = isNew ? ($0[export] ?? 0) + 1 : 0 }
     }
-    newBlocks.withLock { $0[file.version] = isNew ? ($0[file.version] ?? 0) + 1 : 0 }
+    let isWindow = file.blockBytes >= baseBytes || file.blockBytes == Pages.windowPageBytes
+    let weight = isWindow ? 1 : Self.shortReadWeight
+    newBlocks.withLock { $0[counted(file)] = isNew ? ($0[counted(file)] ?? 0) + weight : 0 }
+  }
+
+  /// Returns the key in `newBlocks`, which is the same for pages of all sizes.
+  private func counted(_ file: ExchangedFile) -> FileVersion {
+    guard file.blockBytes < baseBytes else { return file.version }
+    return FileVersion(
+      file: FileID(high: file.version.file.high, low: 0), change: file.version.change)
   }
 
   func expire(now: Instant) {
@@ -154,11 +168,11 @@ package final class BlockRequester: Sendable {
     // A far MDS is asked twice only if the last block was a duplicate.
     if member == BlockLinks.originLink, links.isOriginFar.load(ordering: .relaxed) {
       return file.blockCount > Self.newBlockLimit
-        ? newBlocks.withLock { $0[file.version] } == 0
+        ? newBlocks.withLock { $0[counted(file)] } == 0
         : newSmallBlocks.withLock { $0[file.version.file.export] } == 0
     }
     guard file.blockCount <= Self.newBlockLimit else {
-      return newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
+      return newBlocks.withLock { $0[counted(file)] ?? 0 } < Self.newBlockLimit
     }
     let count = newSmallBlocks.withLock { $0[file.version.file.export] ?? 0 }
     return count < Self.newBlockLimit || count.isMultiple(of: Self.sampleInterval)

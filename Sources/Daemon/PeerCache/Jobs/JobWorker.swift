@@ -99,7 +99,7 @@ package struct JobWorker: Sendable {
     case .evict:
       let held = heldBytes(file)
       // An earlier version may have had the other block size.
-      for size in [exchange.geometry.baseBytes, exchange.geometry.largeBytes] + ReadAhead.pageSizes
+      for size in [exchange.geometry.baseBytes, exchange.geometry.largeBytes] + Pages.sizes
       {
         exchange.forget(file.divided(into: size).version)
       }
