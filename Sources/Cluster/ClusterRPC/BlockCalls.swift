@@ -20,6 +20,8 @@ public struct MemberCall: Sendable {
   public let version: UInt32
   /// The caller, as its certificate identifies it.
   public let caller: MemberIdentity
+  /// The user for whom the member claims to call, if any. It grants nothing.
+  public let credential: OpaqueAuth
   /// The encoded arguments of the call.
   public let body: ByteBuffer
   public let connection: RPCConnection
@@ -177,8 +179,7 @@ public final class BlockCalls: Sendable {
     if procedure == .FETCH { recordFetch(on: connection, by: caller.id) }
     handler.received(
       MemberCall(
-        procedure: procedure, version: call.vers, caller: caller, body: call.arguments,
-        connection: connection,
-        xid: call.xid))
+        procedure: procedure, version: call.vers, caller: caller, credential: call.cred,
+        body: call.arguments, connection: connection, xid: call.xid))
   }
 }

@@ -70,6 +70,7 @@ public final class BlockLinks: Sendable {
   private struct Waiting: Sendable {
     var procedure: BlockProtocol.Procedure
     var body: ByteBuffer
+    var credential = OpaqueAuth.none
     var replyCount = 1
     var timeout: TimeAmount
     var completion: @Sendable (Int, Result<ByteBuffer, LinkError>) -> Void
@@ -244,19 +245,21 @@ public final class BlockLinks: Sendable {
   /// The callee answers through ``MemberCall/split(_:)``. Safe to call from any thread.
   /// - Parameters:
   ///   - replyCount: from 1 to ``replyLimit``.
+  ///   - credential: see ``MemberCall/credential``.
   ///   - timeout: the time limit for all replies together.
   ///   - completion: called once for each offset in `0..<replyCount`, in any order, now or later,
   ///     on any thread. If the member rejects the call, every offset fails.
   public func call(
     _ member: MemberID, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
-    replyCount: Int, stripe: Int = 0, timeout: TimeAmount,
+    replyCount: Int, credential: OpaqueAuth = .none, stripe: Int = 0, timeout: TimeAmount,
     completion: @escaping @Sendable (_ offset: Int, Result<ByteBuffer, LinkError>) -> Void
   ) {
     precondition((1...Self.replyLimit).contains(replyCount), "a call with \(replyCount) replies")
     call(
       name(member, procedure, stripe: stripe),
       Waiting(
-        procedure: procedure, body: arguments.xdr, replyCount: replyCount, timeout: timeout,
+        procedure: procedure, body: arguments.xdr, credential: credential, replyCount: replyCount,
+        timeout: timeout,
         completion: completion))
   }
 
@@ -645,7 +648,8 @@ public final class BlockLinks: Sendable {
     let replies = connection.call(
       program: BlockProtocol.program,
       version: waiting.procedure.isBase ? BlockProtocol.baseVersion : version,
-      procedure: waiting.procedure.rawValue, arguments: waiting.body,
+      procedure: waiting.procedure.rawValue, credential: waiting.credential,
+      arguments: waiting.body,
       replyCount: waiting.replyCount, timeout: waiting.timeout + TimeAmount(control.slack))
     for (offset, reply) in replies.enumerated() {
       reply.whenComplete { outcome in

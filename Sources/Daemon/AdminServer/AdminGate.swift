@@ -26,7 +26,8 @@ struct AdminContext: RequestContext {
 
 /// Authorizes every request before it reaches a route, and audits changes and refusals.
 ///
-/// The method decides which rights a request needs, so a new route is protected by default.
+/// The method decides which rights a request needs, so a new route is protected by default. Only
+/// administrators may see what each user does.
 struct AdminGate: RouterMiddleware {
   /// The paths that need no credentials: static files, and routes that redact their responses.
   static let publicPaths: Set = ["/", "/v1/openapi.json", "/metrics", "/healthz", "/readyz"]
@@ -54,12 +55,15 @@ struct AdminGate: RouterMiddleware {
       if AdminSocket.isPrivileged(uid) { context.rights = .administrator }
     }
     let isChange = request.method != .get && request.method != .head
-    if !isChange, context.rights >= .reader || Self.publicPaths.contains(request.uri.path) {
+    let namesUsers = request.uri.queryParameters["by"] == "user"
+    let needed: AdminContext.Rights = namesUsers ? .administrator : .reader
+    if !isChange, context.rights >= needed || Self.publicPaths.contains(request.uri.path) {
       return try await next(request, context)
     }
     let object = "\(request.method.rawValue) \(request.uri.description)"
     guard context.rights == .administrator else {
-      let response = Self.refusal(context.rights, secrets, isChange: isChange, header: header)
+      let response = Self.refusal(
+        context.rights, secrets, needsAdministrator: isChange || namesUsers, header: header)
       logger.audit(
         .adminRefused, caller: context.caller, object: object,
         details: ["status": "\(response.status.code)"])
@@ -84,10 +88,11 @@ struct AdminGate: RouterMiddleware {
   }
 
   private static func refusal(
-    _ rights: AdminContext.Rights, _ secrets: AdminAccess.Secrets, isChange: Bool, header: String?
+    _ rights: AdminContext.Rights, _ secrets: AdminAccess.Secrets, needsAdministrator: Bool,
+    header: String?
   ) -> Response {
-    let keys = isChange ? "admin.token_file" : "admin.read_token_file or admin.token_file"
-    if secrets.token == nil, isChange || secrets.readToken == nil {
+    let keys = needsAdministrator ? "admin.token_file" : "admin.read_token_file or admin.token_file"
+    if secrets.token == nil, needsAdministrator || secrets.readToken == nil {
       return AdminResponses.line(
         .forbidden, "permission denied; run p2pnfs as root on the node, or set \(keys)")
     }

@@ -141,6 +141,15 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
       let document = await cluster.cluster()
       return AdminResponses.json { try document.json() }
     }
+    router.get("v1/load") { request, context in
+      await respond(request, context) { cluster, query throws(AdminRefusal) in
+        guard let grouping = LoadDocument.Grouping(rawValue: try query("by")) else {
+          throw .invalid("'by' must be user or directory")
+        }
+        let load = cluster.load(by: grouping)
+        return { try JSONText.encoded(load) }
+      }
+    }
     router.get("v1/map") { request, context in
       await respond(request, context) { cluster, query throws(AdminRefusal) in
         let map = try await cluster.map(try query("path"))

@@ -190,6 +190,7 @@ package final class MetadataCluster: ClusterSource {
         addressIndex: server.usableAddressIndex)
     }
     reply.isProbing = server?.addressStates.contains(.unprobed) == true ? true : nil
+    reply.wantsUsers = service.sharing.isWatched.load(ordering: .relaxed) ? true : nil
     reply.mdsAddress = service.announcedAddress
     reply.farFilers = farFilers.withLock { $0.isEmpty ? nil : $0 }
     reply.usesKerberos = service.kerberos.keys.isRequired ? true : nil
@@ -212,6 +213,10 @@ package final class MetadataCluster: ClusterSource {
       document.mds.policy = policy
       return document
     }
+  }
+
+  package func load(by grouping: LoadDocument.Grouping) -> LoadDocument {
+    service.sharing.load(by: grouping, now: now)
   }
 
   package func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument {

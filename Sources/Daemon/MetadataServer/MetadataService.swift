@@ -141,7 +141,8 @@ final class MetadataService: RPCService, ServerParts {
     let clients = DispatchQueue(label: "p2pnfs.Clients")
     runner = CompoundRunner(
       operations: operations,
-      sharing: SharingMonitor(operations: operations, serveRules: serveRules), threads: threads,
+      sharing: SharingMonitor(operations: operations, serveRules: serveRules, origin: origin),
+      threads: threads,
       connections: connections, clients: clients,
       callbacks: callbacks, prober: prober, diagnostics: diagnostics,
       directories: blocks.directories, loop: loop, clock: clock)

@@ -102,6 +102,7 @@ struct PeerReporter: Sendable {
       interval = min(60, max(0.05, reply.intervalSeconds))
       if let version = reply.protocolVersion { links.version = version }
       status.exchange.reads.turn(on: reply.wantsReads == true)
+      status.exchange.requester.users.turn(on: reply.wantsUsers == true)
       if let update = reply.policy, update.policy != status.exchange.policy { run(update.policy) }
       list(probeFailures: reply.probeFailures)
       status.kerberos.keys.isRequired = reply.usesKerberos == true

@@ -246,12 +246,12 @@ public final class RPCConnection: Sendable {
   /// - Returns: the results in the order of their XIDs. Each can fail with `RPCCallError`. A
   ///   rejection of the first XID also fails those that are still outstanding.
   public func call(
-    program: UInt32, version: UInt32, procedure: UInt32, arguments: ByteBuffer, replyCount: Int,
-    timeout: TimeAmount
+    program: UInt32, version: UInt32, procedure: UInt32, credential: OpaqueAuth = .none,
+    arguments: ByteBuffer, replyCount: Int, timeout: TimeAmount
   ) -> [EventLoopFuture<ByteBuffer>] {
     let promises = (0..<replyCount).map { _ in eventLoop.makePromise(of: ByteBuffer.self) }
     let call = RPCCall(
-      xid: 0, prog: program, vers: version, proc: procedure, cred: .none, arguments: arguments)
+      xid: 0, prog: program, vers: version, proc: procedure, cred: credential, arguments: arguments)
     handler.value.sendCall(call, timeout: timeout, promises: promises)
     return promises.map(\.futureResult)
   }

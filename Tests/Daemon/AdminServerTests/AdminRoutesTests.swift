@@ -20,6 +20,10 @@ private final class Cluster: ClusterSource {
     return document
   }
 
+  func load(by grouping: LoadDocument.Grouping) -> LoadDocument {
+    LoadDocument(by: grouping, seconds: 0, rows: [])
+  }
+
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument {
     guard path == "/a b&c" else { throw .absent("\(path): no such file") }
     return FileMapDocument(path: path, sizeBytes: 5, change: .max, isServable: true, reason: nil)
@@ -299,6 +303,18 @@ private struct Source: AdminSource {
           #expect(try await client.delete(path).status == status, "\(path)")
         }
       }
+    }
+  }
+
+  @Test("the read-only token shows the load by directory, but not by user")
+  func load() async throws {
+    try await serving { reader async throws in
+      #expect(try await reader.get("/v1/load?by=directory").status == 200)
+      for query in ["?by=user", "/?by=user", "?by=%75ser", "?%62y=user", "?by=user&by=directory"] {
+        #expect(try await reader.get("/v1/load" + query).status >= 400, "\(query)")
+      }
+      #expect(try await reader.using(Self.token).get("/v1/load?by=user").status == 200)
+      #expect(try await reader.get("/v1/load?by=host").status == 400)
     }
   }
 

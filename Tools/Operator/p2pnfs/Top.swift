@@ -8,7 +8,7 @@ import Telemetry
 /// `p2pnfs top`
 struct Top: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Show live throughput and latency by cluster, client, operation or export.",
+    abstract: "Show live throughput and latency, and who causes the load on the MDS.",
     discussion: """
       The cluster view shows origin egress with and without peers, read throughput and latency by \
       source, the most read files, and the peers (those with problems first, then the busiest).
@@ -16,6 +16,9 @@ struct Top: AsyncParsableCommand {
       The other views show the NFS requests that one node serves, as nfsstat and nfsiostat do. \
       Reads through a peer appear on that peer, not on the MDS. The first snapshot follows after \
       one interval.
+
+      With --by, it shows the requests and bytes that have reached the MDS since the command \
+      started, for up to a minute, and why peers did not serve them.
 
       Press Ctrl-C to quit. If the output is not a terminal, the command prints one snapshot. With \
       --json, it keeps printing until its output is closed.
@@ -27,6 +30,9 @@ struct Top: AsyncParsableCommand {
 
   @Argument(help: "What to show. The default is cluster on an MDS and operations on a peer.")
   var view: View?
+
+  @Option(help: "Group the load on the MDS. The read-only token is not enough to see users.")
+  var by: LoadDocument.Grouping?
 
   @OptionGroup var node: NodeOption
 
@@ -41,9 +47,11 @@ struct Top: AsyncParsableCommand {
 
   func validate() throws {
     try check("interval", interval, 0.5...3600)
+    if by != nil, view != nil { throw ValidationError("--by cannot be combined with a view") }
   }
 
   func run() async throws {
+    if let by { return try await watchLoad(by: by) }
     var chosen = view ?? .cluster
     if view == nil, try await node.status().role == "peer" { chosen = .operations }
     guard let rows = TrafficReport.View(rawValue: chosen.rawValue) else {
@@ -60,6 +68,27 @@ struct Top: AsyncParsableCommand {
       earlier = now
       try await Task.sleep(for: .seconds(interval))
     }
+  }
+
+  private func watchLoad(by grouping: LoadDocument.Grouping) async throws {
+    func poll() async throws -> LoadDocument {
+      try await node.get("/v1/load?by=\(grouping.rawValue)") {
+        try JSONText.decoded(LoadDocument.self, from: $0)
+      }
+    }
+    // The MDS counts only while it is being asked.
+    let steps = (interval / Double(LoadDocument.watchSeconds / 2)).rounded(.up)
+    var load = try await poll()
+    repeat {
+      for _ in 0..<Int(steps) {
+        try await Task.sleep(for: .seconds(interval / steps))
+        load = try await poll()
+      }
+      for (index, row) in load.rows.enumerated() {
+        let entry = row.user.flatMap { UInt32($0) }.flatMap { getpwuid($0) }
+        load.rows[index].account = entry.map { String(cString: $0.pointee.pw_name) }
+      }
+    } while try show(JSONText.encoded(load), LoadReport(load).text)
   }
 
   private func watchCluster() async throws {
@@ -101,3 +130,5 @@ struct Top: AsyncParsableCommand {
     return (Int(size.ws_row), Int(size.ws_col))
   }
 }
+
+extension LoadDocument.Grouping: ExpressibleByArgument {}

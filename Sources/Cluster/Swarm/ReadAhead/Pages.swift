@@ -63,7 +63,8 @@ public struct Pages: Sendable {
         return holdings.contains(key) || !availability.holders(of: key).isEmpty
       }
     }
-    return held?.size ?? (isCrowded(at: bytes.lowerBound, holdings, availability) ? blockBytes : advised)
+    return held?.size
+      ?? (isCrowded(at: bytes.lowerBound, holdings, availability) ? blockBytes : advised)
   }
 
   /// Pages that this node has too do not count, because runs of one program share all of theirs.

@@ -204,6 +204,8 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var policy: PolicyUpdate?
   /// Whether a trace is being recorded, in which case reports should include `reads`.
   public var wantsReads: Bool?
+  /// True while the MDS counts its load by user, so that FETCHes should name theirs.
+  public var wantsUsers: Bool?
   /// The peer's locality and verified address; nil while it is not registered.
   public var assignment: PeerAssignment?
   /// The NFS address that the MDS announces in gossip, as `ADDRESS:PORT`.

@@ -31,6 +31,8 @@ public enum AdminRefusal: Error, Hashable, Sendable {
 public protocol ClusterSource: TuningSource {
   /// Handles `GET /v1/cluster`.
   func cluster() async -> ClusterDocument
+  /// Handles `GET /v1/load`. The MDS counts for as long as this is polled.
+  func load(by grouping: LoadDocument.Grouping) -> LoadDocument
   /// Handles `GET /v1/map`: returns which peers cache which blocks of a file.
   /// - Throws: `invalid` unless the path is absolute and names a regular file, or `absent` if it
   ///   cannot be resolved.

@@ -1,13 +1,16 @@
 import AdminAPI
 import Backends
+import ClusterRPC
 import ClusterWire
 import Exports
 import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
+import ONCRPC
 import Origin
 import Support
+import Swarm
 import Synchronization
 import Telemetry
 import VFS
@@ -18,10 +21,17 @@ package final class SharingMonitor: Sendable {
   /// The calls that the MDS has received only because there are peers.
   package let overheadCalls = Atomic<Int>(0)
   private let paths = TableLock(UnsharedPaths())
+  /// All calls and FETCHes by directory and user; nil unless `load` has been called recently.
+  private let watch = TableLock<(paths: UnsharedPaths, askedAt: Instant)?>(nil)
+  let isWatched = Atomic(false)
+  private let origin: BlockOrigin
   private let operations: MetadataOperations<ExportTree>
   private let serveRules: ServeRules
 
-  package init(operations: MetadataOperations<ExportTree>, serveRules: ServeRules) {
+  package init(
+    operations: MetadataOperations<ExportTree>, serveRules: ServeRules, origin: BlockOrigin
+  ) {
+    self.origin = origin
     self.operations = operations
     self.serveRules = serveRules
   }
@@ -55,22 +65,80 @@ package final class SharingMonitor: Sendable {
       }
       if let reading { table.add(reading, export: meter.exportID, bytes: meter.readBytes) }
     }
-    // The other reasons apply to a whole export or client, so a path would add nothing.
-    guard caller.relay != nil || [.changed, .notCacheable, .private].contains(reading) else {
-      return
-    }
     let detail: SharingTable.Route =
       switch work.stateOperation {
       case .OP_LOCK, .OP_LOCKU, .OP_LOCKT: .lock
       case nil: route == .relayed ? .lookup : route == .change ? .write : route
-      default: route == .private ? route : .open
+      default: route == .relayed || route == .change ? .open : route
       }
+    var key = UnsharedPaths.Key(handle: object.handle, route: reading ?? detail)
     func add(at path: String?) -> Bool {
-      paths.withLock {
-        $0.add(reading ?? detail, on: object.handle, at: path, bytes: meter.readBytes)
-      }
+      paths.withLock { $0.add(key, at: path, bytes: meter.readBytes) }
     }
-    if !add(at: nil) { _ = add(at: operations.fileSystem.paths.path(of: object)) }
+    // The other reasons apply to a whole export or client, so a path would add nothing.
+    if caller.relay != nil || [.changed, .notCacheable, .private].contains(reading), !add(at: nil) {
+      _ = add(at: operations.fileSystem.paths.path(of: object))
+    }
+    guard isWatched.load(ordering: .relaxed) else { return }
+    key.user = UnsharedPaths.User(caller.principal)
+    addLoad(key, in: meter.exportID, calls: 1, bytes: meter.readBytes + meter.writtenBytes) {
+      object
+    }
+  }
+
+  /// See `BlockOrigin.FetchObserver`.
+  private func record(_ call: MemberCall, _ request: FetchRequest, index: UInt32, sentBytes: Int?) {
+    let route: SharingTable.Route =
+      if sentBytes == nil {
+        .redirected
+      } else if !request.excluded.isEmpty {
+        .peersFailed
+      } else if request.file.isDirectoryObject {
+        .listing
+      } else {
+        BlockOrigin.blockSizes.contains(request.file.blockBytes) ? .notCached : .sparse
+      }
+    let user = (try? RPCPrincipal(call.credential)).flatMap(UnsharedPaths.User.init)
+    let key = UnsharedPaths.Key(handle: request.file.objectID.handle, route: route, user: user)
+    addLoad(
+      key, in: request.file.version.file.export, calls: index == request.indices.lowerBound ? 1 : 0,
+      bytes: sentBytes ?? 0
+    ) { sentBytes == nil ? nil : try? operations.fileSystem.objectUnchecked(key.handle) }
+  }
+
+  /// Counts for an object's directory, or for its export if that is not known.
+  private func addLoad(
+    _ key: UnsharedPaths.Key, in export: UInt32, calls: Int, bytes: Int,
+    object: () -> ExportedObject?
+  ) {
+    func add(at path: String?) -> Bool {
+      watch.withLock { $0?.paths.add(key, at: path, calls: calls, bytes: bytes) ?? true }
+    }
+    guard !add(at: nil) else { return }
+    let tree = operations.fileSystem
+    guard let object = object(), let path = tree.paths.path(of: object) else {
+      _ = add(at: tree.export(id: export)?.definition.pseudo ?? "/")
+      return
+    }
+    let end = object.type == .NF4DIR ? nil : path.utf8.lastIndex(of: UInt8(ascii: "/"))
+    _ = add(at: String(path[..<(end ?? path.endIndex)]))
+  }
+
+  /// Returns who has caused the load since the first of a series of calls.
+  func load(by grouping: LoadDocument.Grouping, now: Instant) -> LoadDocument {
+    let paths = watch.withLock { watch -> UnsharedPaths in
+      if watch == nil { setWatched(true) }
+      let paths = watch?.paths ?? UnsharedPaths(period: .seconds(30), now: now)
+      watch = (paths, now)
+      return paths
+    }
+    return paths.document(by: grouping, now: now)
+  }
+
+  private func setWatched(_ isOn: Bool) {
+    isWatched.store(isOn, ordering: .relaxed)
+    guard isOn else { return origin.onFetch(nil) }
+    origin.onFetch { [weak self] in self?.record($0, $1, index: $2, sentBytes: $3) }
   }
 
   /// Forgets the oldest counts. Call it about once a second.
@@ -84,6 +152,14 @@ package final class SharingMonitor: Sendable {
       }
     }
     paths.withLock { $0.tick(now: now) }
+    watch.withLock { watch in
+      watch?.paths.tick(now: now)
+      guard let askedAt = watch?.askedAt, now - askedAt > .seconds(LoadDocument.watchSeconds) else {
+        return
+      }
+      watch = nil
+      setWatched(false)
+    }
   }
 
   /// See `UnsharedPaths.largest`.
@@ -104,6 +180,7 @@ package final class SharingMonitor: Sendable {
     [
       TableSize("sharing_counts", table.withLock { $0.count }),
       TableSize("unshared_paths", paths.withLock { $0.count }),
+      TableSize("load_paths", watch.withLock { $0?.paths.count ?? 0 }),
     ]
   }
 

@@ -31,6 +31,10 @@ struct SharingTable: Sendable {
     case changed, permissions, operation, draining, fallback, revalidation
     /// Finer kinds of `change` and `relayed`, which only `UnsharedPaths` uses.
     case write, lock, open, lookup
+    /// The kinds of FETCH, which only `UnsharedPaths` uses.
+    case notCached = "not_cached"
+    case peersFailed = "peers_failed"
+    case sparse, listing, redirected
 
     var advice: String {
       switch self {
@@ -39,6 +43,11 @@ struct SharingTable: Sendable {
       case .write: "only the MDS changes files; keep logs and scratch files on the node"
       case .lock: "only the MDS grants locks; open the file read-only, or switch locking off"
       case .lookup: "names and attributes that are new or keep changing, or a new mount"
+      case .notCached: "no peer had the data: it is new, or the caches are too small"
+      case .peersFailed: "a peer did not deliver the data in time; run p2pnfs peers"
+      case .sparse: "small parts of large files, which no other node has read"
+      case .listing: "no peer had the directory: it is new, or it keeps changing"
+      case .redirected: "the MDS only named a peer that has the data"
       case .revalidation:
         "the filer is asked after each lock, and always if revalidate_seconds is 0"
       case .noMetadata: "set serve.metadata"

@@ -41,10 +41,16 @@ package final class BlockOrigin: MemberCallHandler {
   package typealias Reporting =
     @Sendable (_ caller: MemberIdentity, _ address: HostAddress, _ json: [UInt8]) -> [UInt8]?
 
+  /// Receives each block of a FETCH that the MDS sends, with its size, on a thread that may block.
+  /// For a redirected FETCH it receives the first block and no size, and must not block.
+  package typealias FetchObserver =
+    @Sendable (MemberCall, FetchRequest, _ index: UInt32, _ sentBytes: Int?) -> Void
+
   /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
   /// not.
   private struct Hooks {
     var onReport: Reporting?
+    var onFetch: FetchObserver?
     var access: BlockAccess?
     var onUnchanged: (@Sendable (MemberID) -> Bool)?
   }
@@ -117,6 +123,9 @@ package final class BlockOrigin: MemberCallHandler {
     get { hooks.withLock { $0.access } }
     set { hooks.withLock { $0.access = newValue } }
   }
+
+  /// Sets or removes the observer of FETCHes.
+  package func onFetch(_ body: FetchObserver?) { hooks.withLock { $0.onFetch = body } }
 
   /// Calls `body` with the exchange locked.
   package func withExchange<Value: Sendable>(_ body: (inout OriginExchange) -> Value) -> Value {
@@ -311,7 +320,10 @@ package final class BlockOrigin: MemberCallHandler {
       for (token, call) in zip(first..., calls) { state.calls[token] = (call, request) }
       return (first, state.exchange.redirect(first, by: call.member, request, now: now))
     }
-    if let redirects { return apply(redirects) }
+    if let redirects {
+      hooks.withLock { $0 }.onFetch?(call, request, request.indices.lowerBound, nil)
+      return apply(redirects)
+    }
     guard let meter = export.meter(ofExport: request.file.version.file.export), meter.isFar,
       !request.keys.allSatisfy(export.prepared.isReady)
     else { return apply(withExchange { $0.upload(first, to: call.member, request, now: now) }) }
@@ -459,6 +471,7 @@ package final class BlockOrigin: MemberCallHandler {
         self.sent(token, bytes: (try? $0.get()) == nil ? 0 : bytes)
       }
       uploadMeter.willSend(bytes, to: call.member, on: call.connection.channel)
+      hooks.withLock { $0 }.onFetch?(call, request, index, bytes)
       let loan = lend(block, of: request.file, for: audience, to: call.member)
       call.reply(loan.map { FETCH1res.loan(block, $0) } ?? .block(block), promise: promise)
     } catch {

@@ -93,6 +93,7 @@ package final class ObjectReader: Sendable {
   }
 
   package var distance: StorageDistance { exchange.distance }
+  package var users: FetchUsers { exchange.requester.users }
   package var control: ControlLoop { exchange.control }
   package var tableSizes: [TableSize] {
     [TableSize("bundle_accounts", demand.withLock { $0.count })]

@@ -5,6 +5,7 @@ import ClusterRPC
 import ClusterWire
 import NIOCore
 import NIOPosix
+import ONCRPC
 import Support
 import Swarm
 import Synchronization
@@ -55,6 +56,7 @@ package final class BlockRequester: Sendable {
   private static let smallBytes = 1024
 
   package let loans: BlockLoans
+  package let users = FetchUsers()
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
@@ -159,7 +161,7 @@ package final class BlockRequester: Sendable {
     [
       TableSize(
         "fetched_files", newBlocks.withLock { $0.count } + newSmallBlocks.withLock { $0.count }),
-      TableSize("failed_lenders", loans.failedCount),
+      TableSize("failed_lenders", loans.failedCount), TableSize("fetch_users", users.count),
     ]
   }
 
@@ -214,8 +216,9 @@ package final class BlockRequester: Sendable {
     completion: @escaping @Sendable (_ index: UInt32, FETCH1res?) -> Void
   ) {
     links.call(
-      member, .FETCH, arguments, replyCount: Int(arguments.count), stripe: stripe,
-      timeout: BlockLinks.timeoutLimit
+      member, .FETCH, arguments, replyCount: Int(arguments.count),
+      credential: member == BlockLinks.originLink ? users.credential(for: arguments.file) : .none,
+      stripe: stripe, timeout: BlockLinks.timeoutLimit
     ) { [self] offset, received in
       // A short reply is a slice of the TLS buffer, which would be copied if it were retained.
       let reply = BlockExchange.opened(received.map { $0.compact }, FETCH1res.self)

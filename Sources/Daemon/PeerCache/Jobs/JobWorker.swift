@@ -99,8 +99,7 @@ package struct JobWorker: Sendable {
     case .evict:
       let held = heldBytes(file)
       // An earlier version may have had the other block size.
-      for size in [exchange.geometry.baseBytes, exchange.geometry.largeBytes] + Pages.sizes
-      {
+      for size in [exchange.geometry.baseBytes, exchange.geometry.largeBytes] + Pages.sizes {
         exchange.forget(file.divided(into: size).version)
       }
       done(held)

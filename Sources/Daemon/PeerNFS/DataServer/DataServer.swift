@@ -466,7 +466,9 @@ package final class DataServer: RPCService {
             .fallBack($0 == .versionGone ? .fileChanged : .blockUnavailable)
           })
       }
-    case .directory(let name): mounts.load(name) { resume(.success(nil)) }
+    case .directory(let name):
+      reader.users.record(call.context.caller.principal, reading: .named(name))
+      mounts.load(name) { resume(.success(nil)) }
     case .verdict(let question):
       mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
     case .revalidation(let name, let since):
@@ -679,6 +681,7 @@ extension ObjectReader {
     _ object: BlockFile, _ range: Range<UInt64>, by client: UInt64?, _ context: Call.Context
   ) throws(Detour) -> ObjectRead {
     if let loaded = context.loaded, loaded.object == object, loaded.range == range { return loaded }
+    users.record(context.caller.principal, reading: object.objectID)
     guard let read = read(object, range, by: client) else { throw .fallBack(.blockUnavailable) }
     guard read.isComplete else { throw .park(.data(read)) }
     return read
