@@ -39,14 +39,9 @@ final class MemoryMonitor: Sendable {
     let isNews = wasShort.exchange(host.isShort, ordering: .relaxed) != host.isShort
     // Small blocks come from malloc. Trimming at every tick would cost the relay its buffers.
     if host.isShort, isNews { threads.submit { _ in clinux_return_freed_memory() } }
-    guard hasMounts else { return MemoryReserve.release() }
-    if host.isShort, let error = lockError.withLock({ $0 }) {
+    if hasMounts, host.isShort, let error = lockError.withLock({ $0 }) {
       problems.report(
         Problem(.codeNotLocked, subject: "this host", detail: error), for: Problem.recurrence)
-    }
-    // The memory cache makes up for the reserve at the next tick.
-    if IOFlusher.isEnabled, MemoryReserve.isEmpty, !host.isShort || host.availableBytes > 96 << 20 {
-      threads.submit { _ in MemoryReserve.fill() }
     }
   }
 }

@@ -3,7 +3,7 @@ import Glibc
 /// How much memory the host has left, according to proc_meminfo(5).
 package struct HostMemory: Equatable, Sendable {
   let totalBytes: Int
-  package let availableBytes: Int
+  let availableBytes: Int
 
   /// The available memory beyond a reserve, which is negative if memory is short. A larger reserve
   /// absorbs faster allocations of other programs; a smaller one leaves more for the cache.

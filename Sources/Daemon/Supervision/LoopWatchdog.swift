@@ -89,9 +89,6 @@ package final class LoopWatchdog: Sendable {
 
   /// - Returns: false if the process is being killed.
   private func check(_ number: Int) -> Bool {
-    let isLate = watched.withLock { $0.contains { $0.stall != nil } }
-    // Even asking whether memory is short needs memory.
-    if isLate { MemoryReserve.release() }
     let hung = watched.withLock { watched in watched.indices.first { watched[$0].check() } }
     if let hung {
       // A blocked log may be what has stalled the loop.
