@@ -29,7 +29,7 @@ extension MetadataCluster {
         document.delegations = held.delegations
         document.layouts = held.layouts
         document.grants = held.grants
-        document.notes = Self.notes(
+        document.notes = ClientDocument.notes(
           on: document, state.layoutUsage[record.clientid],
           isOutside: outside.contains(record.address), problems: listed)
         return document
@@ -38,9 +38,20 @@ extension MetadataCluster {
     return documents.sorted { ($0.address, $0.name) < ($1.address, $1.name) }
   }
 
+  package func expire(client: String) throws(AdminRefusal) {
+    guard let address = IPAddress(client) else {
+      throw .invalid("the client must be given as an IPv4 or IPv6 address")
+    }
+    guard service.operations.revoker.evict(clientsAt: address.host) > 0 else {
+      throw .absent("no client at \(address): see 'p2pnfs clients'")
+    }
+  }
+}
+
+extension ClientDocument {
   /// Returns short notes on what keeps a client from working normally.
   /// - Parameter problems: the current problems by the name of their kind.
-  private static func notes(
+  fileprivate static func notes(
     on client: ClientDocument, _ usage: LayoutUsage?, isOutside: Bool, problems: [String: [Problem]]
   ) -> [String] {
     func listed(_ kind: Problem.Kind, _ subject: String) -> Problem? {
@@ -56,14 +67,5 @@ extension MetadataCluster {
       notes.append("duplicate name (\(duplicate.detail))")
     }
     return notes
-  }
-
-  package func expire(client: String) throws(AdminRefusal) {
-    guard let address = IPAddress(client) else {
-      throw .invalid("the client must be given as an IPv4 or IPv6 address")
-    }
-    guard service.operations.revoker.evict(clientsAt: address.host) > 0 else {
-      throw .absent("no client at \(address): see 'p2pnfs clients'")
-    }
   }
 }
