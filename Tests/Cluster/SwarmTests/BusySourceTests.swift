@@ -19,6 +19,7 @@ import Testing
 
   /// Returns the second request to member 3, which the MDS has named as the only holder.
   private func lastResort() throws -> SentFetch {
+    try peer.exchange.availability.learn(member(3), holds: [file.key(63)])
     _ = try peer.fetch([0, 1], of: file, from: 3)
     let moved = peer.wait(.seconds(1))
     #expect(moved.exclusions == [[3]] && moved.contains(.reroute(member(3))))
@@ -36,6 +37,21 @@ import Testing
     #expect(peer.wait(.seconds(20)).fetches.first?.request.excluded == [member(3)])
     #expect(peer.now - since == Timing.busyLimit)
     #expect(try askOrigin(peer.want([4], of: file)).request.excluded == [member(3)])
+  }
+
+  @Test("the MDS replaces a silent seeder at once, unless this host is busy", arguments: [0, 100])
+  func seeder(slackMilliseconds: Int) throws {
+    peer.exchange.slack = .milliseconds(slackMilliseconds)
+    _ = try peer.fetch([0], of: file, from: 3)
+    let again = peer.fetched(try askOrigin(peer.wait(.seconds(1))), redirect)
+    #expect(again.sources == [slackMilliseconds == 0 ? mds : member(3)])
+  }
+
+  @Test("a sole holder that is slow since it lost a network is not left for the MDS")
+  func slowerNetwork() throws {
+    _ = peer.fetched(try lastResort(), only: 0)
+    peer.exchange.neighborhood.setLoad(member(3), capacity: 1e6, received: 1e8, queueSeconds: 0)
+    #expect(peer.wait(.seconds(1), isQueued: true).cancels.isEmpty)
   }
 
   @Test("each block from a sole holder renews its time")

@@ -70,6 +70,13 @@ struct ChunkFetch: Sendable {
     }
   }
 
+  /// A later block that a seeder would hardly have yet: 32 MiB further, or the file's last one.
+  var beyondLead: BlockKey {
+    let index = Int(chunk.firstIndex) + (32 << 20) / max(1, file.blockBytes)
+    return BlockKey(
+      version: chunk.version, index: UInt32(clamping: min(index, Int(file.blockCount) - 1)))
+  }
+
   /// The first block that is missing.
   var firstWanted: BlockKey {
     BlockKey(version: chunk.version, index: chunk.firstIndex + UInt32(wanted.trailingZeroBitCount))

@@ -279,15 +279,26 @@ public struct Exchange: Sendable {
     if sources.isExcused(parent), let fetch = fetches[chunk], !fetch.excluded.contains(parent) {
       // A tracker may have replied before it was told to avoid the member.
       guard fetch.source == .origin else { return retry(chunk, excluding: nil, now: now) }
-      isLastResort = !availability.holders(of: fetch.firstWanted).contains {
-        neighborhood.isServing($0) && isUsable($0, for: chunk)
-      }
+      isLastResort = isWorthAwaiting(parent, for: fetch, now: now)
     }
     guard isLastResort || isUsable(parent, for: chunk) else {
       return retry(chunk, excluding: parent, now: now)
     }
     enter(.fetching(parent: parent, rank), for: chunk, now: now)
     fetches[chunk]?.isLastResort = isLastResort
+  }
+
+  /// Returns whether to wait for a member that has had a fault, rather than ask the MDS.
+  ///
+  /// Replacing a seeder repeats only its lead, whereas a whole storm would wait for it. But if this
+  /// host is busy, the next seeder will probably pause too.
+  private func isWorthAwaiting(_ member: MemberID, for fetch: ChunkFetch, now: Instant) -> Bool {
+    let hasAlternative = availability.holders(of: fetch.firstWanted).contains {
+      $0 != member && neighborhood.isServing($0) && isUsable($0, for: fetch.chunk)
+    }
+    return !hasAlternative
+      && (slack > .zero || sources.hasPaused(now: now)
+        || availability.holders(of: fetch.beyondLead).contains(member))
   }
 
   private func isUsable(_ member: MemberID, for chunk: Chunk) -> Bool {
@@ -447,19 +458,25 @@ public struct Exchange: Sendable {
     for member in awaitedMembers.sorted() {
       let isKnown =
         neighborhood.members[member].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
-      let isSuspect = isStarved(by: member)
+      let isSuspect = isStarved(by: member, now: now)
       guard isKnown || isSuspect else { continue }
-      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable })
-      where isSuspect || !isOnTrial(member, for: chunk, now: now) {
+      // A member that has lost a network is slow on the other one, and so would the MDS be.
+      let hasFailed = sources.hasFailed(member, now: now)
+      let movable = chunks {
+        $0.source == .peer(member) && $0.isMovable
+          && !(hasFailed && isWorthAwaiting(member, for: $0, now: now))
+      }
+      for chunk in movable where isSuspect || !isOnTrial(member, for: chunk, now: now) {
         retry(chunk, excluding: member, now: now)
       }
     }
   }
 
   /// Whether a parent has reported that its uploads to this member are slow, and that is not
-  /// because other sources use this member's link.
-  private func isStarved(by member: MemberID) -> Bool {
+  /// because other sources use this member's link. A silent parent is left to `checkSources`.
+  private func isStarved(by member: MemberID, now: Instant) -> Bool {
     guard neighborhood.isSlowPath(from: member, to: neighborhood.local),
+      sources.isSending(member, now: now),
       let total = downloads.bytesPerSecond, let rate = sources.bytesPerSecond(from: member)
     else { return false }
     let sourceCount = Set(fetches.values.compactMap(\.source)).count

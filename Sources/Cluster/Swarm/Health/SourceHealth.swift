@@ -20,7 +20,7 @@ struct SourceHealth: Sendable {
   private static let partialBlockBytes: UInt64 = 2048
 
   /// When anything last arrived, and the total bytes received by then.
-  private var heardAt = Instant.zero
+  private(set) var heardAt = Instant.zero
   private var byteCount: UInt64 = 0
   /// When the source last delivered something, or confirmed that requests are in its queues.
   private var progressAt = Instant.zero
@@ -28,6 +28,8 @@ struct SourceHealth: Sendable {
   var deliveredAt: Instant?
   /// When the source was first skipped, if it has made no progress since.
   var failingSince: Instant?
+  /// When the source was last skipped for a fault that may pass.
+  var skippedAt: Instant?
   /// The rate of all data from the source, including parts of blocks.
   var rate = RecentRate()
   /// When the outstanding STATUS was sent.

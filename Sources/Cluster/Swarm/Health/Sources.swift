@@ -41,6 +41,19 @@ struct Sources: Sendable {
   /// Returns whether a member is skipped, but still preferred to the MDS.
   func isExcused(_ member: MemberID) -> Bool { faults[member].map { $0.fault < .lost } ?? false }
 
+  /// Returns whether a member has been skipped in the last minute.
+  func hasFailed(_ member: MemberID, now: Instant) -> Bool {
+    health[member]?.skippedAt.map { now - $0 < Timing.memory } ?? false
+  }
+
+  /// Returns whether anything has just arrived from a member.
+  func isSending(_ member: MemberID, now: Instant) -> Bool {
+    health[member].map { now - $0.heardAt < Timing.ratePeriod / 4 } ?? false
+  }
+
+  /// Returns whether this process has had a pause in the last minute.
+  func hasPaused(now: Instant) -> Bool { resumedAt > .zero && now - resumedAt < Timing.memory }
+
   /// Returns when a member last sent a block that was wanted.
   func deliveredAt(_ member: MemberID) -> Instant? { health[member]?.deliveredAt }
 
@@ -51,6 +64,7 @@ struct Sources: Sendable {
     let since = health[member]?.failingSince
     if fault < .lost {
       health[member, default: .init()].failingSince = since ?? now
+      health.update(member) { $0.skippedAt = now }
       if let since, now - since >= Timing.busyLimit { fault = .lost }
     }
     if fault >= faults[member]?.fault ?? fault { faults[member] = (fault, now + fault.backoff) }
