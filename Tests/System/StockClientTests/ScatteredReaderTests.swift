@@ -50,7 +50,7 @@ extension StockClients {
             }
             let isCall =
               name.hasPrefix("p2pnfs_member_calls_received_total") && !name.contains("COMPOUND")
-              && !name.contains("REPORT")
+              && !name.contains("REPORT") && !name.contains("KEEP") && !name.contains("TRUST")
             return isCall || name.hasPrefix("p2pnfs_compounds_total") ? sum + count : sum
           }
           return (requests, try await daemon.status().blockBytes)
