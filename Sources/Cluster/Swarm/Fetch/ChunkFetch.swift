@@ -170,7 +170,7 @@ struct ChunkFetch: Sendable {
     guard let source, let call else { return [] }
     return chunk.runs(in: bits).map { run in
       // A request that has been moved twice is urgent too, so that it is not handed over again.
-      let isDemand = demanded & bits != 0 || attempts >= 2
+      let isDemand = demanded & bits != 0 || attempts >= 2 && source != .origin
       var request = FetchRequest(file: file, indices: run, isDemand: isDemand, rank: rank)
       if source == .origin {
         request.rank = rankLimit
