@@ -248,6 +248,20 @@ import Testing
     #expect(drain().count == 200 - 68)
   }
 
+  @Test(
+    "a member that is ahead does not wait while the link is idle, or if it has a reader waiting")
+  func aheadOnIdleLink() {
+    scheduler.settings.isRelay = false
+    add(1...1, block: 0)
+    add(2...2, to: 2, block: 20)
+    add(3...3, to: 3, block: 20, isDemand: true)
+    #expect(active == [1, 3])
+    for milliseconds in [0, 300] {
+      active += scheduler.tick(now: .milliseconds(milliseconds)).sends
+    }
+    #expect(active == [1, 3, 2])
+  }
+
   @Test("a member that is ahead does not wait for stalled uploads")
   func stalledSeeder() {
     scheduler.settings.isRelay = false

@@ -17,6 +17,8 @@ import Support
 struct DownloaderSpeeds: Sendable {
   /// An upload is slow if its rate is below its share of the link divided by this factor.
   private static let factor = 3.0
+  /// Faster links count as this many bytes per second, which a healthy disk or thread can supply.
+  private static let rateLimit = 500e6
 
   /// A period in which data for one member was always waiting to be sent.
   private struct Run: Sendable {
@@ -129,11 +131,13 @@ struct DownloaderSpeeds: Sendable {
     }
   }
 
-  /// Whether the recent uploads have used most of the link.
-  var isBusy: Bool { total.bytesPerSecond ?? 0 > reference / 2 }
+  /// Whether the recent uploads have used most of the link; nil if that is not known.
+  var isBusy: Bool? {
+    total.bytesPerSecond.map { 2 * $0 > max(bytesPerSecond, usualBytesPerSecond) }
+  }
 
   /// The rate that uploads are compared with.
-  private var reference: Double { max(bytesPerSecond, usualBytesPerSecond) }
+  private var reference: Double { min(max(bytesPerSecond, usualBytesPerSecond), Self.rateLimit) }
 
   /// Judges the members with uploads in progress.
   /// - Parameters:
@@ -144,7 +148,9 @@ struct DownloaderSpeeds: Sendable {
       for member in runs.keys { restartRun(of: member, now: now) }
     }
     let capacity = reference
-    if isBusy { findings = findings.filter { $0.value.uploaderRate == nil } }
+    if 2 * (total.bytesPerSecond ?? 0) > capacity {
+      findings = findings.filter { $0.value.uploaderRate == nil }
+    }
     for (member, run) in runs {
       let sharerCount = max(run.sharerCount, sharerCount)
       runs[member]?.sharerCount = sharerCount

@@ -382,9 +382,10 @@ public struct UploadScheduler: Sendable {
     // If the link between racks fails, all its uploads stall. Some slots remain for this rack.
     let hasFarSlot = moving.far < settings.slotsFar + extra && started.far < limit - settings.slots
     // The uploads of a chain have gaps even on a full link, because sockets buffer them.
-    let hasSpareBandwidth =
+    let isUncontested =
       moving.all == moving.yielding
-      && (!speeds.isBusy || now - precedenceAt > Timing.ratePeriod / 2)
+      && (speeds.isBusy == nil || now - precedenceAt > Timing.ratePeriod / 2)
+    let hasSpareBandwidth = isUncontested || speeds.isBusy == false
     var best: (flow: Flow, order: (Int, ExchangeToken))?
     for (flow, queue) in queues where flow.export == export {
       guard let first = queue.uploads.first, !first.isFar || hasFarSlot,
@@ -407,7 +408,9 @@ public struct UploadScheduler: Sendable {
   /// up first. All readers of a storm need that part sooner. Between peers, such delays would add
   /// up over the racks of a tree.
   private func isAhead(_ upload: Upload, _ now: Instant) -> Bool {
-    guard !settings.isRelay, !settings.disabled.contains(.fileOrder) else { return false }
+    guard !settings.isRelay, !upload.isDemand, !settings.disabled.contains(.fileOrder) else {
+      return false
+    }
     return active.values.contains { one in
       let other = one.upload
       return other.key.version == upload.key.version && other.member != upload.member
