@@ -24,6 +24,10 @@ enum Timing {
   /// How long a peer is skipped after a timeout or a lost connection. A shorter value retries a
   /// dead peer more often; a longer one leaves a recovered peer's bandwidth unused.
   static let failureBackoff = Duration.seconds(5)
+  /// How long a peer is avoided when it is first found to send slowly. A shorter time costs another
+  /// trial if it is still slow; a longer one delays its own readers if it has recovered. If it is
+  /// soon found to be slow again, `memory` applies.
+  static let probation = Duration.seconds(10)
   /// How long a peer is skipped after it sent a block that failed verification.
   static let quarantine = Duration.seconds(600)
   /// The period over which a rate is measured. A shorter one detects slow members sooner, but

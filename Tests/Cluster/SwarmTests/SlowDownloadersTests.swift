@@ -65,7 +65,7 @@ import Testing
     #expect(idle.slowest == nil && fast.slowest == nil)
   }
 
-  @Test("an uploader is slow for a minute if its downloader is fast elsewhere", arguments: [2, 5])
+  @Test("an uploader is slow for a while if its downloader is fast elsewhere", arguments: [2, 5])
   func slowUploader(downloader: UInt64) {
     var (speeds, view) = (observe(to: downloader), Self.twoRacks())
     #expect(speeds.slowUplink == nil)
@@ -73,9 +73,23 @@ import Testing
     #expect(speeds.slowUplink?.rounded() == 873_813, "one block in 300 ms")
     view.setLoad(member(downloader), capacity: 0, received: 8e6, queueSeconds: 0)
     speeds.resolve(in: view)
-    speeds.expire(now: .seconds(60))
+    speeds.expire(now: .seconds(10))
     #expect(speeds.slowUplink != nil && speeds.slowest == nil)
-    speeds.expire(now: .seconds(61))
+    speeds.expire(now: .seconds(11))
+    #expect(speeds.slowUplink == nil)
+
+    for now in [Instant.seconds(20), .milliseconds(20_300)] { speeds.check(among: 1, now: now) }
+    speeds.left(member(downloader))
+    speeds.resolve(in: view)
+    speeds.expire(now: .seconds(80))
+    #expect(speeds.slowUplink != nil, "the second time lasts a minute")
+  }
+
+  @Test("an uploader is not slow if its downloader is no faster elsewhere")
+  func futile() {
+    var speeds = observe()
+    speeds.left(member(2))
+    speeds.expire(now: .seconds(4))
     #expect(speeds.slowUplink == nil)
   }
 

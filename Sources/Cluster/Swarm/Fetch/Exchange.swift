@@ -78,6 +78,9 @@ public struct Exchange: Sendable {
   private var downloads = RecentRate()
   /// Whether this member was considered slow at the last tick.
   private var wasSlow = false
+  /// When this member tried other parents, if that has not made it faster. It then keeps its
+  /// parents for a minute, because each trial can cost blocks from the MDS.
+  private var trialAt: Instant?
   private var callCount: UInt64 = 0
   /// The number of blocks wanted so far.
   private var blockCount: UInt64 = 0
@@ -446,7 +449,8 @@ public struct Exchange: Sendable {
       neighborhood.isSeenToBeSlow(neighborhood.local)
       && Neighborhood.downloaderSlowness >= settings.hysteresis
     if !isSlow { wasSlow = false }
-    if isSlow, !wasSlow, downloads.bytesPerSecond.map(neighborhood.isLow) == true {
+    let isLow = downloads.bytesPerSecond.map(neighborhood.isLow)
+    if isSlow, !wasSlow, isLow == true {
       wasSlow = true
       for chunk in chunks(where: \.isMovable) {
         // The rank can rise only after the waiters have left.
@@ -455,10 +459,13 @@ public struct Exchange: Sendable {
         retry(chunk, excluding: neighborhood.local, now: now)
       }
     }
+    if isLow == false || now - (trialAt ?? now) > Timing.memory { trialAt = nil }
+    let mayTry = now - (trialAt ?? now) < Timing.ratePeriod * 2
     for member in awaitedMembers.sorted() {
       let isKnown =
         neighborhood.members[member].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
-      let isSuspect = isStarved(by: member, now: now)
+      let isSuspect = mayTry && isStarved(by: member, now: now)
+      if isSuspect { trialAt = trialAt ?? now }
       guard isKnown || isSuspect else { continue }
       // A member that has lost a network is slow on the other one, and so would the MDS be.
       let hasFailed = sources.hasFailed(member, now: now)

@@ -36,9 +36,9 @@ struct DownloaderSpeeds: Sendable {
   private enum Verdict: Hashable, Sendable {
     case reported
     /// The downloader has left, while all uploads together had this rate in bytes per second.
-    case left(rate: Double)
+    case left(rate: Double, at: Instant)
     case downloaderIsSlow
-    case uploaderIsSlow(rate: Double)
+    case uploaderIsSlow(rate: Double, until: Instant)
   }
 
   /// The evidence that the uploads to one member are slow.
@@ -54,7 +54,7 @@ struct DownloaderSpeeds: Sendable {
 
     var uploaderRate: Double? {
       switch verdict {
-      case .left(let rate), .uploaderIsSlow(let rate): rate
+      case .left(let rate, _), .uploaderIsSlow(let rate, _): rate
       case .reported, .downloaderIsSlow: nil
       }
     }
@@ -68,6 +68,8 @@ struct DownloaderSpeeds: Sendable {
   private var findings: [MemberID: Finding] = [:]
   /// The uploads to all members together.
   private var total = RecentRate()
+  /// The end of the last period in which this member counted as the cause.
+  private var slowUntil: Instant?
 
   /// The number of members with findings.
   var count: Int { findings.count }
@@ -109,12 +111,12 @@ struct DownloaderSpeeds: Sendable {
   /// Records that a member has cancelled requests.
   mutating func left(_ member: MemberID) {
     guard let finding = findings[member], finding.verdict == .reported, let run = runs[member],
-      let now = total.sampledAt, now > finding.start.at
+      let now = total.sampledAt, now > finding.start.at, now - finding.at < Timing.ratePeriod * 2
     else { return }
     let bytes = max(total.bytes &- finding.start.totalBytes, run.blockBytes, 1)
     let rate = Double(bytes) / (now - finding.start.at).inSeconds
     let isLow = rate * Self.factor < reference
-    findings[member]?.verdict = isLow ? .left(rate: rate) : .downloaderIsSlow
+    findings[member]?.verdict = isLow ? .left(rate: rate, at: now) : .downloaderIsSlow
   }
 
   /// Decides who was the cause where a downloader has left.
@@ -123,10 +125,13 @@ struct DownloaderSpeeds: Sendable {
     for (member, finding) in findings where finding.isReported {
       if neighborhood.isReportedByOthers(member) {
         findings[member]?.verdict = .downloaderIsSlow
-      } else if case .left(let rate) = finding.verdict,
+      } else if case .left(let rate, let at) = finding.verdict,
         neighborhood.members[member]?.receivedBytesPerSecond ?? 0 > 3 * rate
       {
-        findings[member]?.verdict = .uploaderIsSlow(rate: rate)
+        let isRepeated = slowUntil.map { at - $0 < Timing.memory } ?? false
+        let until = at + (isRepeated ? Timing.memory : Timing.probation)
+        findings[member]?.verdict = .uploaderIsSlow(rate: rate, until: until)
+        slowUntil = until
       }
     }
   }
@@ -185,10 +190,18 @@ struct DownloaderSpeeds: Sendable {
       since: now, isFar: run.isFar, blockBytes: run.blockBytes, activeCount: run.activeCount)
   }
 
-  /// Forgets old findings. One on which nobody has acted was probably a single pause.
   mutating func expire(now: Instant) {
-    findings = findings.filter {
-      now - $0.value.at < ($0.value.verdict == .reported ? Timing.recentRate : Timing.memory)
+    findings = findings.compactMapValues { finding in
+      var finding = finding
+      switch finding.verdict {
+      // The downloader has stayed, so this was probably a single pause.
+      case .reported where now - finding.at >= Timing.recentRate: return nil
+      // The downloader is no faster elsewhere.
+      case .left(_, let at) where now - at >= Timing.recentRate: finding.verdict = .downloaderIsSlow
+      case .uploaderIsSlow(_, let until): return now < until ? finding : nil
+      default: break
+      }
+      return now - finding.at < Timing.memory ? finding : nil
     }
   }
 }
