@@ -218,13 +218,11 @@ import Testing
     #expect(peer.located(peer.want([4], of: file), at: 3).sources == [member(3)])
   }
 
-  @Test(
-    "a source is left if it is slower than others by the hysteresis factor", arguments: [4.0, 16.0])
-  func slowSource(hysteresis: Double) throws {
-    peer.exchange.settings.hysteresis = hysteresis
+  @Test("a source is left if it is known to be slow")
+  func slowSource() throws {
     _ = try peer.fetch([0], of: file, from: 3)
     peer.exchange.neighborhood.setLoad(mds, capacity: 0, queueSeconds: 0, slowDownloader: member(3))
-    #expect(peer.wait(Timing.tick).cancels.isEmpty == (hysteresis > 8))
+    #expect(peer.wait(Timing.tick).cancels == [member(3)])
   }
 
   @Test(

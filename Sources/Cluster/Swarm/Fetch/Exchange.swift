@@ -27,8 +27,6 @@ public struct Exchange: Sendable {
     /// The minimum time for which a source may be unresponsive before its blocks are requested
     /// elsewhere. The timeout grows with the source's reply time.
     public var hedgeAfter = Policy.fields.hedgeAfter.default
-    /// A source is abandoned if it is this many times slower than other members.
-    public var hysteresis = 4.0
     public var tracker = Tracker.Settings()
     public var uploads = UploadScheduler.Settings()
 
@@ -445,9 +443,7 @@ public struct Exchange: Sendable {
   private mutating func bypassSlowMembers(now: Instant) {
     uploads.speeds.resolve(in: neighborhood)
     downloads.sample(now: now, slack: slack)
-    let isSlow =
-      neighborhood.isSeenToBeSlow(neighborhood.local)
-      && Neighborhood.downloaderSlowness >= settings.hysteresis
+    let isSlow = neighborhood.isSeenToBeSlow(neighborhood.local)
     if !isSlow { wasSlow = false }
     let isLow = downloads.bytesPerSecond.map(neighborhood.isLow)
     if isSlow, !wasSlow, isLow == true {
@@ -462,8 +458,7 @@ public struct Exchange: Sendable {
     if isLow == false || now - (trialAt ?? now) > Timing.memory { trialAt = nil }
     let mayTry = now - (trialAt ?? now) < Timing.ratePeriod * 2
     for member in awaitedMembers.sorted() {
-      let isKnown =
-        neighborhood.members[member].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
+      let isKnown = neighborhood.isSeenToBeSlow(member) || neighborhood.sendsSlowly(member)
       let isSuspect = mayTry && isStarved(by: member, now: now)
       if isSuspect { trialAt = trialAt ?? now }
       guard isKnown || isSuspect else { continue }

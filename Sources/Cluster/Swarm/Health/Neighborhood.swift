@@ -79,7 +79,7 @@ public struct Neighborhood: Sendable {
   /// The maximum number of a tier's members per tracker candidate.
   private static let requesterLimit = 64
   /// The slowdown factor assumed for a slow member whose speed is unknown.
-  static let downloaderSlowness = 8.0
+  private static let downloaderSlowness = 8.0
 
   public init(local: Neighbor) {
     self.local = local.id
