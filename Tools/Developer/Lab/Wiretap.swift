@@ -104,10 +104,11 @@ public final class Wiretap: Sendable {
     let namespace = node.network.switchNamespace
     let port = node.port
     taps = try await Network.inside(namespace) { [try Tap(port + "in"), try Tap(port + "out")] }
+    // Linux 7.3 refuses a longer queue.
     try await node.network.ip(
       namespace, "link add \(port)br up type bridge", "link set \(port) master \(port)br",
-      "link set \(port)in master \(port)br txqueuelen 100000 up",
-      "link set \(port)out master br0 txqueuelen 100000 up")
+      "link set \(port)in master \(port)br txqueuelen 32767 up",
+      "link set \(port)out master br0 txqueuelen 32767 up")
     for side in 0...1 {
       Thread.detachNewThread { [shared, taps] in
         var direction = Direction(
