@@ -117,12 +117,12 @@ groups:
           action: "Find the peer's ID in the metadata server's log and drain it (p2pnfs drain --peers ID). Test its memory; if that passes, check the node for a compromise."
 
       - alert: P2pnfsSlowNode
-        # An MDS that is slower than the peers is no fault.
+        # An MDS that is slower than the peers is normal.
         expr: p2pnfs_culprit_delay_seconds{kind!="mds"} > 0
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.kind }} {{ $labels.name }} has delayed other nodes by {{ printf `%.1f` $value }} seconds. Its limit is {{ $labels.limit }}."
+          summary: "The {{ $labels.kind }} {{ $labels.name }} has delayed other nodes by {{ printf `%.1f` $value }} seconds. Bottleneck: {{ $labels.limit }}."
           action: "Run p2pnfs status on the MDS, which shows the measured rate, the usual rate and the remedy."
 
       - alert: P2pnfsReadsSlow

@@ -13,7 +13,7 @@ public struct Bottleneck: Codable, Hashable, Sendable {
     /// How much longer its transfers took than they would have at the usual rate. Transfers that
     /// overlap count once.
     public var delaySeconds: Double
-    /// The number of nodes that waited for it, or for a node that did.
+    /// The number of nodes that waited for the culprit, directly or through another node.
     public var delayedNodes: Int
 
     /// Creates the description.

@@ -36,8 +36,8 @@ package final class FileUses: Sendable {
   }
 
   /// Returns the `count` most read files since the last call, in descending order of bytes.
-  /// - Parameter isWaiting: whether READs wait for blocks. If none has ended, the files of the last
-  ///   call are then still being read.
+  /// - Parameter isWaiting: whether READs are waiting for blocks. If so, and no READ has finished
+  ///   since the last call, the result repeats that call's files, which are still being read.
   package func take(_ count: Int, isWaiting: Bool = false) -> [(file: NfsFh4, byteCount: Int)] {
     readCount.store(0, ordering: .relaxed)
     let uses = uses.withLock { uses in

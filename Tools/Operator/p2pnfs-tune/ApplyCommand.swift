@@ -85,8 +85,8 @@ struct ApplyCommand: AsyncParsableCommand {
       guard file.startupKeys.isEmpty else {
         printError(
           "\(programName): \(policy): nothing was applied, because a running node cannot change "
-            + "\(file.startupKeys.joined(separator: ", ")); move that to the nodes' configuration "
-            + "files and restart them")
+            + "\(file.startupKeys.joined(separator: ", ")); make that change in the nodes' "
+            + "configuration files, and restart the daemons")
         throw Exit.configuration
       }
       guard settings.retiredKeys.isEmpty else {

@@ -17,8 +17,8 @@ struct Top: AsyncParsableCommand {
       Reads through a peer appear on that peer, not on the MDS. The first snapshot follows after \
       one interval.
 
-      With --by, it shows the requests and bytes that have reached the MDS since the command \
-      started, for up to a minute, and why peers did not serve them.
+      With --by, it shows the requests and bytes that have reached the MDS in the last minute, and \
+      why peers did not serve them. The MDS starts counting when you start the command.
 
       Press Ctrl-C to quit. If the output is not a terminal, the command prints one snapshot. With \
       --json, it keeps printing until its output is closed.
@@ -31,7 +31,7 @@ struct Top: AsyncParsableCommand {
   @Argument(help: "What to show. The default is cluster on an MDS and operations on a peer.")
   var view: View?
 
-  @Option(help: "Group the load on the MDS. The read-only token is not enough to see users.")
+  @Option(help: "Group the load on the MDS. Only root or the admin token can see users.")
   var by: LoadDocument.Grouping?
 
   @OptionGroup var node: NodeOption

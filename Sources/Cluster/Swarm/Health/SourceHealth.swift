@@ -42,7 +42,7 @@ struct SourceHealth: Sendable {
   mutating func heard(at time: Instant, byteCount total: UInt64) {
     heardAt = max(heardAt, time)
     if total &- byteCount >= Self.partialBlockBytes { progressed(at: time) }
-    // The total starts again with a new connection.
+    // A new connection resets `total`, so it can be less than `byteCount`.
     rate.bytes &+= Int(truncatingIfNeeded: total - min(total, byteCount))
     byteCount = total
   }

@@ -96,7 +96,7 @@ extension PeerReportTable {
   }
 
   /// The problems that slow nodes and slow reads cause. A server that is slower than the peers is
-  /// no fault, but the reason to have peers.
+  /// not reported as a problem, because peers exist to relieve it.
   func slownessProblems(now: Instant) -> [Problem] {
     let problems = culprits.filter { $0.member != CulpritFinder.mds }.map { culprit in
       var problem = Problem(.nodeSlow, subject: culprit.entry.node, detail: culprit.entry.detail)

@@ -177,7 +177,7 @@ struct UnsharedPaths: Sendable {
     }
   }
 
-  /// Returns all counts by user, or by the paths that cause a fiftieth of them.
+  /// Returns all counts by user or by directory. A directory with under 2% is added to its parent.
   func document(by grouping: LoadDocument.Grouping, now: Instant) -> LoadDocument {
     typealias Part = (place: Place, counts: Counts)
     let all = places

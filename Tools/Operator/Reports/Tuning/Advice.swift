@@ -13,7 +13,7 @@ public struct Advice: Codable, Hashable, Sendable {
     case notReproduced = "not_reproduced"
   }
 
-  /// Less traffic than this is no basis for advice.
+  /// The minimum traffic, in bytes, on which advice is based.
   public static let leastBytes = 4 << 20
 
   public var verdict: Verdict
@@ -51,7 +51,7 @@ public struct Advice: Codable, Hashable, Sendable {
   /// has no remedy. Peers do not record such reads, so the gain cannot be simulated.
   /// - Parameters:
   ///   - largestClientBytes: the most that one client read from the MDS in the interval.
-  ///   - leastGain: the factor from which a gain is worth a change.
+  ///   - leastGain: the minimum speedup that justifies a change.
   public static func unshared(
     from before: CountsDocument, to after: CountsDocument, largestClientBytes: Int,
     sharing: [SharingDocument], leastGain: Double

@@ -16,9 +16,9 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
     public var reason: String
   }
 
-  /// The number of READs from which a p99 is more than chance. Ten of them lie above it.
+  /// The minimum number of READs for a meaningful p99. Ten of them are then slower than the p99.
   public static let leastReads = 1000
-  /// The bytes that clients must read for a ratio of bytes to be more than chance.
+  /// The minimum number of bytes that clients must read for a ratio of bytes to be meaningful.
   public static let leastBytes = 64 << 20
 
   /// Returns the metric's value over `span`, or nil if clients read too little to judge by.
