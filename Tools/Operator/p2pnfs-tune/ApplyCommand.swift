@@ -23,7 +23,8 @@ struct ApplyCommand: AsyncParsableCommand {
       0.005 bytes, 0.5 ms and 0.05, respectively, count as noise. The policy is rolled back if \
       the metric gets worse or you press Ctrl-C. If this command dies, the metadata server rolls \
       it back. A stage is judged only if peers serve 1,000 READs (p99) or clients read 64 MiB both \
-      before and after the change. Otherwise the policy is kept, and the output says so.
+      before and after the change. Otherwise the policy is kept, and the output says so, unless \
+      the reads have moved from the peers to the metadata server.
 
       A policy that is kept lasts until the metadata server restarts, unless failover is \
       configured. To make it permanent, add it to the configuration files. --reset returns all \

@@ -62,6 +62,16 @@ import Testing
     }
   }
 
+  @Test("reads that move from the peers to the MDS are worse", arguments: WatchedMetric.allCases)
+  func moved(metric: WatchedMetric) {
+    var before = span(egress: mib, read: [1024 * mib, 0], sent: [mib, mib])
+    var after = span(egress: 20 * mib, read: [0, 0])
+    after.directBytes = 20 * mib
+    #expect(metric.verdict(before: before, after: after, worseBy: 0).isWorse)
+    before.directBytes = 15 * mib
+    #expect(!metric.verdict(before: before, after: after, worseBy: 0).isWorse)
+  }
+
   @Test("a restarted peer is counted from zero, and an unresponsive peer is excluded")
   func restarted() {
     var after = counts(at: 10, read: [3 * mib, 5 * mib], silent: [1])

@@ -24,6 +24,8 @@ public struct ClusterSpan: Hashable, Sendable {
   public var egressBytes: Int
   /// The bytes of file data that clients read.
   public var readBytes: Int
+  /// The bytes that all clients read at the MDS, whichever peers are selected.
+  public var directBytes: Int
   /// The latency of the READs that peers served.
   public var latencies: Latencies
   /// The selected peers that are reporting.
@@ -55,8 +57,9 @@ public struct ClusterSpan: Hashable, Sendable {
           duplicateBytes: grown { $0.duplicateBytes }))
     }
     let read = peers.reduce(0) { $0 &+ $1.readBytes }
+    directBytes = after.mds.readBytes.growth(since: before.mds.readBytes)
     if names == nil {
-      readBytes = read &+ after.mds.readBytes.growth(since: before.mds.readBytes)
+      readBytes = read &+ directBytes
       egressBytes = after.mds.egressBytes.growth(since: before.mds.egressBytes)
     } else {
       readBytes = read

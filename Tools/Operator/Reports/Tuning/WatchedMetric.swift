@@ -41,11 +41,19 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
     }
   }
 
-  /// Compares two spans of the same length.
+  /// Compares two spans of the same length. Too few reads are worse if they have moved to the MDS.
   /// - Parameter worseBy: the tolerated increase, as a fraction of the earlier value.
   public func verdict(
     before: ClusterSpan, after: ClusterSpan, worseBy: Double
   ) -> Verdict {
+    if value(of: before) != nil, value(of: after) == nil,
+      after.directBytes >= Advice.leastBytes, after.directBytes / 2 > before.directBytes
+    {
+      return Verdict(
+        isWorse: true,
+        reason: "clients read \(Quantity.bytes(after.directBytes)) at the MDS instead of at peers; "
+          + "before: \(Quantity.bytes(before.directBytes)): worse")
+    }
     guard let was = value(of: before), let now = value(of: after) else {
       return Verdict(
         isWorse: false, reason: "not judged: \(shortage(value(of: before) == nil ? before : after))"
