@@ -117,8 +117,8 @@ groups:
           action: "Find the peer's ID in the metadata server's log and drain it (p2pnfs drain --peers ID). Test its memory; if that passes, check the node for a compromise."
 
       - alert: P2pnfsSlowNode
-        # An MDS that is slower than the peers is normal.
-        expr: p2pnfs_culprit_delay_seconds{kind!="mds"} > 0
+        # A slower MDS is normal, and a link between racks is often slow by design.
+        expr: p2pnfs_culprit_delay_seconds{kind="peer"} > 0
         for: 30s
         labels: {severity: warning}
         annotations:

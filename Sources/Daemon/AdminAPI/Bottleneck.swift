@@ -1,5 +1,5 @@
 /// What has recently limited reads. That alone is not a problem, because a program that reads as
-/// fast as it can always meets some limit. It is one if the entry names a ``Culprit``.
+/// fast as it can always meets some limit. It is one if a peer is the ``Culprit``.
 public struct Bottleneck: Codable, Hashable, Sendable {
   /// The part of an entry that says that a node or a rack is far slower than the others, and has
   /// delayed them.

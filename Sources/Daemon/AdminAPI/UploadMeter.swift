@@ -12,7 +12,7 @@ package final class UploadMeter: Sendable {
   private struct Socket {
     let acknowledgedBytes, busyMicroseconds, windowFullMicroseconds: UInt64
     let segmentBytes, inFlightBytes: UInt64
-    let retransmissions: UInt32
+    let retransmissions, roundTripMicroseconds: UInt32
     let isQueued: Bool
     var hasUnsent: Bool
 
@@ -30,6 +30,7 @@ package final class UploadMeter: Sendable {
       segmentBytes = UInt64(words[4])
       inFlightBytes = UInt64(words[6]) * segmentBytes
       retransmissions = words[25]
+      roundTripMicroseconds = words[37]
       hasUnsent = words[36] > 0
       isQueued = UInt64(words[17]) > 2 * UInt64(words[37]) + 5000
     }
@@ -114,7 +115,10 @@ package final class UploadMeter: Sendable {
       && socket.inFlightBytes < Self.leastBytes
     state.withLock { state in
       var transfer = state.transfers[member] ?? .init(to: member)
-      if state.watched[ObjectIdentifier(channel)] == true { transfer.isTest = true }
+      if state.watched[ObjectIdentifier(channel)] == true {
+        transfer.isTest = true
+        transfer.roundTripMicroseconds = socket.roundTripMicroseconds
+      }
       transfer.bytes &+= bytes
       transfer.busyMs &+= busyMs
       transfer.retransmittedBytes &+=

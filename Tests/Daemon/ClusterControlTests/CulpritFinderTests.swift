@@ -83,6 +83,26 @@ import Testing
     #expect(cluster.finder.findings.allSatisfy { $0.delaySeconds < 1 })
   }
 
+  @Test("a test is not slow for the time that its round trips take", arguments: [0, 30_000])
+  mutating func roundTrips(microseconds: Int) {
+    cluster.run(4, Self.send(1, 2, 3, megabytes: 0.5))
+    let test = Self.send(1, 4, megabytes: 2.1, busy: 0.6) {
+      $0.isTest = true
+      $0.roundTripMicroseconds = UInt32(microseconds)
+    }
+    cluster.run(1, test)
+    #expect(cluster.parts == (microseconds == 0 ? [.uplink(1)] : []))
+  }
+
+  @Test("a slow link between racks is named, but is no problem")
+  mutating func rack() {
+    cluster.run(4, Self.send(4, 11, megabytes: 0.5), Self.send(5, 12, megabytes: 0.5))
+    var table = PeerReportTable(address: "mds:2049", now: .zero)
+    table.list(cluster.finder.findings, now: .seconds(20))
+    #expect(table.listedCulprits(now: .seconds(20)).map(\.limit) == ["rack_link"])
+    #expect(table.problems(now: .seconds(20)).isEmpty)
+  }
+
   @Test("both ends are named if tests do not tell them apart")
   mutating func ambiguous() {
     for _ in 0..<12 {

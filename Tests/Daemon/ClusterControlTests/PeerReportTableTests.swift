@@ -34,13 +34,13 @@ import Testing
     #expect(document(table, at: 32).rates.read == 1000)
   }
 
-  @Test("READs that take seconds are a problem for a minute", arguments: [13, 15])
-  func slowReads(bucket: Int) {
+  @Test("ten READs that take seconds are a problem for a minute", arguments: [13, 15], [9, 10])
+  func slowReads(bucket: Int, count: Int) {
     var report = Reports.peer("p")
-    report.latencies["peer"] = Latencies(counts: Array(repeating: 0, count: bucket) + [10])
+    report.latencies["peer"] = Latencies(counts: Array(repeating: 0, count: bucket) + [count])
     var table = table([(report, 1, 10)])
     table.tick(readBytes: 0, blockBytes: 0, time: 0, now: .seconds(11))
-    let isSlow = Latencies.boundSeconds[bucket] > PeerReportTable.slowReadSeconds
+    let isSlow = count == 10 && Latencies.boundSeconds[bucket] > PeerReportTable.slowReadSeconds
     #expect(table.problems(now: .seconds(12)).map(\.kind) == (isSlow ? ["reads_slow"] : []))
     #expect(table.slownessProblems(now: .seconds(72)).isEmpty)
   }

@@ -17,6 +17,8 @@ public struct UploadSample: Codable, Hashable, Sendable {
     public var retransmittedBytes: UInt64 = 0
     /// True if it includes a ``ReportReply/LinkTest``, and otherwise nil.
     public var isTest: Bool?
+    /// For a test, the connection's shortest round trip in microseconds.
+    public var roundTripMicroseconds: UInt32?
 
     /// Creates an account in which nothing was sent.
     public init(to: MemberID) { self.to = to }

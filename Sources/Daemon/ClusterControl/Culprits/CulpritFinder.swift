@@ -186,7 +186,8 @@ struct CulpritFinder: Sendable {
           suspects: Dictionary(suspects) { first, _ in first }))
     }
     for flow in flows where flow.bytes > 0 {
-      let isFast = flow.bytes >= Self.proofBytes / 8 && 2 * flow.bytes >= usual * flow.seconds
+      let seconds = flow.seconds - flow.roundTripSeconds
+      let isFast = flow.bytes >= Self.proofBytes / 8 && 2 * flow.bytes >= usual * seconds
       for link in flow.path {
         guard let load = loads[link], isFast || 2 * load.bytes >= usual else { continue }
         credit(link, flow.bytes)

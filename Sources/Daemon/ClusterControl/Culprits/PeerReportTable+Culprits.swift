@@ -4,7 +4,7 @@ import Telemetry
 
 extension Problem.Kind {
   static let nodeSlow = Self(
-    "node_slow", summary: "a node or a rack is far slower than the others, and delays them",
+    "node_slow", summary: "a node is far slower than the others, and delays them",
     remedy: "run p2pnfs status on the MDS")
   static let readsSlow = Self(
     "reads_slow", summary: "READs through peers take seconds",
@@ -96,14 +96,15 @@ extension PeerReportTable {
   }
 
   /// The problems that slow nodes and slow reads cause. A server that is slower than the peers is
-  /// not reported as a problem, because peers exist to relieve it.
+  /// not one, because peers exist to relieve it. Nor is a link between racks, often slow by design.
   func slownessProblems(now: Instant) -> [Problem] {
-    let problems = culprits.filter { $0.member != CulpritFinder.mds }.map { culprit in
+    let problems = culprits.filter { $0.entry.culprit?.kind == .peer }.map { culprit in
       var problem = Problem(.nodeSlow, subject: culprit.entry.node, detail: culprit.entry.detail)
       problem.remedy = culprit.entry.remedy
       return problem
     }
-    guard problems.isEmpty, let slowReads, now - slowReads.time < .seconds(60) else {
+    let isExplained = culprits.contains { $0.member != CulpritFinder.mds }
+    guard !isExplained, let slowReads, now - slowReads.time < .seconds(60) else {
       return problems
     }
     let detail = "the p99 was \(tenths(slowReads.p99Seconds)) s within the last minute"

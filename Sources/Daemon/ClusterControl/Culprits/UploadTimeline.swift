@@ -40,6 +40,8 @@ struct UploadTimeline: Sendable {
     var unqueuedSeconds = 0.0
     var retransmittedBytes = 0.0
     var isTest = false
+    /// The part of `seconds` that a test may have waited for replies, whatever the link's rate.
+    var roundTripSeconds = 0.0
   }
 
   struct Second: Sendable {
@@ -54,6 +56,8 @@ struct UploadTimeline: Sendable {
   private static let limit = 131_072
   /// The maximum number of seconds over which a sample is spread.
   private static let lengthLimit = 10.0
+  /// The round trips of a link test: one for each of its 8 pieces, and 8 for TCP's slow start.
+  private static let testRoundTrips = 16.0
 
   private var seconds: [Int: Second] = [:]
   /// The first second that has not been taken.
@@ -101,7 +105,12 @@ struct UploadTimeline: Sendable {
     flow.backlogSeconds += share * Double(transfer.backlogMs) / 1000
     flow.unqueuedSeconds += share * Double(transfer.unqueuedMs) / 1000
     flow.retransmittedBytes += share * Double(transfer.retransmittedBytes)
-    if transfer.isTest == true { flow.isTest = true }
+    if transfer.isTest == true {
+      flow.isTest = true
+      let roundTrips = min(Self.testRoundTrips, Double(transfer.bytes) / Double(128 << 10))
+      flow.roundTripSeconds +=
+        share * roundTrips * Double(transfer.roundTripMicroseconds ?? 0) / 1e6
+    }
     seconds[second, default: Second()].flows[path] = flow
   }
 

@@ -28,6 +28,8 @@ package struct PeerReportTable: Sendable {
   static let pointLimit = 360
   /// The p99 of READ latency from which the cluster is not healthy.
   static let slowReadSeconds = 2.5
+  /// The number of READs that must take that long. In a quiet cluster, one READ sets the p99.
+  static let slowReadCount = 10
   /// The valid sources of the data that a peer sends to clients.
   static let sources: Set<String> = ["ram", "disk", "peer", "mds"]
 
@@ -227,7 +229,13 @@ package struct PeerReportTable: Sendable {
     mds.withoutPeersBytesPerSecond =
       Double(max(0, mds.withoutPeersBytes - pointAt.withoutPeers)) / seconds
     mds.readBytesPerSecond = Double(readBytes.growth(since: pointAt.read)) / seconds
-    if let p99 = recentReads.quantile(0.99), p99 >= Self.slowReadSeconds { slowReads = (p99, now) }
+    let fastBuckets = Latencies.boundSeconds.count { $0 <= Self.slowReadSeconds }
+    let slow = Latencies(counts: Array(recentReads.counts.dropFirst(fastBuckets)))
+    if slow.count >= Self.slowReadCount, let p99 = recentReads.quantile(0.99),
+      p99 >= Self.slowReadSeconds
+    {
+      slowReads = (p99, now)
+    }
     recentReads = Latencies()
     pointAt = (now, mds.egressBytes, mds.withoutPeersBytes, readBytes)
     history.append(
