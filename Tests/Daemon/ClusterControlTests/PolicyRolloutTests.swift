@@ -99,6 +99,14 @@ import Testing
     #expect(rollout.isCurrent(1, running: nil))
   }
 
+  @Test("peers are not sent the fields that only the MDS uses")
+  func ownFields() {
+    let own = Self.policy { $0.minFileBytes = 99 }
+    #expect(PolicyRollout(kept: own).isCurrent(1, running: nil))
+    let rollout = PolicyRollout(kept: own.over(chains))
+    #expect(rollout.policy(for: 1) == chains && rollout.local == own.over(chains))
+  }
+
   @Test("policy updates and requests round-trip through JSON")
   func travels() throws {
     var policy = chains

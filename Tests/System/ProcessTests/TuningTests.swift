@@ -46,7 +46,7 @@ extension ProcessTests {
       let now = try await cluster.statuses()
       let line = "placement policy override: origin_slots 9, turn_length 7"
       #expect(now.mds.contains(line), "\(now.mds)")
-      #expect(now.peer.contains(line), "\(now.peer)")
+      #expect(now.peer.contains("placement policy override: turn_length 7"), "\(now.peer)")
 
       let reset = try await cluster.apply("--reset")
       #expect(reset.status == 0, "\(reset.text)")

@@ -40,7 +40,11 @@ struct PolicyTrial {
     var number: Int?
     do {
       for peers in stages {
-        number = try await startStage(on: peers, trial: number)
+        let trial = try await startStage(on: peers, trial: number)
+        number = trial.number
+        guard trial.policy == policy else {
+          throw Failure(reason: "the metadata server is too old to apply all of these settings")
+        }
         try await compare(on: peers, before)
       }
       _ = try await live.node.body { () throws(AdminClient.Failure) in
@@ -128,8 +132,9 @@ struct PolicyTrial {
 
   /// Applies the policy to `peers` on trial.
   /// - Parameter number: the trial to continue, or nil to start one.
-  /// - Returns: the trial number.
-  private func startStage(on peers: String?, trial number: Int?) async throws -> Int {
+  private func startStage(on peers: String?, trial number: Int?) async throws
+    -> PolicyDocument.Trial
+  {
     let response = try await live.node.body { () throws(AdminClient.Failure) in
       try await post(
         PolicyRequest(
@@ -139,7 +144,7 @@ struct PolicyTrial {
     guard let trial = document.trial else {
       throw Failure(reason: "the trial was ended externally")
     }
-    return trial.number
+    return trial
   }
 
   /// Measures the watched metric, and throws if it is worse than the baseline.
@@ -214,8 +219,10 @@ struct PolicyTrial {
 
   /// - Parameter number: nil if the MDS's reply to the start of the trial was lost.
   private func isOwn(_ trial: PolicyDocument.Trial?, number: Int?) -> Bool {
-    guard let trial, trial.policy == policy else { return false }
-    return number == nil || trial.number == number
+    guard let trial else { return false }
+    guard let number else { return trial.policy == policy }
+    // An older MDS drops the settings that it does not know.
+    return trial.number == number && trial.policy.over(policy) == policy
   }
 
   /// Waits until peers have received the rollback with their next reports. A second signal ends the

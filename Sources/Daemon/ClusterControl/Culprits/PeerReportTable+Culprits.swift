@@ -81,6 +81,14 @@ extension PeerReportTable {
     }
   }
 
+  /// Says why culprits may be missing; nil if they are not.
+  package func culpritGap(now: Instant) -> String? {
+    guard hasAllUploads(now: now) else {
+      return "no slow node is named until all peers are upgraded"
+    }
+    return nil
+  }
+
   /// The worst culprits for a peer's own status, dated by its uptime. Only a peer that is involved
   /// gets them, because a new reply would make every idle peer send a full report.
   func culprits(for peer: MemberID) -> [Bottleneck]? {

@@ -83,10 +83,13 @@ struct PolicyRollout: Sendable {
     return true
   }
 
-  /// Returns the intended policy of a peer, or nil if it should use its configuration file.
+  /// Returns the intended policy of a peer, or nil if it should use its configuration file. It
+  /// lacks the MDS's own fields, because an older peer drops some, and would never be current.
   func policy(for peer: MemberID) -> Policy? {
-    guard let trial, trial.peers?.contains(peer) ?? true else { return kept }
-    return trial.policy
+    var policy = kept
+    if let trial, trial.peers?.contains(peer) ?? true { policy = trial.policy }
+    for knob in Policy.Knob.allCases where knob.isMDSOnly { policy?[knob] = nil }
+    return policy == Policy() ? nil : policy
   }
 
   /// The intended policy of the MDS, or nil if it should use its configuration file.
