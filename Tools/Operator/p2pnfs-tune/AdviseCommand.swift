@@ -52,6 +52,7 @@ struct AdviseCommand: AsyncParsableCommand {
   func run() async throws {
     try OutputFile.check(output)
     let earlier = try await clientBytes()
+    let earlierSharing = try await live.node.status().sharing ?? []
     let reads = try await LiveReads.follow(live, for: duration)
     let largest = try await clientBytes().map { $1.growth(since: earlier[$0] ?? 0) }.max()
     let status = try await live.node.status()
@@ -59,11 +60,13 @@ struct AdviseCommand: AsyncParsableCommand {
     trace.keepBusiestPeriod()
     let unshared = Advice.unshared(
       from: reads.before, to: reads.after, largestClientBytes: largest ?? 0,
-      sharing: status.sharing ?? [], leastGain: Advisor.leastGain)
+      sharing: status.sharing ?? [], earlier: earlierSharing, leastGain: Advisor.leastGain)
     let advisor = Advisor(
       trace: trace, before: reads.before, after: reads.after,
       limits: reads.recent(status).filter { $0.culprit == nil }, maxMinutes: maxMinutes)
-    var advice = if let unshared { unshared } else { try await advisor.advice() }
+    // The gain of unshared reads assumes that the MDS is the limit.
+    let isLimitElsewhere = trace.culprits.contains { $0.culprit?.kind != .mds }
+    var advice = if let unshared, !isLimitElsewhere { unshared } else { try await advisor.advice() }
     let span = ClusterSpan(from: reads.before, to: reads.after)
     advice.summary =
       "Clients read \(Quantity.bytes(span.readBytes)), and the MDS sent "

@@ -31,6 +31,25 @@ import Testing
     #expect(first?.settings == ["placement.first_read_bytes": "16KiB"] && first?.gain == 2)
   }
 
+  @Test("private reads get advice only if there are many, and the interval selects the reason")
+  func interval() {
+    var earlier = SharingDocument(id: 1, path: "/a")
+    earlier.readBytes = 920 << 20
+    earlier.reasons = [.init(name: "no_peer", calls: 0, bytes: 1, advice: "")]
+    var export = earlier
+    export.readBytes = 1000 << 20
+    export.reasons[0].bytes = 0.92
+    export.reasons.append(.init(name: "private", calls: 0, bytes: 0.08, advice: ""))
+    for mebibytes in [4, 80] {
+      var after = counts(at: 10, egress: mebibytes << 20, read: [0])
+      after.mds.readBytes = mebibytes << 20
+      let found = Advice.unshared(
+        from: counts(at: 0, read: [0]), to: after, largestClientBytes: 2 << 20, sharing: [export],
+        earlier: [earlier], leastGain: 1.25)
+      #expect(found?.limit == (mebibytes == 4 ? nil : "private"))
+    }
+  }
+
   @Test("reads at the MDS get no advice if one client made them, or no setting caused them")
   func none() {
     #expect(advice("private", directMiB: 80, largestClientMiB: 80) { _ in } == nil)

@@ -51,17 +51,30 @@ public struct Advice: Codable, Hashable, Sendable {
   /// has no remedy. Peers do not record such reads, so the gain cannot be simulated.
   /// - Parameters:
   ///   - largestClientBytes: the most that one client read from the MDS in the interval.
+  ///   - sharing: the reasons for reads at the MDS at the end of the interval.
+  ///   - earlier: the same at its start.
   ///   - leastGain: the minimum speedup that justifies a change.
   public static func unshared(
     from before: CountsDocument, to after: CountsDocument, largestClientBytes: Int,
-    sharing: [SharingDocument], leastGain: Double
+    sharing: [SharingDocument], earlier: [SharingDocument] = [], leastGain: Double
   ) -> Advice? {
     let direct = after.mds.readBytes.growth(since: before.mds.readBytes)
     let egress = after.mds.egressBytes.growth(since: before.mds.egressBytes)
     // At best, all clients read the same files, and those that peers have fetched anyway.
     let gain = Double(egress) / Double(max(1, egress - direct, largestClientBytes))
-    let reasons = sharing.flatMap { export in
-      export.reasons.map { (reason: $0, bytes: $0.bytes * Double(export.readBytes)) }
+    func total(_ name: String, in exports: [SharingDocument]) -> Double {
+      exports.reduce(0.0) { sum, export in
+        let share: Double = export.reasons.first { $0.name == name }?.bytes ?? 0
+        return sum + share * Double(export.readBytes)
+      }
+    }
+    // The totals cover five minutes, so under a steady load none of them grows.
+    let all = sharing.flatMap(\.reasons)
+    let grown = all.filter {
+      total($0.name, in: sharing) - total($0.name, in: earlier) > Double(direct) / 2
+    }
+    let reasons = (grown.isEmpty ? all : grown).map {
+      (reason: $0, bytes: $0.bytes > 0 ? total($0.name, in: sharing) : 0)
     }
     guard direct >= leastBytes, largestClientBytes > 0, gain >= leastGain,
       let reason = reasons.max(by: { $0.bytes < $1.bytes })?.reason
@@ -73,7 +86,10 @@ public struct Advice: Codable, Hashable, Sendable {
       remedy: reason.advice)
     advice.gain = gain
     advice.basis = "at best: if the MDS is the limit, and clients read the same files"
-    if ["private", "not_cacheable", "no_peer"].contains(reason.name) { return advice }
+    if ["private", "not_cacheable", "no_peer"].contains(reason.name) {
+      // Every cluster has some such reads, and a few do not make the MDS the limit.
+      return direct >= WatchedMetric.leastBytes ? advice : nil
+    }
     let isSmall = reason.name == "small_file"
     let field = isSmall ? Policy.fields.minFileBytes : Policy.fields.firstReadBytes
     guard isSmall || reason.name == "fallback", let bytes = after.policy[field.knob],
