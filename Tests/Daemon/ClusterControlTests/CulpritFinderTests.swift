@@ -165,6 +165,26 @@ import Testing
     #expect(finder.findings.isEmpty)
   }
 
+  @Test("one report of many fast transfers does not make the others slow")
+  mutating func boastful() {
+    var (member, sample) = Self.send(1, 2, megabytes: 400)
+    sample.transfers = (UInt64(20)..<120).flatMap {
+      Self.send(1, MemberID($0), megabytes: 400).1.transfers
+    }
+    member = 10
+    cluster.run(6, (member, sample))
+    #expect(cluster.parts.isEmpty && cluster.finder.suspects.isEmpty)
+  }
+
+  @Test("seconds whose samples did not all fit are not judged")
+  func overflow() {
+    var timeline = UploadTimeline()
+    let empty = Array(repeating: UploadSample(lengthMs: 1000, transfers: []), count: 128)
+    for _ in 0...1024 { timeline.add(empty, by: 1, now: .seconds(10)) { _ in "a" } }
+    let taken = timeline.take(until: .seconds(12))
+    #expect(taken.isEmpty && timeline.count == 0 && timeline.droppedAt != nil)
+  }
+
   @Test("extreme values in a report give finite results")
   mutating func hostile() {
     for bytes in [UInt64.max, 0] {

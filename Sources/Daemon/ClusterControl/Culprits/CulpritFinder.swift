@@ -158,9 +158,16 @@ struct CulpritFinder: Sendable {
     for (link, load) in loads {
       records[link, default: Record()].add(load.bytes, seconds: min(1, load.seconds))
     }
+    // One report can set the rates of many downlinks, so they count only while there are so few
+    // uplinks that one of those would set the usual rate too.
+    var uplinkCount = 0
+    for (part, record) in records where record.work >= Self.proofBytes / 4 {
+      if case .uplink = part { uplinkCount += 1 }
+    }
     let measured = usualRate { part, record in
       switch part {
-      case .uplink, .downlink: record.work >= Self.proofBytes / 4
+      case .uplink: record.work >= Self.proofBytes / 4
+      case .downlink: uplinkCount < 4 && record.work >= Self.proofBytes / 4
       default: false
       }
     }

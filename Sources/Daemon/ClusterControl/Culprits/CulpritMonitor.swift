@@ -32,11 +32,14 @@ final class CulpritMonitor: Sendable {
     add(origin.uploadMeter.takeSamples(), by: CulpritFinder.mds, in: tables, now: now)
     // A peer ends a sample up to a second later, and sends it with its next report.
     let lag = Duration.seconds(tables.withLock { $0.reports.intervalSeconds } + 1.5)
-    let (findings, links, suspects) = finder.withLock { finder in
+    let (findings, links, suspects, droppedAt) = finder.withLock { finder in
       finder.judge(until: now - lag)
-      return (finder.findings, finder.takeTests(now: now), finder.suspects)
+      return (
+        finder.findings, finder.takeTests(now: now), finder.suspects, finder.timeline.droppedAt
+      )
     }
     tables.withLock { tables in
+      tables.reports.uploadsDroppedAt = droppedAt
       // The transfers of an older peer are unknown, and may be why those of others were slow.
       let isKnown = findings.isEmpty && links.isEmpty || tables.reports.hasAllUploads(now: now)
       tables.reports.list(isKnown ? findings : [], now: now)

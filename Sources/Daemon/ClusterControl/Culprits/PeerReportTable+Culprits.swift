@@ -86,7 +86,8 @@ extension PeerReportTable {
     guard hasAllUploads(now: now) else {
       return "no slow node is named until all peers are upgraded"
     }
-    return nil
+    guard let uploadsDroppedAt, now - uploadsDroppedAt < CulpritFinder.memory else { return nil }
+    return "slow nodes may not be named, because there were too many transfers to judge"
   }
 
   /// The worst culprits for a peer's own status, dated by its uptime. Only a peer that is involved

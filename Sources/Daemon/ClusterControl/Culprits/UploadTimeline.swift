@@ -63,6 +63,8 @@ struct UploadTimeline: Sendable {
   /// The first second that has not been taken.
   private var first = 0
   private(set) var count = 0
+  /// When a sample was last dropped.
+  private(set) var droppedAt: Instant?
 
   /// Adds the samples of a report, which are untrusted.
   /// - Parameter rack: returns a member's rack, or nil if the member is unknown.
@@ -71,7 +73,11 @@ struct UploadTimeline: Sendable {
   ) {
     guard let home = rack(member) else { return }
     var allowed = UploadSample.transferLimit
-    for var sample in samples where count < Self.limit && allowed > 0 {
+    for var sample in samples where allowed > 0 {
+      guard count < Self.limit else {
+        droppedAt = now
+        return
+      }
       sample.transfers = sample.transfers.prefix(allowed).filter { rack($0.to) != nil }
       allowed -= max(1, sample.transfers.count)
       let end = now.sinceOrigin.inSeconds - Double(sample.ageMs) / 1000
@@ -115,11 +121,13 @@ struct UploadTimeline: Sendable {
   }
 
   /// Removes the seconds that have ended by `time`, and returns them in order with their ends.
+  /// It omits those that may lack samples, because a shared link would seem slow in them.
   mutating func take(until time: Instant) -> [(end: Instant, second: Second)] {
     first = max(first, Int(time.sinceOrigin.inSeconds))
     return seconds.keys.filter { $0 < first }.sorted().compactMap { start in
       guard let second = seconds.removeValue(forKey: start) else { return nil }
       count -= second.count
+      if let droppedAt, start <= Int(droppedAt.sinceOrigin.inSeconds) { return nil }
       return (.seconds(start + 1), second)
     }
   }
