@@ -104,12 +104,19 @@ public struct AvailabilityView: Sendable {
   }
 
   /// Returns the holders of the blocks in `run`, with the same exclusions.
-  public func holders(of version: FileVersion, _ run: BlockRun) -> [BlockHolder] {
+  /// - Parameter limit: the number of the version's holders after which the search ends.
+  public func holders(of version: FileVersion, _ run: BlockRun, among limit: Int = .max)
+    -> [BlockHolder]
+  {
+    var left = limit
     var holders: [BlockHolder] = []
     let denials = trust.denials.map(\.key).filter { $0.key.version == version }
     for claim in claims.claims(on: version) {
+      guard left > 0 else { break }
       let found = claim.blocks.intersection(run)
-      for member in trusted(claim.members.slots) {
+      let slots = Array(claim.members.slots.prefix(left))
+      left -= slots.count
+      for member in trusted(slots) {
         var blocks = found
         for denial in denials where denial.member == member { blocks.remove(denial.key.index) }
         if !blocks.isEmpty { holders.append(BlockHolder(member: member, blocks: blocks)) }

@@ -49,6 +49,16 @@ import Testing
     #expect(size(at: 1 << 30) == 8192)
   }
 
+  @Test("the search for holders of pages ends at its limit")
+  mutating func bounded() throws {
+    for member in 2..<102 {
+      try availability.learn(MemberID(UInt64(member)), holds: pages(in: [member % 50]))
+    }
+    let run = BlockRun(first: 0, last: 1 << 20)
+    #expect(availability.holders(of: Self.version(4096), run, among: 7).count == 7)
+    #expect(size(at: 9000) == Self.block)
+  }
+
   @Test("nodes that read the same pages, or few of a huge file, keep to pages")
   mutating func notCrowded() throws {
     for member in UInt64(2)...9 {

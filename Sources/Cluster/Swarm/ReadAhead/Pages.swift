@@ -18,6 +18,8 @@ public struct Pages: Sendable {
   /// of them. A lower number spares the MDS requests sooner, and makes it send more unused bytes.
   private static let span = 64
   private static let crowdedBlocks = 16
+  /// The number of holders that are examined for each size. The caller holds the exchange's lock.
+  private static let holderLimit = 64
 
   /// Returns the page size for a READ, whatever is cached.
   /// - Parameter mayPad: whether to load more bytes so that the pages lie in one chunk, and so cost
@@ -78,7 +80,7 @@ public struct Pages: Sendable {
     for (size, version) in versions {
       let pages = Self.run(of: start..<start + length, in: size)
       let own = holdings.blocks(of: version).intersection(pages)
-      for holder in availability.holders(of: version, pages) {
+      for holder in availability.holders(of: version, pages, among: Self.holderLimit) {
         for run in holder.blocks.subtracting(own).runs {
           blocks.formUnion(Int(run.first) * size / blockBytes...Int(run.last) * size / blockBytes)
           members.insert(holder.member)
