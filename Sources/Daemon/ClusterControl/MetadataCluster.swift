@@ -86,6 +86,7 @@ package final class MetadataCluster: ClusterSource {
         time: EventLog.wallClock(), now: now)
       state.handOverJobs(now: now)
       let reports = state.reports
+      service.blocks.leastBlockBytes.store(reports.leastBlockBytes, ordering: .relaxed)
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
     let far = service.operations.fileSystem.exports.compactMap { export -> ReportReply.FarFiler? in

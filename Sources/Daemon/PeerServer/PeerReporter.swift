@@ -269,6 +269,7 @@ extension PeerStatus {
       report.counts.forwardedCalls = server.mounts.relayed.total
     }
     report.counts.exports = exportCounts
+    report.blockBytes = exchange.geometry.baseBytes
     report.policy = exchange.policy
     if settings.placement.policy != Policy() { report.configuredPolicy = settings.placement.policy }
     report.capacityBytesPerSecond = exchange.capacityBytesPerSecond

@@ -54,6 +54,14 @@ import Testing
     #expect(table([(report, 1, 10)]).culpritGap(now: .seconds(11)) == nil)
   }
 
+  @Test("the smallest block size is known only if all peers report theirs")
+  func blockSize() {
+    var report = Reports.peer("p")
+    report.blockBytes = 256 << 10
+    #expect(table([(report, 1, 10)]).leastBlockBytes == 256 << 10)
+    #expect(table([(report, 1, 10), (Reports.peer("q"), 2, 10)]).leastBlockBytes == 0)
+  }
+
   @Test("rates are computed from the difference between two reports")
   func rates() {
     let table = table([

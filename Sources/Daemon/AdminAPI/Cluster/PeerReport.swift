@@ -102,6 +102,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var version: String
   /// The highest version of the protocol between members that the peer speaks.
   public var protocolVersion: UInt32?
+  /// The size of its ordinary blocks; nil if the peer is too old to report it.
+  public var blockBytes: Int?
   /// True if the peer has a usable keytab, and otherwise nil.
   public var acceptsKerberos: Bool?
   /// The NFS address, as `ADDRESS:PORT`.

@@ -96,7 +96,7 @@ package final class SharingMonitor: Sendable {
       } else if request.file.isDirectoryObject {
         .listing
       } else {
-        BlockOrigin.blockSizes.contains(request.file.blockBytes) ? .notCached : .sparse
+        origin.isPage(ofBytes: request.file.blockBytes) ? .sparse : .notCached
       }
     let user = (try? RPCPrincipal(call.credential)).flatMap(UnsharedPaths.User.init)
     let key = UnsharedPaths.Key(handle: request.file.objectID.handle, route: route, user: user)

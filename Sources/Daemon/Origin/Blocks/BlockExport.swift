@@ -66,6 +66,8 @@ package final class BlockExport: Sendable {
   package let blocks: Counter
   package let uncompressedBytes: Counter
   package let storedBytes: Counter
+  /// The smallest size of ordinary blocks that a peer may be using.
+  package let leastBlockBytes = Atomic<Int>(0)
 
   package init(
     serveRules: ServeRules, signer: BlockSigner, manifests: ManifestStore? = nil,
@@ -108,6 +110,12 @@ package final class BlockExport: Sendable {
       return now - last.at >= .seconds(30)
     }
     if isIdle { prepared.removeAll() }
+  }
+
+  /// Whether a block of this size is a page. Some sizes are possible for both.
+  package func isPage(ofBytes size: Int) -> Bool {
+    size < BlockOrigin.blockSizes[0]
+      || size < leastBlockBytes.load(ordering: .relaxed) && Pages.sizes.contains(size)
   }
 
   /// The public key that verifies block signatures.
@@ -252,7 +260,7 @@ package final class BlockExport: Sendable {
       if let failure, contents.isEmpty { throw Failure(failure) }
       return try compressAndSign(
         contents, from: key, of: [handle],
-        storesManifest: BlockOrigin.blockSizes.contains(blockBytes))
+        storesManifest: !isPage(ofBytes: blockBytes))
     }
   }
 

@@ -205,6 +205,9 @@ package final class BlockOrigin: MemberCallHandler {
     call.reply(SYNC1(message: ByteBuffer(bytes: response.encoded)))
   }
 
+  /// See `BlockExport.isPage`.
+  package func isPage(ofBytes size: Int) -> Bool { export.isPage(ofBytes: size) }
+
   /// Sets the handler for peers' reports.
   package func onReport(_ body: @escaping Reporting) {
     hooks.withLock { $0.onReport = body }

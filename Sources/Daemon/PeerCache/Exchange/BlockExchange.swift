@@ -60,7 +60,7 @@ package final class BlockExchange: Sendable {
   let fileSettings: Exchange.Settings
   let threads: NIOThreadPool
   let counters: PeerCounters
-  let geometry: BlockGeometry
+  package let geometry: BlockGeometry
   let logger: Logger
   let onVersionGone: @Sendable (BlockFile) -> Void
   package let control: ControlLoop
