@@ -51,7 +51,16 @@ import Testing
   func slowerNetwork() throws {
     _ = peer.fetched(try lastResort(), only: 0)
     peer.exchange.neighborhood.setLoad(member(3), capacity: 1e6, received: 1e8, queueSeconds: 0)
-    #expect(peer.wait(.seconds(1), isQueued: true).cancels.isEmpty)
+    #expect(peer.wait(.seconds(5), isQueued: true).cancels.isEmpty)
+  }
+
+  @Test("a sole holder is left for the MDS only once it has been slow for seconds")
+  func slowHolder() throws {
+    try peer.exchange.availability.learn(member(3), holds: [file.key(63)])
+    _ = try peer.fetch([0], of: file, from: 3)
+    peer.exchange.neighborhood.setLoad(member(3), capacity: 1e6, received: 1e8, queueSeconds: 0)
+    #expect(peer.wait(Timing.busyLimit, isQueued: true).cancels.isEmpty)
+    #expect(peer.wait(.seconds(1), isQueued: true).cancels == [member(3)])
   }
 
   @Test("each block from a sole holder renews its time")

@@ -79,6 +79,8 @@ public struct Exchange: Sendable {
   /// When this member tried other parents, if that has not made it faster. It then keeps its
   /// parents for a minute, because each trial can cost blocks from the MDS.
   private var trialAt: Instant?
+  /// Since when the download rate has been far below the usual one.
+  private var lowSince: Instant?
   private var callCount: UInt64 = 0
   /// The number of blocks wanted so far.
   private var blockCount: UInt64 = 0
@@ -280,7 +282,9 @@ public struct Exchange: Sendable {
     if sources.isExcused(parent), let fetch = fetches[chunk], !fetch.excluded.contains(parent) {
       // A tracker may have replied before it was told to avoid the member.
       guard fetch.source == .origin else { return retry(chunk, excluding: nil, now: now) }
-      isLastResort = isWorthAwaiting(parent, for: fetch, now: now)
+      // If this host is busy, the next seeder will probably pause too.
+      let isBusy = slack > .zero || sources.hasPaused(now: now)
+      isLastResort = isOnlyHolder(parent, for: fetch, orSeeder: isBusy)
     }
     guard isLastResort || isUsable(parent, for: chunk) else {
       return retry(chunk, excluding: parent, now: now)
@@ -289,17 +293,17 @@ public struct Exchange: Sendable {
     fetches[chunk]?.isLastResort = isLastResort
   }
 
-  /// Returns whether to wait for a member that has had a fault, rather than ask the MDS.
-  ///
-  /// Replacing a seeder repeats only its lead, whereas a whole storm would wait for it. But if this
-  /// host is busy, the next seeder will probably pause too.
-  private func isWorthAwaiting(_ member: MemberID, for fetch: ChunkFetch, now: Instant) -> Bool {
+  /// Returns whether to wait for a member rather than ask the MDS, because only it has the rest of
+  /// a file. Replacing a seeder repeats only its lead, whereas a whole storm would wait for it.
+  /// - Parameter orSeeder: whether to wait for a seeder too.
+  private func isOnlyHolder(_ member: MemberID, for fetch: ChunkFetch, orSeeder: Bool = false)
+    -> Bool
+  {
     let hasAlternative = availability.holders(of: fetch.firstWanted).contains {
       $0 != member && neighborhood.isServing($0) && isUsable($0, for: fetch.chunk)
     }
     return !hasAlternative
-      && (slack > .zero || sources.hasPaused(now: now)
-        || availability.holders(of: fetch.beyondLead).contains(member))
+      && (orSeeder || availability.holders(of: fetch.beyondLead).contains(member))
   }
 
   private func isUsable(_ member: MemberID, for chunk: Chunk) -> Bool {
@@ -446,6 +450,7 @@ public struct Exchange: Sendable {
     let isSlow = neighborhood.isSeenToBeSlow(neighborhood.local)
     if !isSlow { wasSlow = false }
     let isLow = downloads.bytesPerSecond.map(neighborhood.isLow)
+    lowSince = isLow == true ? lowSince ?? now : nil
     if isSlow, !wasSlow, isLow == true {
       wasSlow = true
       for chunk in chunks(where: \.isMovable) {
@@ -460,14 +465,15 @@ public struct Exchange: Sendable {
     for member in awaitedMembers.sorted() {
       let isKnown = neighborhood.isSeenToBeSlow(member) || neighborhood.sendsSlowly(member)
       let isSuspect = mayTry && isStarved(by: member, now: now)
-      if isSuspect { trialAt = trialAt ?? now }
       guard isKnown || isSuspect else { continue }
       // A member that has lost a network is slow on the other one, and so would the MDS be.
-      let hasFailed = sources.hasFailed(member, now: now)
+      let keepsHolder =
+        now - (lowSince ?? now) < Timing.busyLimit || sources.hasFailed(member, now: now)
       let movable = chunks {
         $0.source == .peer(member) && $0.isMovable
-          && !(hasFailed && isWorthAwaiting(member, for: $0, now: now))
+          && !(keepsHolder && isOnlyHolder(member, for: $0))
       }
+      if isSuspect, !movable.isEmpty { trialAt = trialAt ?? now }
       for chunk in movable where isSuspect || !isOnTrial(member, for: chunk, now: now) {
         retry(chunk, excluding: member, now: now)
       }
