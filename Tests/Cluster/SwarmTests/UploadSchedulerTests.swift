@@ -262,6 +262,15 @@ import Testing
     #expect(active == [1, 3, 2])
   }
 
+  @Test("the reader of a later slice of a file does not wait for an earlier slice")
+  func slices() {
+    scheduler.settings.isRelay = false
+    add(1...1, block: 0)
+    add(2...2, to: 2, block: 20, isDemand: true)
+    add(3...3, to: 2, block: 21)
+    #expect(active == [1, 2, 3])
+  }
+
   @Test("a member that is ahead does not wait for stalled uploads")
   func stalledSeeder() {
     scheduler.settings.isRelay = false

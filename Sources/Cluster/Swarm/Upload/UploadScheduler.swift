@@ -140,6 +140,8 @@ public struct UploadScheduler: Sendable {
   /// The part of `count` that belongs to each export.
   private var countsByExport: [UInt32: Int] = [:]
   private var active: [ExchangeToken: Active] = [:]
+  /// At the MDS, the block that each member's reader last waited for.
+  private var lastDemands = BoundedCache<MemberID, BlockKey>(capacity: 4096)
   private var startedCount = 0
   /// When an upload last started to a member that is not yielding.
   private var precedenceAt = Instant.zero
@@ -186,6 +188,7 @@ public struct UploadScheduler: Sendable {
         continue
       }
       account(upload, 1)
+      if upload.isDemand, !settings.isRelay { lastDemands[upload.member] = upload.key }
       let flow = Flow(member: upload.member, export: upload.export)
       queues[flow, default: Queue(turn: startedCount)].insert(upload)
     }
@@ -293,7 +296,10 @@ public struct UploadScheduler: Sendable {
       .map { .refuse($0, .stalled) }
   }
 
-  mutating func expire(now: Instant) { speeds.expire(now: now) }
+  mutating func expire(now: Instant) {
+    speeds.expire(now: now)
+    lastDemands.expire(unusedFor: Timing.memory, now: now)
+  }
 
   /// Whether the counters agree with the queues.
   var isConsistent: Bool {
@@ -411,16 +417,22 @@ public struct UploadScheduler: Sendable {
     guard !settings.isRelay, !upload.isDemand, !settings.disabled.contains(.fileOrder) else {
       return false
     }
+    // A member whose reader is beyond that part has its own slice of the file.
+    let position = lastDemands[upload.member].map {
+      $0.version == upload.key.version ? $0.index : 0
+    }
     return active.values.contains { one in
       let other = one.upload
       return other.key.version == upload.key.version && other.member != upload.member
         && Self.catchUpBlocks.contains(Int(upload.key.index) - Int(other.key.index))
+        && position ?? 0 <= other.key.index
         && !yielding.contains(other.member) && isProgressing(one, now)
     }
   }
 
   var tableSizes: [TableSize] {
     [TableSize("uploads", count), TableSize("slow_downloaders", speeds.count)]
+      + (settings.isRelay ? [] : [TableSize("reader_positions", lastDemands.count)])
   }
 }
 
