@@ -167,9 +167,8 @@ struct Advisor {
       advice.limit = limit.limit
       advice.measurement = "on most peers, \(limit.detail)"
     } else if unplaced > 0, after.peers.count > 2, replay.simulatedSeconds ?? .infinity < seconds {
-      advice.limit = "locality"
-      advice.measurement = "\(unplaced) of \(after.peers.count) peers have no locality.rack"
-      advice.remedy += ". If those peers are in several racks, set their locality.rack"
+      advice.remedy +=
+        ". If the \(unplaced) peers without a locality.rack are in several racks, set that key"
     }
     return advice
   }
