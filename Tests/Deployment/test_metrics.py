@@ -16,7 +16,11 @@ from support import REPOSITORY, need_packages, run, wait_until
 ADMIN = {"MDS": "127.0.0.1:9701", "peer": "127.0.0.1:9702", "standby": "127.0.0.1:9703"}
 FILE_BYTES = 1 << 20
 # The labels of metrics that have no sample until something fails, or without a filer.
-RARE_LABELS = {"p2pnfs_peer_connection_failures_total": {"peer"}} | {
+RARE_LABELS = {
+    "p2pnfs_culprit_delay_seconds": {"kind", "limit", "name"},
+    "p2pnfs_culprit_rate_ratio": {"kind", "limit", "name"},
+    "p2pnfs_peer_connection_failures_total": {"peer"},
+} | {
     f"p2pnfs_filer_{name}": {"export_id"}
     for name in (
         "max_state_age_seconds",
