@@ -49,7 +49,7 @@ import Testing
 
   @Test("a sole holder that is slow since it lost a network is not left for the MDS")
   func slowerNetwork() throws {
-    _ = peer.fetched(try lastResort(), only: 0)
+    _ = peer.fetched(try lastResort(), only: 0) + peer.statusReplied(by: 3, true)
     peer.exchange.neighborhood.setLoad(member(3), capacity: 1e6, received: 1e8, queueSeconds: 0)
     #expect(peer.wait(.seconds(5), isQueued: true).cancels.isEmpty)
   }
