@@ -125,6 +125,16 @@ import Testing
     #expect(view.isSlow(member(4)))
   }
 
+  @Test("a downloader that does not try another parent counts as slow", arguments: [false, true])
+  func inactive(hasLeft: Bool) {
+    var view = Self.twoRacks()
+    view.setLoad(
+      member(2), capacity: hasLeft ? 1e6 : 0, received: 1e7, queueSeconds: 0,
+      slowDownloader: member(4))
+    for now in [Instant.zero, .seconds(1)] { view.ageReports(slack: .zero, now: now) }
+    #expect(view.isSlow(member(4)) == !hasLeft)
+  }
+
   @Test("once two members of a rack are slow from outside, only the rack's link is blamed")
   func slowRack() {
     var view = Self.twoRacks()

@@ -422,6 +422,7 @@ public struct Exchange: Sendable {
     tracker.expire(in: neighborhood, now: now)
     uploads.speeds.resolve(in: neighborhood)
     uploads.expire(now: now)
+    neighborhood.ageReports(slack: slack, now: now)
     neighborhood.expire(now: now)
   }
 
@@ -446,6 +447,7 @@ public struct Exchange: Sendable {
   /// which shows which of the two is slow (see `DownloaderSpeeds`).
   private mutating func bypassSlowMembers(now: Instant) {
     uploads.speeds.resolve(in: neighborhood)
+    neighborhood.ageReports(slack: slack, now: now)
     downloads.sample(now: now, slack: slack)
     let isSlow = neighborhood.isSeenToBeSlow(neighborhood.local)
     if !isSlow { wasSlow = false }

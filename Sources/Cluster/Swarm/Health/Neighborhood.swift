@@ -166,6 +166,15 @@ public struct Neighborhood: Sendable {
     if isNews || downloadsSlowly(member) != previous { forgetTrackers() }
   }
 
+  /// Counts a reported downloader as slow if it has not tried another parent in time.
+  /// - Parameter slack: see ``Exchange/slack``.
+  mutating func ageReports(slack: Duration, now: Instant) {
+    guard !downloaders.soleReports.isEmpty else { return }
+    let left = downloaders.soleReports.keys.filter(isSlow)
+    let limit = Timing.ratePeriod * 2 + slack / 8
+    if downloaders.age(limit: limit, now: now, wasLeft: left.contains) { forgetTrackers() }
+  }
+
   private mutating func setReport(of downloader: MemberID?, by id: MemberID) {
     let report = downloader.map {
       SlowDownloaders.Report(

@@ -5,6 +5,7 @@ import Support
 /// | reports | the likely cause |
 /// |---|---|
 /// | one by a peer | either end, so the downloader tries another parent |
+/// | one that the downloader does not act on | the downloader, which is short of CPU time |
 /// | several of one downloader, or one by the MDS or by itself | the downloader |
 /// | of several members of one rack, from outside | the link to that rack, so no member |
 ///
@@ -16,6 +17,8 @@ struct SlowDownloaders: Sendable {
     var rack: Section?
     /// Whether it needs no second witness.
     var isConclusive = false
+    /// When `age` first saw it as the only report of its downloader.
+    var soleSince: Instant?
   }
 
   /// The members that download slowly.
@@ -28,8 +31,27 @@ struct SlowDownloaders: Sendable {
 
   /// Sets a member's report, and returns whether the set of slow members changed.
   mutating func set(_ report: Report?, by member: MemberID) -> Bool {
-    guard reports[member] != report else { return false }
+    guard reports[member]?.downloader != report?.downloader else { return false }
     reports[member] = report
+    return update()
+  }
+
+  /// Makes a sole report conclusive after `limit`, and returns whether the set of slow members
+  /// changed.
+  /// - Parameter wasLeft: returns whether an uploader has announced that its downloader left.
+  mutating func age(limit: Duration, now: Instant, wasLeft: (MemberID) -> Bool) -> Bool {
+    var hasChanged = false
+    for uploader in soleReports.keys {
+      let since = wasLeft(uploader) ? now : reports[uploader]?.soleSince ?? now
+      reports[uploader]?.soleSince = since
+      guard now - since >= limit else { continue }
+      reports[uploader]?.isConclusive = true
+      hasChanged = true
+    }
+    return hasChanged && update()
+  }
+
+  private mutating func update() -> Bool {
     var importers: [Section: Set<MemberID>] = [:]
     for report in reports.values {
       if let rack = report.rack { importers[rack, default: []].insert(report.downloader) }
