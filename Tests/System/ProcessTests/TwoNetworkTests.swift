@@ -44,8 +44,9 @@ extension ProcessTests {
       }
       try await read(at: holder)
       async let second: Void = read(at: peers[1].node)
+      // Until gossip has announced its last block, the holder counts as a seeder and is replaced.
       try await waitUntil("the transfer has begun") {
-        try await peers[1].status().counters["downloaded_block_bytes"] ?? 0 > 4 << 20
+        try await peers[1].status().counters["downloaded_block_bytes"] ?? 0 > 16 << 20
       }
       switch interruption {
       case .linkDown: try await holder.run(["ip", "link", "set", "ib0", "down"])
