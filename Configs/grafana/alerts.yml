@@ -1,5 +1,5 @@
 # Prometheus alert rules (rule_files). They expect the scrape jobs p2pnfs-mds and p2pnfs-peer from
-# scrape.yml. docs/reference/problems.md explains each alert.
+# scrape.yml. Each alert has the annotation "action", which says what to do.
 groups:
   - name: p2pnfs
     interval: 5s

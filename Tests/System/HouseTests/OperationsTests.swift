@@ -48,15 +48,12 @@ import Yams
     }
   }
 
-  @Test("every alert has an action and a section in problems.md")
+  @Test("every alert has an action and a name of its own")
   func alerts() throws {
     let rules = try Repository.text("Configs/grafana/alerts.yml")
     let names = rules.matches(of: /- alert: (\w+)/).map(\.output.1)
     #expect(names.count == rules.matches(of: #/\n +action: /#).count)
     #expect(Set(names).count == names.count)
-    let explained = try Repository.text("docs/reference/problems.md").matches(of: /### (P2pnfs\w+)/)
-      .map(\.output.1)
-    #expect(names == explained)
   }
 
   @Test("a kind of problem is left out of the general alert only if another alert covers it")
