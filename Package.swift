@@ -117,9 +117,12 @@ let package = Package(
     .library(
       "Tools/Operator/Simulation",
       ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm"]),
+    .library(
+      "Tools/Operator/Assessment", ["BlockCache", "NFSv4", "Settings", "Terminal", .subprocess]),
     .library("Tools/Operator/Benchmarks", ["Simulation"]),
     .shippedProgram("Tools/Operator/p2pnfs", ["Commands", "Doctor", "Reports", "Setup"]),
-    .shippedProgram("Tools/Operator/p2pnfs-tune", ["Benchmarks", "Commands", "Reports"]),
+    .shippedProgram(
+      "Tools/Operator/p2pnfs-tune", ["Assessment", "Benchmarks", "Commands", "Reports"]),
 
     .library("Tools/Developer/Lab", ["AdminAPI", "RPC", .subprocess, .yams]),
     .library("Tools/Developer/ImportBenchmark", ["ClusterWire", "Lab", "Terminal"]),
@@ -215,6 +218,7 @@ let package = Package(
     .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
     .tests("Tests/Daemon/StateStorageTests", ["MetadataServer", "StateStorage", "TestSupport"]),
     .tests("Tests/Daemon/SupervisionTests", ["Supervision", "TestSupport"]),
+    .tests("Tests/Tools/AssessmentTests", ["Assessment"]),
     .tests("Tests/Tools/BenchmarksTests", ["Benchmarks", "ScriptedPNFS"]),
     .tests("Tests/Tools/DoctorTests", ["Doctor", "TestSupport"]),
     .tests("Tests/Tools/LabTests", ["Lab", "LabTraits"]),

@@ -44,7 +44,7 @@ Priority: optional
 Installed-Size: $(find usr -type f -printf '%s\n' | awk '{n += int($1 / 1024) + 1} END {print n}')
 Depends: ${depends#shlibs:Depends=}
 Recommends: iproute2, nfs-common, nftables, procps, systemd
-Suggests: python3
+Suggests: python3, tshark
 Description: $summary
  ${P2PNFS_DESCRIPTION//$'\n'/$'\n' }
 CONTROL

@@ -21,6 +21,7 @@ Recommends: iproute
 Recommends: nfs-utils
 Recommends: nftables
 Recommends: procps-ng
+Suggests: wireshark-cli
 
 %description
 %{getenv:P2PNFS_DESCRIPTION}

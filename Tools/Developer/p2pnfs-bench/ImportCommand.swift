@@ -16,8 +16,7 @@ struct ImportCommand: AsyncParsableCommand {
     abstract: "Count the MDS's RPCs, bytes and CPU when Linux clients start real programs.",
     discussion: """
       Each run mounts the export, runs a program, checks its output and unmounts. Tools/bench also \
-      accepts --kernel VERSION. 'Tools/tune import' replays a recording in the \
-      simulator. docs/reference/benchmarks.md explains the results.
+      accepts --kernel VERSION. docs/reference/benchmarks.md explains the results.
       """)
 
   @Option(

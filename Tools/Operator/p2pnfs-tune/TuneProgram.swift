@@ -7,11 +7,10 @@ import Support
 struct TuneProgram: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "p2pnfs-tune",
-    abstract: "Find what limits a cluster, and evaluate settings before deploying them.",
+    abstract: "Predict what peers would save, find what limits a cluster, and evaluate settings.",
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     subcommands: [
-      AdviseCommand.self, SimulateCommand.self, ImportCommand.self, FaultsCommand.self,
-      CacheCommand.self,
+      AssessCommand.self, AdviseCommand.self, SimulateCommand.self, FaultsCommand.self,
       RecordCommand.self, ObserveCommand.self, ApplyCommand.self, SweepCommand.self,
       ReportCommand.self,
     ])

@@ -53,30 +53,8 @@ public struct FlowPage {
       </section>
 
       """
-    }.joined()
-    return """
-      <!doctype html>
-      <html lang="en">
-      <meta charset="utf-8">
-      <meta name="viewport" content="width=device-width">
-      <title>\(SVGDocument.escaped(title))</title>
-      <style>
-      :root { color-scheme: light dark; }
-      body { font: 15px system-ui, sans-serif; margin: 2em auto; padding: 0 1em; }
-      body { max-width: 1500px; }
-      h1 { font-size: 1.4em; } h2 { font-size: 1.1em; }
-      main { display: grid; gap: 1.5em; }
-      main { grid-template-columns: repeat(auto-fit, minmax(min(100%, 420px), 1fr)); }
-      figure { margin: 0 0 1em; } svg { width: 100%; height: auto; }
-      pre { overflow-x: auto; font-size: 12px; }
-      </style>
-      <h1>\(SVGDocument.escaped(title))</h1>
-      <pre>\(SVGDocument.escaped(lines: text))</pre>
-      <main>
-      \(sections)</main>
-      </html>
-
-      """
+    }
+    return WebPage(title: title, text: text, sections: sections).html
   }
 
   // MARK: Traffic matrix

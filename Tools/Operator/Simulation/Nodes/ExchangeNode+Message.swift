@@ -18,8 +18,6 @@ extension ExchangeNode {
     case handoff(ExchangedFile, [UInt32])
     case status
     case queued(Bool)
-    /// An NFS call that only the MDS can answer, and its reply.
-    case nfsCall, nfsReply
     /// A client's READ of a large file at the MDS, and its reply. That has no bytes if peers serve
     /// it.
     case read(BlockKey)
@@ -34,8 +32,8 @@ extension ExchangeNode {
     /// Whether the message is an RPC call, as opposed to a reply or a datagram.
     var isRequest: Bool {
       switch self {
-      case .locate, .fetch, .cancel, .handoff, .status, .nfsCall, .read, .sync: true
-      case .located, .block, .refused, .queued, .nfsReply, .data, .load, .gossip, .synced: false
+      case .locate, .fetch, .cancel, .handoff, .status, .read, .sync: true
+      case .located, .block, .refused, .queued, .data, .load, .gossip, .synced: false
       }
     }
 
@@ -55,7 +53,7 @@ extension ExchangeNode {
       case .refused, .status: 56
       case .cancel, .handoff: 120
       case .queued: 56
-      case .nfsCall, .nfsReply, .read: 260
+      case .read: 260
       case .data(_, let byteCount): byteCount + 260
       case .load: 60
       case .gossip(let bytes): bytes.count
@@ -73,7 +71,7 @@ extension ExchangeNode {
       case .handoff(_, let indices): indices.first ?? 0
       case .load(let load): UInt32(clamping: load.capacityBytesPerSecond)
       case .gossip(let bytes): MembershipNode.Message(bytes: bytes).traceCode
-      case .status, .queued, .nfsCall, .nfsReply, .sync, .synced: 0
+      case .status, .queued, .sync, .synced: 0
       }
     }
   }

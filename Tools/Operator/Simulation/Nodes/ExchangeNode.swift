@@ -193,7 +193,6 @@ public struct ExchangeNode: SimulatedNode {
     case .cancel(let key):
       apply(origin?.cancelRequested(by: Self.id(of: sender), key) ?? [], &context)
     case .load(let load): setLoad(load, of: Self.id(of: sender))
-    case .nfsCall: context.send(.nfsReply, to: sender, channel: 1)
     case .read(let key):
       let (file, host) = request(for: key, by: sender)
       let verdict = loneReaders.decide(file, client: UInt64(sender), host: host, now: context.now) {
@@ -287,13 +286,10 @@ public struct ExchangeNode: SimulatedNode {
         sampledAt = .zero
         sendLoad(&context)
       }
-    case .nfsReply:
-      peer?.reader.forwardedCallEnded(hasReply: true)
-      advance(&context)
     case .data(let key, let byteCount):
       endDirectRead(of: block(key), byteCount: byteCount, &context)
       advance(&context)
-    case .nfsCall, .read, .gossip, .sync, .synced: return
+    case .read, .gossip, .sync, .synced: return
     }
   }
 
@@ -301,7 +297,7 @@ public struct ExchangeNode: SimulatedNode {
     directReads.remove(block)
     guard byteCount > 0 else {
       declinedFiles.insert(files.file(of: block))
-      return want([block], isDemand: false, &context)
+      return want([block], &context)
     }
     bytesBySender[mds, default: 0] += byteCount
     peer?.receivedBytes += byteCount
@@ -521,10 +517,6 @@ public struct ExchangeNode: SimulatedNode {
       for (block, call) in originCalls.sorted(by: { $0.key < $1.key }) {
         fetched(call, key(block), from: mds, .failed, &context)
       }
-      if peer?.reader.isAwaitingMDS == true {
-        peer?.reader.forwardedCallEnded(hasReply: false)
-        context.setTimer(.reader, after: .milliseconds(100))
-      }
       return
     }
     apply(
@@ -549,7 +541,7 @@ public struct ExchangeNode: SimulatedNode {
   }
 
   /// Reads cached blocks and fetches the others, with one call for each run within a file.
-  private mutating func want(_ blocks: [Int], isDemand: Bool, _ context: inout Context) {
+  private mutating func want(_ blocks: [Int], _ context: inout Context) {
     var missing: ArraySlice<BlockKey> = []
     for block in blocks {
       let key = key(block)
@@ -572,16 +564,14 @@ public struct ExchangeNode: SimulatedNode {
       let indices = missing.prefix { $0.version == first.version }.map(\.index)
       missing = missing.dropFirst(indices.count)
       let file = exchanged(first)
-      apply(exchange?.want(indices, of: file, isDemand: isDemand, now: context.now), &context)
+      apply(exchange?.want(indices, of: file, isDemand: false, now: context.now), &context)
     }
   }
 
   private mutating func advance(_ context: inout Context) {
     if let window = exchange?.windowBytes { peer?.reader.windowBytes = window }
     guard let needs = peer?.reader.advance(nowNanoseconds: context.nowNanoseconds) else { return }
-    if needs.forwardsCall { context.send(.nfsCall, to: mds, channel: 1) }
-    want(needs.demanded, isDemand: true, &context)
-    want(needs.blocks, isDemand: false, &context)
+    want(needs.blocks, &context)
     if let block = peer?.reader.neededBlock, !directReads.contains(block) {
       let key = key(block)
       let file = exchanged(key)

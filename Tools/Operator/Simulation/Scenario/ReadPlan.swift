@@ -15,25 +15,6 @@ public struct ReadPlan: Hashable, Sendable {
   /// The reads, in the order in which the application consumes them.
   public var steps: [Step]
 
-  /// One blocking call of a replayed client. It starts when the previous call has ended.
-  struct Call: Hashable, Sendable {
-    /// How long the client computes before the call.
-    var thinkNanoseconds: Int64
-    /// The steps whose blocks the call needs. They are requested together.
-    var steps: Range<Int>
-    /// The blocks that the peer prefetches because of the call.
-    var prefetch: [Int] = []
-    /// Whether the call needs a reply from the MDS.
-    var isForwarded = false
-  }
-
-  /// The calls of a replayed client, which determine when each step is requested. If there are
-  /// none, ``ReaderSettings`` determine that.
-  var calls: [Call] = []
-
-  /// Creates a plan without reads.
-  init() { steps = [] }
-
   /// Creates a plan that reads whole files, one after another.
   public init(files order: some Sequence<Int>, of set: FileSet) {
     steps = order.flatMap { file in

@@ -41,16 +41,6 @@ public struct SimulatedReader: Sendable {
     case used
   }
 
-  /// The progress of a replayed call.
-  private enum CallState: Equatable {
-    case new
-    case thinking(until: Int64)
-    /// The call must be sent to the MDS.
-    case unsent
-    case awaitingMDS
-    case awaitingBlocks
-  }
-
   private let plan: ReadPlan
   private let set: FileSet
   private let settings: ReaderSettings
@@ -70,9 +60,6 @@ public struct SimulatedReader: Sendable {
   private var waitingSince: Int64?
   /// The total wait for awaited steps, during which the application's own time stood still.
   private var pausedNanoseconds: Int64 = 0
-  /// The index of the replayed call in progress.
-  private var callIndex = 0
-  private var callState = CallState.new
 
   /// The start time on the cluster's clock, or nil if the reader has not started.
   public private(set) var startedNanoseconds: Int64?
@@ -102,10 +89,6 @@ public struct SimulatedReader: Sendable {
   public struct Needs: Hashable, Sendable {
     /// The blocks to fetch now, most urgent first.
     public var blocks: [Int] = []
-    /// The blocks that a replayed call now waits for. They are requested before `blocks`.
-    var demanded: [Int] = []
-    /// Whether to send a replayed call to the MDS.
-    var forwardsCall = false
     /// When to call `advance` again if no block arrives first, or nil if only an arrival matters.
     public var againAtNanoseconds: Int64?
   }
@@ -122,9 +105,9 @@ public struct SimulatedReader: Sendable {
     }
   }
 
-  /// The block that the reader is stalled on, or nil. A replayed client uses ``Needs`` instead.
+  /// The block that the reader is stalled on, or nil.
   public var neededBlock: Int? {
-    guard plan.calls.isEmpty, waitingSince != nil, position < plan.steps.count else { return nil }
+    guard waitingSince != nil, position < plan.steps.count else { return nil }
     return Int(plan.steps[position].block)
   }
 
@@ -146,7 +129,6 @@ public struct SimulatedReader: Sendable {
   public mutating func advance(nowNanoseconds now: Int64) -> Needs {
     let start = startedNanoseconds ?? now
     startedNanoseconds = start
-    guard plan.calls.isEmpty else { return replay(now) }
     var needs = Needs()
     needs.againAtNanoseconds = use(now, start)
     ask(now, start, &needs)
@@ -257,57 +239,5 @@ public struct SimulatedReader: Sendable {
       ahead += 1
       aheadBytes += Int(step.bytes)
     }
-  }
-
-  // MARK: Replayed calls
-
-  /// Whether a call to the MDS is outstanding.
-  var isAwaitingMDS: Bool { callState == .awaitingMDS }
-
-  /// Records the end of a call to the MDS. Without a reply, the reader sends it again.
-  mutating func forwardedCallEnded(hasReply: Bool) {
-    if isAwaitingMDS { callState = hasReply ? .awaitingBlocks : .unsent }
-  }
-
-  /// Makes the plan's calls until one has to wait.
-  private mutating func replay(_ now: Int64) -> Needs {
-    var needs = Needs()
-    while callIndex < plan.calls.count {
-      let call = plan.calls[callIndex]
-      let steps = plan.steps[call.steps]
-      switch callState {
-      case .new: callState = .thinking(until: now + call.thinkNanoseconds)
-      case .thinking(let until):
-        guard until <= now else {
-          needs.againAtNanoseconds = until
-          return needs
-        }
-        // Include blocks that are already being prefetched, to raise their priority.
-        for step in steps where request(Int(step.block)) || !has(Int(step.block)) {
-          needs.demanded.append(Int(step.block))
-        }
-        for block in call.prefetch where request(block) { needs.blocks.append(block) }
-        callState = call.isForwarded ? .unsent : .awaitingBlocks
-      case .unsent:
-        needs.forwardsCall = true
-        callState = .awaitingMDS
-      case .awaitingMDS: return needs
-      case .awaitingBlocks:
-        guard steps.allSatisfy({ has(Int($0.block)) }) else {
-          // Request blocks again if their earlier request has failed.
-          for step in steps where request(Int(step.block)) {
-            needs.demanded.append(Int(step.block))
-          }
-          waitingSince = waitingSince ?? now
-          return needs
-        }
-        for step in steps { consume(step, now) }
-        position += steps.count
-        callIndex += 1
-        callState = .new
-      }
-    }
-    finishedNanoseconds = finishedNanoseconds ?? now
-    return needs
   }
 }

@@ -17,16 +17,11 @@ public struct Workload: Sendable {
 
   /// Generates the files, read orders and start times.
   public init(_ scenario: Scenario, seed: UInt64) {
-    self.init(scenario, seed: seed, replay: nil)
-  }
-
-  /// - Parameter replay: what every peer reads instead of the scenario's files.
-  init(_ scenario: Scenario, seed: UInt64, replay: ImportReplay?) {
     self.scenario = scenario
     self.seed = seed
     // Use a separate random stream, so that the workload is independent of the cluster's behaviour.
     var random = SeededGenerator(seed: seed ^ 0x5EED_0F57_0A1D_0001)
-    let files = replay?.files ?? scenario.files.fileSet(&random)
+    let files = scenario.files.fileSet(&random)
     self.files = files
     let nodeCount = scenario.topology.nodes.count
     readerStarts = scenario.arrival.moments(nodeCount: nodeCount, &random)
@@ -35,11 +30,7 @@ public struct Workload: Sendable {
       let waits = scenario.arrival.daemons == .withReader || late.contains(node)
       return node != scenario.mds && waits ? moment : .zero
     }
-    if let replay {
-      plans = (0..<nodeCount).map { $0 == scenario.mds ? ReadPlan() : replay.plan }
-    } else {
-      plans = Self.plans(scenario, files, nodeCount: nodeCount, &random)
-    }
+    plans = Self.plans(scenario, files, nodeCount: nodeCount, &random)
   }
 
   private static func plans(

@@ -1,20 +1,22 @@
 import Support
 import Swarm
 
+@testable import Simulation
+
 /// Replays reads against the caches of a cluster, to find how much of them comes from the MDS.
 ///
 /// It runs the daemons' index, eviction, homes and handoffs, but no network: a transfer takes no
 /// time. A node finds a block in its own cache, at the block's home, or at the node that fetched it
 /// from the MDS last. Real peers also find other copies by gossip.
-public struct CacheSimulation {
+struct CacheSimulation {
   /// Uncompressed bytes by where the readers got them.
-  public struct Counts: Codable, Hashable, Sendable {
-    public var localBytes = 0
-    public var peerBytes = 0
-    public var mdsBytes = 0
+  struct Counts {
+    var localBytes = 0
+    var peerBytes = 0
+    var mdsBytes = 0
 
     /// The share of the bytes that did not come from the MDS.
-    public var hitRate: Double {
+    var hitRate: Double {
       Double(localBytes + peerBytes) / Double(max(1, localBytes + peerBytes + mdsBytes))
     }
   }
@@ -30,7 +32,7 @@ public struct CacheSimulation {
   private var knownHomes: [Int32] = []
 
   /// - Parameter cacheBytes: the size of each node's cache, at least 1 MiB.
-  public init(files: FileSet, cacheBytes: [Int], seed: UInt64 = 1) {
+  init(files: FileSet, cacheBytes: [Int], seed: UInt64 = 1) {
     self.files = files
     random = SeededGenerator(seed: seed)
     caches = cacheBytes.map { SimulatedCache(quotaBytes: $0) }
@@ -40,7 +42,7 @@ public struct CacheSimulation {
 
   /// Gives a node an empty cache, or with nil takes it out of the cluster.
   /// - Parameter node: at most one more than the highest so far.
-  public mutating func replace(_ node: Int, cacheBytes: Int?) {
+  mutating func replace(_ node: Int, cacheBytes: Int?) {
     if node == caches.count { caches.append(nil) }
     caches[node] = cacheBytes.map { SimulatedCache(quotaBytes: $0) }
     arrange()
@@ -49,7 +51,7 @@ public struct CacheSimulation {
   /// Reads each of some files once, in random order and evenly from all nodes, as the sampler of a
   /// distributed training job does. The epoch lasts a minute.
   @discardableResult
-  public mutating func runEpoch(of read: Range<Int>) -> Counts {
+  mutating func runEpoch(of read: Range<Int>) -> Counts {
     let start = Instant(sinceOrigin: .seconds(60 * epochCount))
     counts = Counts()
     epochCount = epochCount + 1
@@ -59,20 +61,6 @@ public struct CacheSimulation {
       for block in files.blocks(of: file) {
         self.read(block, by: nodes[position % nodes.count], now: now)
       }
-    }
-    return counts
-  }
-
-  /// Replays a workload. Reads without a recorded time take turns.
-  public mutating func run(_ workload: Workload) -> Counts {
-    counts = Counts()
-    let reads = workload.scenario.peers.enumerated().flatMap { index, node in
-      workload.plans[node].steps.enumerated().map {
-        (time: $1.notBeforeNanoseconds, turn: $0, node: index, block: Int($1.block))
-      }
-    }
-    for read in reads.sorted(by: <) {
-      self.read(read.block, by: read.node, now: Instant(sinceOrigin: .nanoseconds(read.time)))
     }
     return counts
   }

@@ -1,0 +1,48 @@
+import Testing
+
+@testable import Assessment
+
+/// These run tshark. ProcessTests.AssessTests has the traffic of a real client and server.
+@Suite struct DissectorTests {
+  private func decode(_ call: [UInt8], _ reply: [UInt8]) async throws -> Dissector.Result {
+    var conversation = Conversation()
+    conversation.send(call, isFromClient: true)
+    conversation.send(reply, isFromClient: false)
+    var batch = Dissector()
+    for exchange in Connections(conversation.packets).exchanges { batch.add(exchange) }
+    return try await batch.run()
+  }
+
+  @Test("a READ has its range although tshark sees only the beginning of its data")
+  func read() async throws {
+    let calls = try await decode(readCall(1), readReply(1)).calls
+    #expect(calls.map(\.kind) == [.read] && calls.map(\.range) == [0..<4096])
+  }
+
+  @Test("a name may contain the separators of tshark's output")
+  func name() async throws {
+    let name = Array("a|b\tc\nde".utf8)
+    let calls = try await decode(
+      marked(words(1, 0, 2, 100_003, 3, 3, 0, 0, 0, 0) + words(4, 1, 8) + name),
+      marked(words(1, 1, 0, 0, 0, 0) + words(0, 4, 2, 0, 0))
+    ).calls
+    #expect(calls.first?.entries.first?.name?.hasPrefix("a|b") == true)
+  }
+
+  @Test("a call with krb5p is counted as encrypted")
+  func privacy() async throws {
+    let credential = words(6, 24, 1, 0, 1, 3, 4, 9)
+    let result = try await decode(
+      marked(words(1, 0, 2, 100_003, 4, 1) + credential + words(0, 0) + words(8, 5, 5)),
+      marked(words(1, 1, 0, 0, 0, 0) + words(8, 5, 5)))
+    #expect(result.calls.isEmpty && result.encrypted.requests == 1)
+  }
+
+  @Test("a call of NFSv2 is counted as unreadable")
+  func version2() async throws {
+    let result = try await decode(
+      marked(words(1, 0, 2, 100_003, 2, 1, 0, 0, 0, 0) + Array(repeating: 1, count: 32)),
+      marked(words(1, 1, 0, 0, 0, 0) + words(2)))
+    #expect(result.calls.isEmpty && result.unreadable.requests == 1)
+  }
+}

@@ -1,0 +1,197 @@
+import Settings
+import Testing
+
+@testable import Assessment
+
+/// Feeds the model with the calls of some nodes.
+private struct Site {
+  static let root = 1
+  var model = LoadModel()
+  var seconds = 0.0
+  var usesKerberos = false
+
+  init(nodes: Int, limits: LoadModel.Limits = .init()) {
+    model = LoadModel(limits)
+    for node in 0..<nodes { call(.mount, by: node) }
+  }
+
+  mutating func call(_ kind: Call.Kind, by node: Int, _ edit: (inout Call) -> Void = { _ in }) {
+    guard let client = IPAddress("10.0.\(node / 256).\(node % 256)") else { return }
+    var call = Call(client: client, server: client, seconds: seconds, byteCount: 300, kind: kind)
+    call.server = IPAddress("10.1.0.1") ?? client
+    call.file = Self.root
+    call.usesKerberos = usesKerberos
+    edit(&call)
+    model.add(call)
+  }
+
+  /// Opens, reads and closes files of 4 MiB, whose keys are their numbers.
+  mutating func read(_ files: Range<Int>, by node: Int, mode: UInt64 = 0o644, change: UInt64 = 1) {
+    for file in files {
+      let attributes = Call.Attributes(size: 4 << 20, mode: mode, change: change)
+      call(.open, by: node) {
+        $0.entries = [.init(file: file, name: "file\(file)", attributes: attributes)]
+      }
+      for offset in stride(from: 0 as UInt64, to: 4 << 20, by: 128 << 10) {
+        call(.read, by: node) {
+          $0.file = file
+          $0.range = offset..<offset + (128 << 10)
+          $0.byteCount += 128 << 10
+        }
+      }
+      call(.close, by: node) { $0.file = file }
+    }
+  }
+
+  func predict(_ coverage: Coverage = Coverage(), nodes: Int? = nil) -> Prediction {
+    Prediction(model, coverage, clusterSize: nodes)
+  }
+}
+
+@Suite struct PredictionTests {
+  /// Four nodes read the same ten files.
+  private func storm(mode: UInt64 = 0o644, limits: LoadModel.Limits = .init()) -> Site {
+    var site = Site(nodes: 4, limits: limits)
+    for node in 0..<4 { site.read(10..<20, by: node, mode: mode) }
+    return site
+  }
+
+  private func isNear(_ value: Double?, _ expected: Double) -> Bool {
+    abs((value ?? .infinity) - expected) < 0.01
+  }
+
+  @Test("what four nodes read leaves the server once, and the files are named")
+  func shared() {
+    let prediction = storm().predict()
+    #expect(prediction.verdict == .worthwhile && prediction.isConfident)
+    #expect(isNear(prediction.saved?.bytes, 0.75))
+    #expect(prediction.remaining.first?.reason == .firstCopy)
+    #expect(prediction.gaining.first?.path == "/file10" && prediction.notGaining.isEmpty)
+    #expect(prediction.cache.nodeBytes >> 20 == 50 && prediction.cache.leastNodeBytes >> 20 == 12)
+    #expect(prediction.text.contains("Peers would have served 75% of the bytes"))
+  }
+
+  @Test("nodes that read only their own files gain nothing, and are told so")
+  func unshared() {
+    var site = Site(nodes: 4)
+    for node in 0..<4 { site.read(10 + 2 * node..<12 + 2 * node, by: node) }
+    let prediction = site.predict(nodes: 1000)
+    #expect(prediction.verdict == .notWorthwhile && prediction.remaining.first?.reason == .readOnce)
+    #expect(isNear(prediction.projection?.saved.bytes, 0))
+    #expect(prediction.text.hasPrefix("p2pnfs is not worth installing"))
+  }
+
+  @Test("in a larger cluster, only the shared files leave the server once")
+  func projection() {
+    var site = storm()
+    for node in 0..<4 { site.read(100 + 10 * node..<110 + 10 * node, by: node) }
+    #expect(isNear(site.predict(nodes: 1000).projection?.saved.bytes, 0.5))
+  }
+
+  @Test("a changed file leaves the server again", arguments: [true, false])
+  func changed(isWriteCaptured: Bool) {
+    var site = storm()
+    for file in 10..<20 {
+      site.call(isWriteCaptured ? .write : .attributes, by: 0) {
+        $0.file = file
+        $0.attributes.change = 2
+      }
+    }
+    site.seconds += 100
+    for node in 0..<4 { site.read(10..<20, by: node, change: 2) }
+    #expect(isNear(site.predict().saved?.bytes, 0.75))
+  }
+
+  @Test("a file that is being written gains nothing")
+  func changing() {
+    var site = Site(nodes: 2)
+    for _ in 0..<10 {
+      site.call(.write, by: 0) { $0.file = 10 }
+      site.read(10..<11, by: 1)
+    }
+    let prediction = site.predict()
+    #expect(prediction.verdict == .notWorthwhile && prediction.remaining.first?.reason == .changing)
+    #expect(prediction.notGaining.first?.path == "/file10")
+  }
+
+  @Test("with Kerberos, lookups stay at the server")
+  func kerberos() {
+    var site = Site(nodes: 2)
+    site.usesKerberos = true
+    for number in 0..<1000 { site.call(.lookup, by: number % 2) }
+    #expect(site.predict().verdict == .notWorthwhile)
+    #expect(site.predict().remaining.first?.reason == .kerberos)
+  }
+
+  @Test("savings on files that not every user may read name the setting that they need")
+  func privateFiles() {
+    #expect(storm(mode: 0o640).predict().text.contains("serve.private"))
+    #expect(!storm().predict().text.contains("serve.private"))
+  }
+
+  @Test(
+    "no flaw of a capture yields a confident figure",
+    arguments: [
+      (Coverage(gaps: 1), "dropped"), (Coverage(droppedPackets: 1), "dropped"),
+      (Coverage(truncatedPackets: 1), "truncated"),
+      (Coverage(encrypted: Load(bytes: 100, requests: 0)), "encrypted"),
+      (Coverage(unreadable: Load(bytes: 100, requests: 0)), "decoded"),
+      (Coverage(earlyEnd: "it was interrupted"), "interrupted"),
+    ])
+  func flaws(coverage: Coverage, word: String) {
+    let prediction = storm().predict(coverage)
+    #expect(!prediction.isConfident && prediction.doubts.first?.contains(word) == true)
+    #expect(prediction.text.contains("probably") && prediction.text.contains("roughly 75%"))
+  }
+
+  @Test("a node that uses files before it mounts is an earlier mount")
+  func earlierMount() {
+    var site = storm()
+    site.read(10..<11, by: 4)
+    #expect(site.predict().coverage.earlierMounts == 1 && !site.predict().isConfident)
+  }
+
+  @Test("hidden traffic widens the figure to a range, and then removes it")
+  func hidden() {
+    let some = storm().predict(Coverage(encrypted: Load(bytes: 80 << 20, requests: 0)))
+    #expect(some.text.contains("between 50% and 83%"))
+    let most = storm().predict(Coverage(encrypted: Load(bytes: 800 << 20, requests: 0)))
+    #expect(most.verdict == .unknown && most.saved == nil && !most.text.contains("%"))
+  }
+
+  @Test("one node that reads each file once says nothing about the cluster")
+  func oneNode() {
+    var site = Site(nodes: 1)
+    site.read(10..<20, by: 0)
+    #expect(site.predict().verdict == .unknown)
+  }
+
+  @Test("what the tables forget is stated", arguments: [true, false])
+  func bounded(isFiles: Bool) {
+    let prediction = storm(limits: isFiles ? .init(files: 4) : .init(blocks: 16)).predict()
+    #expect(prediction.coverage.forgotten > 0 && !prediction.isConfident)
+  }
+
+  @Test("the timeline of a long capture has few intervals and all of the load")
+  func timeline() {
+    var site = storm()
+    site.seconds = 1e9
+    site.read(10..<11, by: 0)
+    let prediction = site.predict()
+    let intervals = prediction.timeline.intervals
+    #expect(intervals.count <= 240)
+    #expect(intervals.map(\.withoutPeers).reduce(.zero, +) == prediction.withoutPeers)
+  }
+
+  @Test("directories that are each other's parents cause no hang")
+  func cycle() {
+    var site = storm()
+    for (parent, child) in [(10, Site.root), (Site.root, 10)] {
+      site.call(.lookup, by: 0) {
+        $0.file = parent
+        $0.entries = [.init(file: child, name: "loop")]
+      }
+    }
+    #expect(!site.predict().gaining.isEmpty)
+  }
+}

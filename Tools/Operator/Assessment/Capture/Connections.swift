@@ -1,0 +1,153 @@
+import Settings
+import Support
+
+/// Follows the NFS connections in a capture, and pairs each call with its reply.
+struct Connections {
+  private struct Key: Hashable {
+    var client: Segment.Endpoint
+    var server: Segment.Endpoint
+  }
+
+  private struct Connection {
+    var toServer = RecordStream()
+    var toClient = RecordStream()
+    /// The calls that have no reply yet, by XID.
+    var pending = BoundedCache<UInt32, RPCExchange>(capacity: 4096)
+
+    var heldBytes: Int {
+      toServer.heldBytes + toClient.heldBytes + pending.count * RPCExchange.callBytes
+    }
+  }
+
+  /// The limits on all connections together. Beyond them, the least recently used one is ended,
+  /// and its incomplete messages count as unreadable.
+  private static let countLimit = 65_536
+  private static let heldLimitBytes = 128 << 20
+
+  /// The complete exchanges that have not been taken.
+  var exchanges: [RPCExchange] = []
+  /// What the capture has and lacks. It is complete after ``finish()``.
+  private(set) var coverage = Coverage()
+
+  private let port: UInt16
+  private let server: IPAddress?
+  private var connections = BoundedCache<Key, Connection>(capacity: countLimit + 1)
+  private var heldBytes = 0
+
+  /// - Parameter server: the only server to follow, or nil for all.
+  init(port: UInt16, server: IPAddress?) {
+    self.port = port
+    self.server = server
+  }
+
+  mutating func add(_ packet: PacketReader.Packet) {
+    func isServer(_ end: Segment.Endpoint) -> Bool {
+      end.port == port && end.address == server ?? end.address
+    }
+    guard let segment = Segment(packet), isServer(segment.source) || isServer(segment.destination)
+    else { return coverage.otherPackets += 1 }
+    coverage.packets += 1
+    if packet.frame.readableBytes < packet.wireBytes { coverage.truncatedPackets += 1 }
+    let isFromClient = isServer(segment.destination)
+    let key =
+      isFromClient
+      ? Key(client: segment.source, server: segment.destination)
+      : Key(client: segment.destination, server: segment.source)
+    // Linux reconnects from the same port.
+    if isFromClient, segment.flags.contains(.syn),
+      connections[key]?.toServer.initialSequence != segment.sequence
+    {
+      end(key, at: packet.seconds)
+    }
+    var connection = connections.removeValue(forKey: key) ?? Connection()
+    heldBytes -= connection.heldBytes
+    Self.add(segment, isFromClient: isFromClient, to: &connection)
+    pair(&connection, key, at: packet.seconds, isTCP: segment.isTCP)
+    heldBytes += connection.heldBytes
+    connections[key] = connection
+    while connections.count > Self.countLimit || heldBytes > Self.heldLimitBytes,
+      let oldest = connections.oldest?.key
+    {
+      end(oldest, at: packet.seconds)
+    }
+  }
+
+  /// Ends all connections.
+  mutating func finish(at seconds: Double) {
+    while let oldest = connections.oldest?.key { end(oldest, at: seconds) }
+  }
+
+  private static func add(_ segment: Segment, isFromClient: Bool, to connection: inout Connection) {
+    guard segment.isTCP else {
+      let kept = segment.payload.readableBytesView.prefix(
+        isFromClient ? RPCExchange.callBytes : .max)
+      let record = Record(head: .init(bytes: kept), byteCount: segment.byteCount)
+      if isFromClient {
+        connection.toServer.records.append(record)
+      } else {
+        connection.toClient.records.append(record)
+      }
+      return
+    }
+    let keepCall: RecordStream.Keep = { _ in RPCExchange.callBytes }
+    let keepReply: RecordStream.Keep = { [pending = connection.pending] in
+      pending[$0]?.keptReplyBytes ?? RPCExchange.callBytes
+    }
+    let hasAck = segment.flags.contains(.ack)
+    if isFromClient {
+      if hasAck { connection.toClient.acknowledge(segment.acknowledged, keeping: keepReply) }
+      connection.toServer.add(segment, keeping: keepCall)
+    } else {
+      if hasAck { connection.toServer.acknowledge(segment.acknowledged, keeping: keepCall) }
+      connection.toClient.add(segment, keeping: keepReply)
+    }
+  }
+
+  /// Takes the complete messages from a connection's streams. Callbacks are left out, because
+  /// they are not requests to the server.
+  private mutating func pair(
+    _ connection: inout Connection, _ key: Key, at seconds: Double, isTCP: Bool = true
+  ) {
+    for record in exchange(&connection.toServer.records, with: []) where !record.isReply {
+      guard record.isCall, let xid = record.xid else {
+        coverage.unreadable += Load(bytes: record.byteCount, requests: 0)
+        continue
+      }
+      let call = RPCExchange(
+        client: key.client.address, server: key.server.address, seconds: seconds,
+        isOnEarlierConnection: isTCP && connection.toServer.initialSequence == nil, call: record)
+      if let evicted = connection.pending.insert(call, forKey: xid) { lose(evicted.value.call) }
+    }
+    for record in exchange(&connection.toClient.records, with: []) where !record.isCall {
+      guard record.isReply,
+        var call = record.xid.flatMap({ connection.pending.removeValue(forKey: $0) })
+      else {
+        lose(record)
+        continue
+      }
+      call.complete(with: record)
+      exchanges.append(call)
+    }
+  }
+
+  /// Counts a call without a reply, or a reply without a call.
+  private mutating func lose(_ record: Record) {
+    coverage.unreadable += Load(bytes: record.byteCount, requests: 1)
+  }
+
+  private mutating func end(_ key: Key, at seconds: Double) {
+    guard var connection = connections.removeValue(forKey: key) else { return }
+    heldBytes -= connection.heldBytes
+    connection.toServer.finish { _ in RPCExchange.callBytes }
+    connection.toClient.finish { _ in RPCExchange.callBytes }
+    pair(&connection, key, at: seconds)
+    for (_, call) in connection.pending { lose(call.call) }
+    let isEncrypted = connection.toServer.isEncrypted || connection.toClient.isEncrypted
+    if isEncrypted { coverage.tlsConnections += 1 }
+    for stream in [connection.toServer, connection.toClient] {
+      coverage.gaps += stream.gapCount
+      let skipped = Load(bytes: stream.skippedBytes, requests: 0)
+      if isEncrypted { coverage.encrypted += skipped } else { coverage.unreadable += skipped }
+    }
+  }
+}

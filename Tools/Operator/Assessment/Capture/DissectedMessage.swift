@@ -1,0 +1,83 @@
+/// One line of tshark's output: the values of some fields in one RPC message.
+struct DissectedMessage {
+  /// The fields, in the order of the columns.
+  enum Field: Int, CaseIterable {
+    case frame, flavor, gssService, status, handle
+    case procedure, offset3, count3, size3, type3, mode3, inode3, ctimeSeconds, ctimeNanoseconds
+    case entryInode3, name3, entryName3
+    case operation, operationCount, offset4, dataLength, openType, shareAccess, lockType
+    case size4, type4, mode4, inode4, change, name4, entryName4
+
+    /// The field's name in Wireshark 4.
+    var name: String {
+      switch self {
+      case .frame: "frame.number"
+      case .flavor: "rpc.auth.flavor"
+      case .gssService: "rpc.authgss.service"
+      case .status: "nfs.status"
+      case .handle: "nfs.fhandle"
+      case .procedure: "nfs.procedure_v3"
+      case .offset3: "nfs.offset3"
+      case .count3: "nfs.count3"
+      case .size3: "nfs.fattr3.size"
+      case .type3: "nfs.fattr3.type"
+      case .mode3: "nfs.mode3"
+      case .inode3: "nfs.fattr3.fileid"
+      case .ctimeSeconds: "nfs.ctime.sec"
+      case .ctimeNanoseconds: "nfs.ctime.nsec"
+      case .entryInode3: "nfs.readdirplus.entry.fileid"
+      case .name3: "nfs.name"
+      case .entryName3: "nfs.readdirplus.entry.name"
+      case .operation: "nfs.opcode"
+      case .operationCount: "nfs.ops.count"
+      case .offset4: "nfs.offset4"
+      case .dataLength: "nfs.read.data_length"
+      case .openType: "nfs.open.opentype"
+      case .shareAccess: "nfs.open4.share_access"
+      case .lockType: "nfs.locktype4"
+      case .size4: "nfs.fattr4.size"
+      case .type4: "nfs.nfs_ftype4"
+      case .mode4: "nfs.mode"
+      case .inode4: "nfs.fattr4.fileid"
+      case .change: "nfs.changeid4"
+      case .name4: "nfs.pathname.component"
+      case .entryName4: "nfs.entry_name"
+      }
+    }
+  }
+
+  private static let columnCount = Field.allCases.count
+  private let columns: [ArraySlice<UInt8>]
+
+  /// Returns nil unless the line has a column for each field.
+  init?(_ line: ArraySlice<UInt8>) {
+    columns = line.split(separator: UInt8(ascii: "\t"), omittingEmptySubsequences: false)
+    guard columns.count == Self.columnCount else { return nil }
+  }
+
+  /// Whether the call is encrypted with `rpc_gss_svc_privacy` (RFC 2203 §5).
+  var isEncrypted: Bool { number(.gssService) == 3 }
+
+  func number(_ field: Field) -> UInt64? { numbers(field).first }
+
+  func numbers(_ field: Field) -> [UInt64] {
+    texts(field).compactMap { $0.hasPrefix("0x") ? UInt64($0.dropFirst(2), radix: 16) : UInt64($0) }
+  }
+
+  func texts(_ field: Field) -> [String] {
+    values(field).map { String(decoding: $0, as: UTF8.self) }
+  }
+
+  /// The value of a field that occurs once, and may contain the separator. A name has at most 255
+  /// bytes on common file systems.
+  func text(_ field: Field) -> String? {
+    let column = columns[field.rawValue]
+    return column.isEmpty ? nil : String(decoding: column.prefix(255), as: UTF8.self)
+  }
+
+  var handles: [Call.FileKey] { values(.handle).map(\.hashValue) }
+
+  private func values(_ field: Field) -> [ArraySlice<UInt8>] {
+    columns[field.rawValue].split(separator: UInt8(ascii: "|"))
+  }
+}

@@ -1,0 +1,153 @@
+import Support
+
+/// What a capture has revealed about files and directories.
+struct FileTable {
+  struct File {
+    var name: String?
+    var parent: Call.FileKey?
+    var inode: UInt64?
+    var size: UInt64?
+    var isDirectory = false
+    /// Whether its mode keeps some users from reading it.
+    var isPrivate = false
+    /// The number of changes that were seen, and the time of the last one.
+    var version: UInt32 = 0
+    var changedAt = -Double.infinity
+    /// NFSv3's ctime cannot be compared with NFSv4's change attribute.
+    fileprivate var change: (value: UInt64, isVersion3: Bool)?
+    /// The number of a directory's small files that peers have fetched, and the latest of them.
+    var fetched: (count: Int, latest: Call.FileKey?) = (0, nil)
+    /// The load of the calls on it.
+    var withoutPeers = Load()
+    var withPeers = Load()
+  }
+
+  /// A file or a tree, and the load of the calls on it.
+  struct Tree {
+    var path: String
+    var withoutPeers: Load
+    var withPeers: Load
+    /// Whether parts of it are listed on their own, and are not included.
+    var isRemainder = false
+  }
+
+  /// Renames and reused handles can make the recorded parents form a cycle.
+  private static let depthLimit = 64
+
+  /// The files with calls that were evicted. An entry takes about 250 bytes.
+  private(set) var forgottenCount = 0
+  private var files: BoundedCache<Call.FileKey, File>
+
+  init(capacity: Int) { files = BoundedCache(capacity: capacity) }
+
+  subscript(key: Call.FileKey?) -> File { key.flatMap { files[$0] } ?? File() }
+
+  mutating func update(_ key: Call.FileKey?, _ body: (inout File) -> Void) {
+    guard let key else { return }
+    var file = self[key]
+    body(&file)
+    if let evicted = files.insert(file, forKey: key), evicted.value.withoutPeers != .zero {
+      forgottenCount += 1
+    }
+  }
+
+  /// Records the names, attributes and changes in a call.
+  mutating func learn(from call: Call) {
+    guard call.hasSucceeded else { return }
+    let isChange = call.kind == .write || call.kind == .changeName
+    update(call.file) {
+      $0.learn(call.attributes, from: call, isChange: isChange)
+      if call.kind == .mount, $0.name == nil { $0.name = "" }
+    }
+    update(call.otherDirectory) { $0.learn(Call.Attributes(), from: call, isChange: true) }
+    for entry in call.entries {
+      update(entry.file) {
+        $0.learn(entry.attributes, from: call, isChange: isChange)
+        if call.kind == .mount { $0.name = $0.name ?? "" }
+        guard let name = entry.name, name != ".", name != "..", entry.file != call.file else {
+          return
+        }
+        $0.name = name
+        $0.parent = call.file
+      }
+    }
+  }
+
+  /// The sum of what peers save on files that not every user may read or reach.
+  var privateSavings: Load {
+    files.reduce(Load()) { sum, entry in
+      let isPrivate = lineage(of: entry.key).contains { self[$0].isPrivate }
+      return isPrivate ? sum + entry.value.withoutPeers - entry.value.withPeers : sum
+    }
+  }
+
+  /// Returns the deepest files and trees whose weight reaches `least`, the heaviest first.
+  func heaviest(least: Double, weight: (_ withoutPeers: Load, _ withPeers: Load) -> Double)
+    -> [Tree]
+  {
+    var totals: [Call.FileKey: Tree] = [:]
+    var found: [Tree] = []
+    let deepestFirst = files.map { (depth: lineage(of: $0.key).count, key: $0.key) }.sorted(by: >)
+    for (_, key) in deepestFirst {
+      let file = self[key]
+      var tree = totals.removeValue(forKey: key) ?? .empty
+      tree.withoutPeers += file.withoutPeers
+      tree.withPeers += file.withPeers
+      if weight(tree.withoutPeers, tree.withPeers) >= least {
+        tree.path = path(of: key)
+        found.append(tree)
+        tree = .empty
+        tree.isRemainder = true
+      }
+      guard let parent = file.parent else { continue }
+      var total = totals[parent] ?? .empty
+      total.withoutPeers += tree.withoutPeers
+      total.withPeers += tree.withPeers
+      total.isRemainder = total.isRemainder || tree.isRemainder
+      totals[parent] = total
+    }
+    return found.sorted {
+      (weight($0.withoutPeers, $0.withPeers), $1.path)
+        > (weight($1.withoutPeers, $1.withPeers), $0.path)
+    }
+  }
+
+  /// Returns a file and the directories above it.
+  private func lineage(of key: Call.FileKey) -> [Call.FileKey] {
+    Array(sequence(first: key) { files[$0]?.parent }.prefix(Self.depthLimit))
+  }
+
+  /// Returns the path from the mount, or from the first object whose name was not captured.
+  private func path(of key: Call.FileKey) -> String {
+    let names = lineage(of: key).reversed().map { key in
+      let file = self[key]
+      return file.name ?? file.inode.map { "(inode \($0))" } ?? "(unknown)"
+    }
+    return names.joined(separator: "/") + (self[key].isDirectory || names == [""] ? "/" : "")
+  }
+}
+
+extension FileTable.Tree {
+  fileprivate static let empty = Self(path: "", withoutPeers: .zero, withPeers: .zero)
+}
+
+extension FileTable.File {
+  fileprivate mutating func learn(_ attributes: Call.Attributes, from call: Call, isChange: Bool) {
+    size = attributes.size ?? size
+    inode = attributes.inode ?? inode
+    isDirectory = attributes.isDirectory ?? isDirectory
+    if let mode = attributes.mode { isPrivate = mode & (isDirectory ? 0o1 : 0o4) == 0 }
+    if isChange {
+      version &+= 1
+      changedAt = call.seconds
+      change = nil
+    } else if let value = attributes.change {
+      // A host that the capture does not show has changed the file.
+      if let change, change.isVersion3 == call.isVersion3, change.value != value {
+        version &+= 1
+        changedAt = call.seconds
+      }
+      change = (value, call.isVersion3)
+    }
+  }
+}

@@ -1,0 +1,227 @@
+import Settings
+import Support
+
+/// Computes what an MDS would have done for each captured call, had the nodes mounted their peers.
+///
+/// It assumes `serve: {metadata: true, private: true}` and the default settings. The rules follow
+/// docs/design/metadata-on-peers.md. The prices are averages of real daemons, which
+/// `Tools/bench assess` checks.
+struct LoadModel {
+  /// The sizes of the tables.
+  struct Limits {
+    var files = 1 << 19
+    var blocks = 1 << 20
+    var nodes = 1 << 16
+  }
+
+  private struct Node {
+    var index: Int
+    var latestSeconds: Double
+    var hasMounted = false
+    var hadMountedEarlier = false
+  }
+
+  /// What a node has last done with a file.
+  private struct Use {
+    var seconds: Double
+    var end: UInt64 = 0
+  }
+
+  private enum Price {
+    /// Half of what a referral to a peer adds to a mount, for which Linux sends two such calls.
+    static let mount = Load(bytes: 8000, requests: 21)
+    /// A peer's reports and renewals in one second.
+    static let second = Load(bytes: 3000, requests: 3)
+    /// A directory's object, its name and a lease.
+    static let directory = Load(bytes: 4000, requests: 2)
+    /// A call without data.
+    static let call = Load(bytes: 400, requests: 1)
+    /// A block's manifest and headers.
+    static let blockBytes = 400.0
+    /// What TLS and the MDS's verdict add to a call that a peer relays.
+    static let relayBytes = 250.0
+    /// What a COMPOUND and its session add to a call of NFSv3.
+    static let compoundBytes = 150.0
+    /// The FETCHes for a block. The MDS redirects some, and read-ahead joins later blocks of a file.
+    static func fetches(ofBlock index: UInt64) -> Double { index < 16 ? 1.25 : 0.45 }
+  }
+
+  /// A larger file is opened at the MDS, and a smaller one is loaded whole.
+  private static let smallFileBytes: UInt64 = 1 << 20
+  /// Files up to this size travel in bundles.
+  private static let bundledFileBytes: UInt64 = 96 << 10
+  /// The size of a directory over its number of entries, on common file systems.
+  private static let directoryBytesPerEntry = 32.0
+  /// With layouts, the MDS itself serves a file up to this size.
+  private static let firstReadBytes: UInt64 = 16 << 10
+  /// After a change, peers serve no data of a file for the first time, and none of its attributes
+  /// for the second.
+  private static let settlingSeconds = 2.0
+  private static let busySeconds = 60.0
+  /// A node that pauses for longer has left the capture, and its peer's reports are not counted.
+  private static let pauseSeconds = 60.0
+  /// NFSv3 has no opens, so a READ after such a pause is taken for one.
+  private static let reopenSeconds = 10.0
+
+  private(set) var withoutPeers = Load()
+  private(set) var timeline = Timeline()
+  private(set) var files: FileTable
+  private(set) var cache: ClusterCache
+  /// The load of each server without peers.
+  private(set) var servers = BoundedCache<IPAddress, Load>(capacity: 256)
+  private var relayed: [Reason: Load] = [:]
+  private var nodes: BoundedCache<IPAddress, Node>
+  private var uses = BoundedCache<Int, Use>(capacity: 65_536)
+
+  init(_ limits: Limits = Limits()) {
+    files = FileTable(capacity: limits.files)
+    cache = ClusterCache(capacity: limits.blocks)
+    nodes = BoundedCache(capacity: limits.nodes)
+  }
+
+  var nodeCount: Int { nodes.count }
+  var earlierMountCount: Int { nodes.count { $0.value.hadMountedEarlier } }
+
+  /// The MDS's load with peers.
+  var remaining: [Reason: Load] {
+    relayed.merging(
+      [.firstCopy: cache.readAgain, .readOnce: cache.fetched - cache.readAgain], uniquingKeysWith: +
+    )
+  }
+
+  mutating func add(_ call: Call) {
+    let load = Load(bytes: call.byteCount, requests: 1)
+    withoutPeers += load
+    servers[call.server, default: Load()] += load
+    files.learn(from: call)
+    let (node, maintenance) = track(call)
+    let subject = call.kind == .open ? call.entries.first?.file ?? call.file : call.file
+    let cost = cost(of: call, on: subject, by: node)
+    files.update(subject) {
+      $0.withoutPeers += load
+      $0.withPeers += cost
+    }
+    timeline.add(.init(withoutPeers: load, withPeers: cost + maintenance), at: call.seconds)
+  }
+
+  /// Returns the index of a call's node, and what its peer has cost since its previous call.
+  private mutating func track(_ call: Call) -> (node: Int, maintenance: Load) {
+    var node = nodes[call.client] ?? Node(index: nodes.count, latestSeconds: call.seconds)
+    let elapsed = max(0, call.seconds - node.latestSeconds)
+    node.latestSeconds += elapsed
+    node.hasMounted = node.hasMounted || call.kind == .mount
+    if call.isOnEarlierConnection || !node.hasMounted && call.file != nil {
+      node.hadMountedEarlier = true
+    }
+    nodes[call.client] = node
+    return (node.index, relay(Price.second * min(elapsed, Self.pauseSeconds), .maintenance))
+  }
+
+  private mutating func relay(_ load: Load, _ reason: Reason) -> Load {
+    relayed[reason, default: Load()] += load
+    return load
+  }
+
+  private static func relayed(_ call: Call) -> Load {
+    let added = Price.relayBytes + (call.isVersion3 ? Price.compoundBytes : 0)
+    return Load(bytes: Double(call.byteCount) + added, requests: 1)
+  }
+
+  private mutating func cost(of call: Call, on key: Call.FileKey?, by node: Int) -> Load {
+    let load = Self.relayed(call)
+    let file = files[key]
+    switch call.kind {
+    case .mount: return relay(load + Price.mount, .maintenance)
+    case .other: return relay(load, .maintenance)
+    case .write: return relay(load, .changes)
+    case .lock: return relay(load, .locks)
+    case .changeName:
+      // NFSv4 also closes a file that it has created.
+      let isFile = call.isVersion3 && call.entries.first?.attributes.isDirectory == false
+      return relay(isFile ? load + Price.call : load, .changes)
+    case .read: return key.map { read(call, of: $0, by: node) } ?? .zero
+    case .delegationReturn:
+      // The MDS grants no write delegations, and peers grant none at all.
+      let isKept = call.usesKerberos || file.version == 0 && file.size ?? 0 > Self.smallFileBytes
+      return isKept ? relay(load, call.usesKerberos ? .kerberos : .largeOpens) : .zero
+    case .open, .close, .list, .lookup, .attributes: break
+    }
+    if call.usesKerberos { return relay(load, .kerberos) }
+    // A directory in which names are being created still answers for its older files.
+    let object = call.kind == .lookup ? files[call.entries.first?.file ?? key] : file
+    if call.seconds - object.changedAt < Self.busySeconds { return relay(load, .changing) }
+    if call.kind == .open || call.kind == .close, !file.isDirectory {
+      if call.isForWriting { return relay(load + Price.call, .locks) }
+      if file.size ?? 0 > Self.smallFileBytes { return relay(load, .largeOpens) }
+    }
+    let isInside = file.isDirectory || call.kind == .list || call.kind == .lookup
+    return loadDirectory(isInside ? key : file.parent, by: node)
+  }
+
+  private mutating func loadDirectory(_ key: Call.FileKey?, by node: Int) -> Load {
+    guard let key else { return .zero }
+    let object = ClusterCache.Key(file: key, version: 0, index: -1)
+    return cache.read(1, of: object, by: node, loading: 1) { _ in Price.directory }
+  }
+
+  private mutating func read(_ call: Call, of key: Call.FileKey, by node: Int) -> Load {
+    let load = Self.relayed(call)
+    let file = files[key]
+    guard call.seconds - file.changedAt >= Self.settlingSeconds else {
+      return relay(load, .changing)
+    }
+    let size = max(file.size ?? .max, call.range.upperBound)
+    let useKey = [key, node].hashValue
+    let previous = uses[useKey]
+    uses[useKey] = Use(seconds: call.seconds, end: call.range.upperBound)
+    let isOpen = call.seconds - (previous?.seconds ?? -.infinity) > Self.reopenSeconds
+    var cost = Load()
+    if call.usesKerberos {
+      guard size > Self.firstReadBytes else { return relay(load, .kerberos) }
+      // The client gets and returns a layout, and the peer asks for the file.
+      if isOpen { cost += relay(Price.call * 2, .kerberos) }
+    }
+    if isOpen, call.isVersion3, size > Self.smallFileBytes {
+      cost += relay(Price.call * 2, .largeOpens)
+    }
+    guard !call.range.isEmpty else { return cost }
+    let blockBytes = ClusterCache.blockBytes
+    let isSmall = size <= Self.smallFileBytes
+    // A peer fetches only the pages of a short READ that continues no other.
+    let isSparse =
+      !isSmall && call.range.count <= 64 << 10 && call.range.lowerBound != previous?.end
+    let span = isSmall ? 0..<size : call.range
+    for index in span.lowerBound / blockBytes...(span.upperBound - 1) / blockBytes {
+      let whole = ClusterCache.pages(of: 0..<size, inBlock: index)
+      let pages = isSmall ? whole : ClusterCache.pages(of: call.range, inBlock: index)
+      let block = ClusterCache.Key(file: key, version: file.version, index: Int(index))
+      let isBundled = size <= Self.bundledFileBytes && !call.usesKerberos
+      cost += cache.read(pages, of: block, by: node, loading: isSparse ? pages : whole) { count in
+        let bytes = Double(min(size, UInt64(count) * ClusterCache.pageBytes))
+        let share = isBundled ? Self.shareOfFetch(of: key, bytes: bytes, in: &files) : 1
+        return Load(
+          bytes: bytes * call.compressedShare + Price.blockBytes * share,
+          requests: Price.fetches(ofBlock: index) * share)
+      }
+    }
+    return cost
+  }
+
+  /// Returns the share of a FETCH that a small file needs.
+  ///
+  /// A peer fetches files alone until they have cost a quarter of their bundle, which has their
+  /// neighbours by name. A reader in random order therefore needs longer in a large directory.
+  private static func shareOfFetch(of key: Call.FileKey, bytes: Double, in files: inout FileTable)
+    -> Double
+  {
+    let file = files[key]
+    let directory = files[file.parent]
+    files.update(file.parent) { $0.fetched = ($0.fetched.count + 1, key) }
+    let bundleBytes = Double(ClusterCache.blockBytes)
+    let isInOrder = files[directory.fetched.latest].name ?? "" < file.name ?? ""
+    let entryCount = Double(directory.size ?? 0) / directoryBytesPerEntry
+    let bundleCount = isInOrder ? 1 : max(1, entryCount * bytes / bundleBytes)
+    let aloneCount = bundleCount * bundleBytes / 4 / (bytes + 4096)
+    return Double(directory.fetched.count) < aloneCount ? 1 : min(1, 1.5 * bytes / bundleBytes)
+  }
+}

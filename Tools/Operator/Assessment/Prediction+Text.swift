@@ -1,0 +1,135 @@
+import Terminal
+
+extension Prediction {
+  private static let lineWidth = 100
+
+  /// The verdict in a sentence.
+  public var headline: String {
+    let hedge = isConfident ? "" : "probably "
+    return switch verdict {
+    case .worthwhile: "p2pnfs is \(hedge)worth trying for this traffic."
+    case .marginal: "p2pnfs would \(hedge)help little with this traffic."
+    case .notWorthwhile: "p2pnfs is \(hedge)not worth installing for this traffic."
+    case .unknown: "This capture cannot tell whether p2pnfs would help."
+    }
+  }
+
+  /// The whole prediction for a terminal. It has no figure if the verdict is unknown.
+  public var text: String {
+    var sections = [Self.wrapped(([headline] + savings).joined(separator: " "))]
+    if !isConfident {
+      sections.append(
+        ["The figures are uncertain:"].filter { _ in saved != nil }
+          + doubts.flatMap { Self.wrapped(TextTable.printable($0), prefix: "- ") })
+    }
+    if saved != nil {
+      sections += [loads, Self.wrapped(advice.joined(separator: " "))]
+      sections.append(
+        table(of: gaining, "WHAT GAINS MOST, SAVED") { $0.withoutPeers - $0.withPeers })
+      sections.append(
+        Self.table(
+          "WHAT REMAINS AT THE SERVER", remaining.map { ($0.reason.explanation, $0.load) }))
+      sections.append(table(of: notGaining, "WHAT WOULD NOT GAIN, REMAINING", \.withPeers))
+    }
+    return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }
+      .joined(separator: "\n\n")
+  }
+
+  private var savings: [String] {
+    guard let saved else { return [] }
+    func share(_ part: KeyPath<Load, Double>) -> String {
+      let (least, most) = (savedAtLeast[keyPath: part], savedAtMost[keyPath: part])
+      guard !isConfident else { return Self.percent(saved[keyPath: part]) }
+      return most - least < 0.02
+        ? "roughly " + Self.percent(saved[keyPath: part])
+        : "between \(Self.percent(least)) and \(Self.percent(most))"
+    }
+    var sentences = [
+      "Peers would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
+        + "requests."
+    ]
+    if min(saved.bytes, saved.requests) < -0.05 {
+      let part = saved.bytes < saved.requests ? "bytes" : "requests"
+      let added = Self.percent(-min(saved.bytes, saved.requests))
+      sentences.append("They would have added \(added) to the server's \(part).")
+    }
+    if let projection {
+      sentences.append(
+        "If all \(projection.nodeCount) nodes behave like these \(nodeCount), expect about "
+          + "\(Self.percent(projection.saved.bytes)) of the bytes and "
+          + "\(Self.percent(projection.saved.requests)) of the requests.")
+    }
+    return sentences
+  }
+
+  private var loads: [String] {
+    let title = "\(nodeCount) NODE\(nodeCount == 1 ? "" : "S") IN \(duration)"
+    func row(_ name: String, _ load: Load, _ peak: Load) -> [String] {
+      [
+        name, Quantity.bytes(load), Text.fixed(load.requests, digits: 0), Quantity.rate(peak.bytes),
+        Text.fixed(peak.requests, digits: 0) + "/s",
+      ]
+    }
+    return TextTable.lines([
+      [title, "BYTES", "REQUESTS", "PEAK BYTES", "PEAK REQUESTS"],
+      row("the server today", withoutPeers, peakWithoutPeers),
+      row("with peers", withPeers, peakWithPeers),
+    ])
+  }
+
+  private var duration: String { Quantity.duration(Int(min(timeline.seconds, 1e12).rounded(.up))) }
+
+  private var advice: [String] {
+    var sentences: [String] = []
+    if verdict != .notWorthwhile {
+      sentences.append("A node needs a cache of \(Quantity.bytes(cache.nodeBytes)).")
+      if 3 * (cache.leastNodeBytes / 2) < cache.nodeBytes {
+        sentences.append(
+          "With \(Quantity.bytes(cache.leastNodeBytes)) each, these nodes would together still "
+            + "hold everything, but fetch it from each other more often.")
+      }
+      if savedOnPrivateFiles.larger >= 0.01 {
+        sentences.append(
+          "Files that not every user may read account for "
+            + "\(Self.percent(savedOnPrivateFiles.bytes)) of the bytes, and need serve.private.")
+      }
+      sentences.append("Jobs get faster only if the server is busy at such peaks, or is far away.")
+    }
+    if servers.count > 1 {
+      let names = servers.sorted { $0.value.bytes > $1.value.bytes }.prefix(8)
+        .map { "\($0.key) (\(Quantity.bytes($0.value)))" }
+      sentences.append(
+        "The figures add up \(servers.count) servers: \(names.joined(separator: ", ")). "
+          + "Choose one with --server.")
+    }
+    return sentences
+  }
+
+  private func table(of places: [Place], _ title: String, _ load: (Place) -> Load) -> [String] {
+    Self.table(title, places.map { ($0.path + ($0.isRemainder ? " (the rest)" : ""), load($0)) })
+  }
+
+  private static func table(_ title: String, _ rows: [(name: String, load: Load)]) -> [String] {
+    guard !rows.isEmpty else { return [] }
+    let cells = rows.map {
+      [Quantity.bytes($0.load), Text.fixed(max(0, $0.load.requests), digits: 0), $0.name]
+    }
+    return TextTable.lines([["BYTES", "REQUESTS", title]] + cells, alignedRight: [0, 1])
+  }
+
+  private static func percent(_ share: Double) -> String {
+    Text.fixed(100 * max(0, share), digits: 0) + "%"
+  }
+
+  private static func wrapped(_ text: String, prefix: String = "") -> [String] {
+    var lines: [String] = []
+    for word in text.split(separator: " ") {
+      if let last = lines.last, last.count + 1 + word.count <= lineWidth {
+        lines[lines.count - 1] += " " + word
+      } else {
+        lines.append((lines.isEmpty ? prefix : String(repeating: " ", count: prefix.count)) + word)
+      }
+    }
+    return lines
+  }
+}
