@@ -403,6 +403,52 @@ for file in *.c; do ccache gcc -c -o $out $file; cksum <$out; done | cksum'
   echo "$command"
 }
 
+# safetensors maps the file and copies each tensor.
+workload_model() {
+  need_packages python3 python3-venv
+  /usr/bin/python3 -m venv ../tools >&2
+  ../tools/bin/pip install --quiet --only-binary :all: huggingface_hub==2.8.0 >&2
+  ../tools/bin/pip install --quiet --only-binary :all: --target ../local numpy==2.2.6 \
+    safetensors==0.8.0 >&2
+  ../tools/bin/hf download sentence-transformers/all-MiniLM-L6-v2 model.safetensors \
+    --local-dir . >&2
+  options user
+  echo "PYTHONPATH=\$LOCAL /usr/bin/python3 -B -c \"import safetensors.numpy, zlib
+print(sum(zlib.crc32(x) for x in safetensors.numpy.load_file('model.safetensors').values()))\""
+}
+
+# Prints the beginning of a command that gives each of its runs the next number in $run.
+number_runs() {
+  # shellcheck disable=SC2016 # The client expands it.
+  echo 'run=0; until mkdir ../home/$run 2>/dev/null; do run=$((run + 1)); done'
+}
+
+# In each epoch, each of four nodes reads a random quarter of 1,000 images of 40 to 200 KB.
+workload_images() {
+  need_packages python3
+  /usr/bin/python3 -c "import os, random
+random.seed(1)
+for n in range(1000):
+  os.makedirs(f'{n // 200}', exist_ok=True)
+  open(f'{n // 200}/{n}.jpg', 'wb').write(random.randbytes(random.randrange(40000, 200000)))"
+  options user writable epochs
+  number_runs
+  echo "/usr/bin/python3 -Sc \"import glob, random
+paths = sorted(glob.glob('*/*.jpg'))
+random.Random(\$run // 4).shuffle(paths)
+print(sum(len(open(path, 'rb').read()) >= 40000 for path in paths[\$run % 4::4]))\""
+}
+
+# Each of four nodes reads an input of its own once, and writes a result.
+workload_unshared() {
+  head -c 128M /dev/urandom | split -b 4M -d - input
+  options user writable
+  number_runs
+  # shellcheck disable=SC2016 # The client expands it.
+  echo 'cat $(seq -f input%02g $((run % 4)) 4 31) | tail -c 8M >../home/$run/result' \
+    '&& sync ../home/$run/result && stat -c %s ../home/$run/result'
+}
+
 # The files of `Tools/bench jobs`. No two jobs read the same file or the same blocks.
 workload_everyday() {
   need_packages git

@@ -182,11 +182,11 @@ public struct ImportPlan: Sendable {
 
   /// Mounts, runs the command, unmounts and checks the output.
   /// - Returns: the time from the start of the mount to the end of the command.
-  private func run(
+  func run(
     _ workload: ImportWorkload, _ mode: ImportMode, in client: Client, from server: String,
     _ expected: String
   ) async throws -> Duration {
-    let (guest, local) = client
+    let guest = client.guest
     let access = workload.options.contains(.writable) ? "rw" : "ro"
     let start = ContinuousClock.now
     try await guest.mount(
@@ -194,6 +194,16 @@ public struct ImportPlan: Sendable {
       path: ImportCluster.exportPath,
       options: "vers=4.2,\(access)" + (mode == .fscache ? ",fsc" : "")
         + (mountOptions.map { "," + $0 } ?? ""))
+    return try await runMounted(workload, mode, in: client, expected) - start
+  }
+
+  /// Runs the command on an existing mount, unmounts and checks the output.
+  /// - Returns: when the command ended.
+  @discardableResult
+  func runMounted(
+    _ workload: ImportWorkload, _ mode: ImportMode, in client: Client, _ expected: String
+  ) async throws -> ContinuousClock.Instant {
+    let (guest, local) = client
     let script =
       mode.isImage
       ? "mkdir -p /mnt/image && mount -t \(mode) -o loop,ro /mnt/nfs/image /mnt/image && "
@@ -201,10 +211,10 @@ public struct ImportPlan: Sendable {
       : workload.script(in: "/mnt/nfs", local: local)
     let user = workload.options.contains(.user) ? Self.user : nil
     let result = try await guest.run(script, as: user, within: Self.limit)
-    let time = ContinuousClock.now - start
+    let end = ContinuousClock.now
     let mounts = try await guest.check(
       """
-      grep ' nfs4 ' /proc/mounts
+      grep -E ' nfs4? ' /proc/mounts
       ! grep -q ' /mnt/image ' /proc/mounts || umount /mnt/image
       # A loop device releases its file shortly after the unmount.
       until busybox umount /mnt/nfs; do sleep 0.1; done
@@ -219,6 +229,6 @@ public struct ImportPlan: Sendable {
       throw LabError("the client was not referred to its peer: \(mounts)")
     }
     if mode == .fscache { try await guest.checkFSCache() }
-    return time
+    return end
   }
 }

@@ -24,6 +24,8 @@ public struct ImportWorkload: Sendable {
     /// All nodes but the last run the stage `first` at once. The last is the additional node, and
     /// starts when their files have settled.
     case crowd
+    /// In `Tools/bench assess`, all nodes run the command three times, each on a new mount.
+    case epochs
   }
 
   /// What a job writes beside its program: a log while that runs, and results at the end. The

@@ -10,9 +10,10 @@ public struct KernelServer: Sendable {
   static let directory = "/mnt" + ImportCluster.exportPath
 
   /// The guest that runs the server.
-  public let guest: Guest
+  public var guest: Guest { filer.guest }
   /// The operating system and its release.
   public let release: String
+  let filer: Filer
   private let folder: String
 
   /// Returns what a report says about a server with this operating system and release.
@@ -34,8 +35,8 @@ public struct KernelServer: Sendable {
         $1/disk $(($(du -sk "$0" | cut -f 1) * 2 + 8000000))k
       """
     try await node.run(["sh", "-ec", script, root, folder], within: ImportPlan.limit)
-    let filer = try await Filer(name, on: node)
-    guest = filer.guest
+    filer = try await Filer(name, on: node)
+    let guest = filer.guest
     release = try await guest.check("uname -sr").trimmingCharacters(in: .newlines)
     try await guest.mount(hostDirectory: folder, at: "/run/image")
     try await guest.check(

@@ -123,7 +123,7 @@ public final class ChildProcess: Sendable {
   /// - Returns: its standard output as text.
   /// - Throws: ``LabError`` with its standard error if its exit status is not 0.
   @discardableResult
-  static func check(
+  public static func check(
     _ arguments: [String], in namespace: String? = nil, within limit: Duration = .seconds(30)
   ) async throws -> String {
     let result = try await run(arguments, in: namespace, within: limit)
