@@ -162,6 +162,15 @@ import VFS
     #expect(!isPinned)
   }
 
+  @Test("a user who has lost the permission keeps a pin only for a limited time")
+  func refused() throws {
+    _ = try open()
+    try reopen(.refused)
+    #expect(isPinned)
+    try reopen(.refused, now: .zero + Pin.overwrittenLifetime)
+    #expect(!isPinned)
+  }
+
   @Test(
     "the MDS copies no file that the client reads from a pin",
     arguments: [PROXY_REOPEN4resok.Verdict.overwritten, .gone, .refused])

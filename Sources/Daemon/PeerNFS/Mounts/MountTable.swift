@@ -58,9 +58,9 @@ struct MountOpen: Sendable {
 
 /// The whole version of a file that the peer has opened without asking the MDS.
 struct Pin: Sendable {
-  /// How long it can stand in for an overwritten file. This is Linux's `acregmax`, for which a
-  /// client may use its own cache in the same way. A shorter time mixes versions for slower
-  /// readers.
+  /// How long it can stand in for a file that was overwritten, or that the opener may no longer
+  /// read. This is Linux's `acregmax`, for which a client may use its own cache in the same way.
+  /// A shorter time mixes versions for slower readers.
   static let overwrittenLifetime = Duration.seconds(60)
 
   var file: ListedFile
@@ -413,15 +413,16 @@ struct MountTable: Sendable {
     }
     apply(.unsettled(key, nil))
     guard var open = opens[key] else { return true }
+    let isRecent = now - (sent.pin?.since ?? now) < Pin.overwrittenLifetime
     let keepsPin =
       switch result.verdict {
       case .done, .excluded: false
       // A further change is one of a file that the MDS knows to be open, as without peers.
       case .overwritten:
         !open.isOutdated && (open.verdict != .overwritten || open.statedChange == result.change)
-          && now - (sent.pin?.since ?? now) < Pin.overwrittenLifetime && !hasUnpinnedOpen(like: key)
+          && isRecent && !hasUnpinnedOpen(like: key)
       // Other users of the client share its page cache, and may read the current version.
-      case .refused: !open.isOutdated || result.modified == sent.pin?.file.modified
+      case .refused: isRecent && (!open.isOutdated || result.modified == sent.pin?.file.modified)
       case .gone, .clientEnded, .undecided: open.upstream == nil
       }
     if result.other != .zero { open.upstream = result.other }
