@@ -1,4 +1,5 @@
 import Backends
+import Glibc
 import NFSv4
 import Testing
 import VFS
@@ -56,6 +57,51 @@ import VFS
         try mds.create("\(step)")
       }
       #expect(try mds.tree.tableSizes.first { $0.name == "ended_versions" }?.entries == 0)
+    }
+  }
+
+  /// Adds an object at a filer whose clock has just been set back by ten minutes, and runs `read`.
+  /// If the clock's tick has not ended by then, `change` follows and alters no timestamp.
+  private func withinTick<Value>(
+    _ mds: BackendFixture, _ node: ScriptedTree.Node, isCoarse: Bool = false,
+    read: () throws -> Value, change: (inout ScriptedTree, Int) -> Void
+  ) throws -> Value {
+    let filer = try #require(mds.filer)
+    try mds.place("earlier", "")
+    _ = try mds.walk("earlier")
+    var node = node
+    node.changed = Nfstime4(seconds: Int64(time(nil)) - 600, nseconds: isCoarse ? 0 : 1)
+    let tickEnd = ContinuousClock.now + .milliseconds(isCoarse ? 2000 : 16)
+    let index = filer.withTree { $0.add("new", node) }
+    defer { if ContinuousClock.now < tickEnd { filer.withTree { change(&$0, index) } } }
+    return try read()
+  }
+
+  @Test("peers miss no change after an NFSv3 filer's clock is set back", arguments: [false, true])
+  func contentsAfterSetBack(isCoarse: Bool) async throws {
+    try await Backend.nfsv3.run { mds in
+      func read() throws -> String? {
+        let object = try mds.walk("new")
+        let version = try mds.tree.version(of: object)
+        return version.isSettled ? try mds.readForPeer(object, version) : nil
+      }
+      var shared = try withinTick(mds, .init(data: bytes("one")), isCoarse: isCoarse, read: read) {
+        $0.nodes[$1].data = bytes("two")
+      }
+      try mds.waitUntil("peers get the file") {
+        shared = try shared ?? read()
+        return shared != nil
+      }
+      #expect(shared == mds.stored("new"))
+    }
+  }
+
+  @Test("no name stays missing after an NFSv3 filer's clock is set back")
+  func namesAfterSetBack() async throws {
+    try await Backend.nfsv3.run { mds in
+      func isFound() -> Bool { (try? mds.walk("new/f")) != nil }
+      _ = try withinTick(mds, .init(type: .NF4DIR), read: isFound) { $0.add("f", in: $1) }
+      #expect(isFound() == (mds.stored("new/f") != nil))
     }
   }
 

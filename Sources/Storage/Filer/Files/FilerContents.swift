@@ -221,6 +221,7 @@ package struct FilerContents {
         runs.append((part, [part.range.count]))
       }
     }
+    for run in runs { run.whole.object.awaitTick() }
     let protections = runs.map { run in
       Result { () throws(Nfsstat4) in
         try export.readers.attempt(on: run.whole.object) { user throws(Nfsstat4) in

@@ -73,6 +73,7 @@ package struct FilerNames {
   private func ask(_ name: [UInt8], in directory: FilerObject, as user: AuthsysParms)
     throws(Nfsstat4) -> FilerObject
   {
+    directory.awaitTick()
     // If the directory has changed since, its next attributes end this epoch.
     let epoch = directory.lastSeen.epoch
     let ticket = Ticket()
@@ -295,6 +296,7 @@ package struct FilerNames {
     if let known, known.sentAt >= since, known.state == directory.cached(since: since)?.transient {
       return known
     }
+    directory.awaitTick()
     var before = directory.lastSeen
     let ticket = Ticket()
     func read(as user: AuthsysParms) throws(Nfsstat4) -> FilerListing {

@@ -1,5 +1,6 @@
 import Exports
 import FilerClients
+import Glibc
 import Linux
 import NFSv4
 import Support
@@ -23,6 +24,8 @@ package final class FilerObject: FileObject {
     var epoch = Ticket.next()
     /// When the call was sent whose reply began the epoch.
     var epochStart = Instant.zero
+    /// When the MDS first received these attributes.
+    var firstSeen = MonotonicClock.now()
   }
 
   /// A name of the object.
@@ -154,7 +157,10 @@ package final class FilerObject: FileObject {
         if isEqual { next = previous }
         return
       }
-      next.isSettled = hasAged || isEqual && previous.isSettled
+      if isEqual { next.firstSeen = previous.firstSeen }
+      // A tick of whole seconds is too long for `awaitTick`.
+      let mayRepeat = status.isCoarse && tickEnd(of: next).map { ticket.sentAt < $0 } == true
+      next.isSettled = hasAged && !mayRepeat || isEqual && previous.isSettled
       // Attributes that have never settled stand for no version, so there is none to end.
       isUnaltered = isEqual && isModified && (next.isSettled || export.versions.isOld(status))
       if isUnaltered { export.versions.end(status) }
@@ -175,6 +181,25 @@ package final class FilerObject: FileObject {
     return next
   }
 
+  /// Returns when a further change is certain to get another ctime, even if the filer's clock has
+  /// been set back. It is nil for a ctime from before `RemoteClock.skewLimit`, and with NFSv4,
+  /// whose change attribute does not depend on that.
+  private func tickEnd(of snapshot: Snapshot) -> Instant? {
+    let age = Double(HostClock.coarse.seconds) - Double(snapshot.status.changed.seconds)
+    guard export.client.facts.version == .v3, age < RemoteClock.skewLimit else { return nil }
+    // A tick takes at most 10 ms on Linux and 16 ms on Windows. FAT counts in steps of two seconds.
+    return snapshot.firstSeen + .milliseconds(snapshot.status.isCoarse ? 2000 : 20)
+  }
+
+  /// Waits for up to 20 ms. Call it before reading anything that all nodes will share for as long
+  /// as the object keeps its attributes.
+  func awaitTick() {
+    guard case let seen = lastSeen, seen.isSettled, let end = tickEnd(of: seen) else { return }
+    while case let rest = end - MonotonicClock.now(), rest > .zero {
+      usleep(UInt32(rest / .microseconds(1)) + 1)
+    }
+  }
+
   /// The change attribute that clients and peers see.
   func change(_ snapshot: Snapshot) -> Changeid4 {
     snapshot.isSettled ? export.versions.change(of: snapshot.status) : snapshot.transient
@@ -184,6 +209,7 @@ package final class FilerObject: FileObject {
   /// - Throws: I/O errors.
   func acl(_ snapshot: Snapshot) throws(Nfsstat4) -> [Nfsace4]? {
     if let known = cachedACL(snapshot) { return known }
+    awaitTick()
     do throws(Nfsstat4) {
       return try export.readers.attempt(on: self) { user throws(Nfsstat4) in
         let ticket = Ticket()
@@ -211,6 +237,7 @@ package final class FilerObject: FileObject {
     let missing = objects.filter { $0.cachedACL($0.lastSeen) == nil }
     guard missing.count > 1 else { return }
     let export = missing[0].export
+    for object in missing { object.awaitTick() }
     let ticket = Ticket()
     let results = export.client.acls(
       of: missing.map(\.remote), as: export.readers.likeliest(for: missing[0]))
