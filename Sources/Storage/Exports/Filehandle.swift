@@ -6,13 +6,13 @@ import NIOCore
 /// The decoded contents of a filehandle.
 ///
 ///     byte 0      version (2)
-///     byte 1      kind: 0 pseudo directory, 1 kernel handle, 2 indexed, 3 export root,
-///                 4 a filer's handle, 5 the digest of one
+///     byte 1      kind: 0 pseudo directory, 1 kernel handle, 2 indexed, 3 export root or a filer's
+///                 handle. Peers take any other kind for a layout's handle: see `ObjectName`
 ///     4 bytes     export id (0 for the pseudo file system); peers read it: see `FileID`
 ///     4 bytes     mount id: 0, or which mount below the export
 ///     4 bytes     incarnation
-///     n bytes     kind 0: fileid; 1: handle type (4), handle; 2: inode, birth time (20); 3: none;
-///                 4: handle; 5: digest (16)
+///     n bytes     kind 0: fileid; 1: handle type (4), handle; 2: inode, birth time (20), or the
+///                 digest of a filer's handle (16); 3: none for the root, or the filer's handle
 ///     16 bytes    truncated HMAC-SHA256 of the above and of the export's generation
 ///
 /// A filehandle is at most 120 bytes long, stable across restarts and unique per object. It cannot
@@ -60,10 +60,8 @@ package struct Filehandle: Hashable {
       switch body {
       case .pseudo: 0
       case .kernel: 1
-      case .indexed: 2
-      case .exportRoot: 3
-      case .filer: 4
-      case .filerDigest: 5
+      case .indexed, .filerDigest: 2
+      case .exportRoot, .filer: 3
       }
     buffer.writeMultipleIntegers(Self.version, kind, exportID, mountID, incarnation)
     switch body {
@@ -125,9 +123,9 @@ package struct Filehandle: Hashable {
           mountID: mountID, inode: inode, birthSeconds: seconds, birthNanoseconds: nanoseconds))
     case (3, 0):
       body = .exportRoot
-    case (4, 1...):
+    case (3, 1...):
       body = .filer(NfsFh4(ByteBuffer(bytes: buffer.readableBytesView.prefix(bodyBytes))))
-    case (5, 16):
+    case (2, 16):
       body = .filerDigest(high: buffer.readInteger() ?? 0, low: buffer.readInteger() ?? 0)
     default:
       throw .NFS4ERR_BADHANDLE

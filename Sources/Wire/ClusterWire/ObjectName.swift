@@ -105,7 +105,7 @@ public struct ObjectName: Hashable, Sendable {
   /// Whether the bytes look like an MDS filehandle, judging by the version, kind and length.
   public static func isFilehandle(_ bytes: ByteBuffer) -> Bool {
     guard let start = bytes.getInteger(at: bytes.readerIndex, as: UInt16.self) else { return false }
-    return start >> 8 == handleVersion && start & 0xff < 6 && bytes.readableBytes >= 30
+    return start >> 8 == handleVersion && start & 0xff < 4 && bytes.readableBytes >= 30
   }
 }
 

@@ -23,6 +23,9 @@ import Testing
       .kernel(type: 1, bytes: [8, 9]): "AgEAAAAHAAAAAQAAAAQAAAABCAlB/WkVWJyhOKrxmHOMdgdp",
       .indexed(file): "AgIAAAAHAAAAAQAAAAQAAAAAAAAACQAAAAAAAAACAAAAA2b5Nd9YgyW6z+ntlzVbwUY=",
       .exportRoot: "AgMAAAAHAAAAAQAAAARupvn3QM1zWOlThwUisjCk",
+      .filer(NfsFh4(ByteBuffer(bytes: [8, 9]))): "AgMAAAAHAAAAAQAAAAQICZpe9SpYpHIV9uTQwAWViWs=",
+      .filerDigest(high: 8, low: 9):
+        "AgIAAAAHAAAAAQAAAAQAAAAAAAAACAAAAAAAAAAJB0BL4+TZwB3CLgp+lKoa6Q==",
     ]
     let hmac = HMAC<SHA256>(key: SymmetricKey(data: [UInt8](repeating: 1, count: 32)))
     for (body, text) in samples {
