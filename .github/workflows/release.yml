@@ -38,6 +38,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The upgrade tests build the previous release from the history.
+          fetch-depth: 0
       - name: Check that the tag matches programVersion
         if: github.ref_type == 'tag'
         run: |

@@ -24,7 +24,9 @@ jobs:
       matrix:
         include:
           - name: deployment
-            command: Tools/test-deployment -k 'not helm'
+            command: Tools/test-deployment -k 'not helm and not test_upgrade'
+          - name: upgrade
+            command: Tools/test-deployment -k test_upgrade
           - name: kubernetes
             command: Tools/test-deployment -k helm
           - name: long tests
@@ -68,6 +70,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The upgrade tests build the previous release from the history.
+          fetch-depth: 0
       - name: Check
         env:
           SEED: ${{ inputs.seed }}
