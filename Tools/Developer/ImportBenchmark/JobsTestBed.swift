@@ -30,7 +30,10 @@ public struct JobsTestBed: Sendable {
   public let client: String
   /// The operating system and release of the kernel's server, if there is one.
   public var kernelServer: String? { kernel?.release }
+  /// The round-trip time that ping measured for each pair of machines, if the links are delayed.
+  public private(set) var pingMilliseconds: [Double]?
   private var kernel: KernelServer?
+  private let links: DelayedLinks?
   private let cluster: ImportCluster
   private let workload: ImportWorkload
   private let readAheadKiB: Int?
@@ -39,15 +42,18 @@ public struct JobsTestBed: Sendable {
   private var jobs: [(name: String, output: String)] = []
 
   /// Boots the clients, and runs each job once so that they have its programs in memory.
+  /// - Parameter roundTripMilliseconds: the time between any two machines, or 0 for no delay lines.
   /// - Throws: `LabError` if a machine cannot be set up or a job fails.
   public init(
-    on network: Network, jobs names: [String], nodeCount: Int, readAheadKiB: Int?,
-    hasKernelServer: Bool
+    on network: Network, jobs names: [String], nodeCount: Int, roundTripMilliseconds: Double,
+    readAheadKiB: Int?, hasKernelServer: Bool
   ) async throws {
     self.readAheadKiB = readAheadKiB
     let original = try ImportWorkload(named: "everyday")
     let cluster = try await ImportCluster(on: network, nodeCount: nodeCount, hasRelay: false)
     self.cluster = cluster
+    links =
+      roundTripMilliseconds > 0 ? try await DelayedLinks(on: [cluster.origin] + cluster.nodes) : nil
     workload = try await original.prepared(on: cluster.origin)
     let guests = try await ImportPlan.boot(on: cluster.nodes)
     for (index, guest) in guests.enumerated() { try await guest.pin(to: index) }
@@ -68,6 +74,7 @@ public struct JobsTestBed: Sendable {
       jobs.append((name, try await runOnServer(name + " server", .plain)))
     }
     try await measure([.together], .plain, program: nil) { _ in }
+    pingMilliseconds = try await links?.setRoundTrip(milliseconds: roundTripMilliseconds)
   }
 
   /// Runs every job in the stages, on the kernel's server or on a new MDS with empty peers.

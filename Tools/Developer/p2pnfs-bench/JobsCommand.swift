@@ -27,6 +27,9 @@ struct JobsCommand: AsyncParsableCommand {
   @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
   var stages: [ImportRun.Stage] = [.first, .cold, .warm, .together]
 
+  @Option(help: "The round-trip time between any two machines in milliseconds; 0 adds no delay.")
+  var roundTrip = 0.0
+
   @Option(help: "The number of nodes in the stage 'together'.")
   var nodes = 3
 
@@ -44,6 +47,7 @@ struct JobsCommand: AsyncParsableCommand {
 
   func validate() throws {
     try check("nodes", nodes, 2...16)
+    try check("round-trip", roundTrip, 0...50)
     try check("rounds", rounds, 1...100)
     try check("read-ahead", readAhead ?? 0, 0...65_536)
     guard !modes.contains(where: \.isImage), !modes.contains(.fscache), !stages.contains(.distant)
@@ -70,7 +74,9 @@ struct JobsCommand: AsyncParsableCommand {
     progress.note("Starting the clients")
     let testBed = try await JobsTestBed(
       on: network, jobs: jobs, nodeCount: stages.contains(.together) ? nodes : 2,
-      readAheadKiB: readAhead, hasKernelServer: modes.contains(.kernel))
+      roundTripMilliseconds: roundTrip, readAheadKiB: readAhead,
+      hasKernelServer: modes.contains(.kernel))
+    report.pingMilliseconds = testBed.pingMilliseconds
     report.kernelServer = testBed.kernelServer
     report.client = testBed.client
     var servers = ([.plain] + modes.filter { $0 != .plain }).map { ($0, String?.none) }

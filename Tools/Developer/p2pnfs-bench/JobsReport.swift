@@ -8,6 +8,7 @@ struct JobsReport: Encodable {
   var client = ""
   var kernelServer: String?
   var readAheadKiB: Int?
+  var pingMilliseconds: [Double]?
   let hasSHAInstructions = (try? String(contentsOfFile: "/proc/cpuinfo", encoding: .utf8))?
     .split(whereSeparator: \.isWhitespace).contains { $0 == "sha_ni" || $0 == "sha2" }
   var runs: [JobsTestBed.Run] = []
@@ -24,6 +25,9 @@ struct JobsReport: Encodable {
       "\(client); read-ahead: \(readAheadKiB.map { "\($0) KiB" } ?? "the kernel's"); "
         + "SHA instructions: \(hasSHAInstructions.map { $0 ? "yes" : "no" } ?? "unknown")"
     ]
+    if let times = pingMilliseconds?.map({ Text.fixed($0, digits: 3) }) {
+      lines.append("Ping between each pair of machines: \(times.joined(separator: ", ")) ms")
+    }
     let jobs = Self.groups(of: runs, by: \.job)
     lines += [""] + TextTable.lines([header] + jobs.flatMap(Self.rows))
     lines += [""] + TextTable.lines([requestHeader] + jobs.flatMap(Self.requestRows))
