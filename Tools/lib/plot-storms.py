@@ -16,12 +16,13 @@ FILE_BYTES = 1 << 30
 PAYLOAD_SHARE = 1448 / 1514
 
 
-def simulate(tune, gbit, nodes):
-    """Returns the makespan of the scenario with fewer nodes, in seconds."""
+def simulate(tune, gbit, cores, nodes):
+    """Returns the makespan of the scenario with other numbers of cores and nodes, in seconds."""
     with open(SCENARIO.format(gbit)) as file:
         scenario = yaml.safe_load(file)
     rack = min(nodes, scenario["topology"]["peers"])
     scenario["topology"].update(peers=rack, racks=nodes // rack)
+    scenario["topology"]["cpu"]["cores"] = cores
     scenario["files"] = {"list": [{"name": "image", "size": f"{FILE_BYTES >> 20}MiB"}]}
     with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
         yaml.safe_dump(scenario, file)
@@ -29,8 +30,7 @@ def simulate(tune, gbit, nodes):
         output = subprocess.check_output([tune, "simulate", "--json", file.name])
     report = json.loads(output)[0]["report"]
     seconds = report["makespanSeconds"]
-    ratio = report["makespanOverBound"]
-    print(f"{gbit} Gbit/s, {nodes} nodes: {seconds:.2f} s, {ratio:.2f} of the minimum", flush=True)
+    print(f"{gbit} Gbit/s, {nodes} nodes with {cores} cores: {seconds:.2f} s", flush=True)
     return seconds
 
 
@@ -39,9 +39,12 @@ def main(tune, output):
     figure, axes = pyplot.subplots(figsize=(8, 4.5), layout="constrained")
     for gbit, colour in [(10, "tab:blue"), (100, "tab:orange")]:
         plain = [nodes * FILE_BYTES * 8 / (gbit * 1e9 * PAYLOAD_SHARE) for nodes in NODES]
-        peers = [simulate(tune, gbit, nodes) for nodes in NODES]
-        axes.loglog(NODES, plain, "--", color=colour, label=f"plain NFS, {gbit} Gbit/s (link limit)")
-        axes.loglog(NODES, peers, "o-", color=colour, label=f"p2pnfs, {gbit} Gbit/s (projection)")
+        axes.loglog(NODES, plain, "--", color=colour, label=f"{gbit} Gbit/s, plain NFS (link limit)")
+        for cores, style in [(2, "s:"), (64, "o-")]:
+            peers = [simulate(tune, gbit, cores, nodes) for nodes in NODES]
+            label = f"{gbit} Gbit/s, p2pnfs with {cores} free cores per machine"
+            axes.loglog(NODES, peers, style, color=colour, label=label, markersize=4)
+    axes.set_title("Projection: all nodes start at once with empty caches, and read far ahead")
     axes.set(xlabel="nodes that read the same 1 GiB", ylabel="seconds until all have finished")
     for axis in [axes.xaxis, axes.yaxis]:
         axis.set_major_formatter("{x:g}")
