@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Checks the project's vocabulary and the links between its documents.
+/// Checks the project's vocabulary, and the links and figures that its documents share.
 @Suite struct WritingTests {
   /// Words that engineers would not search for, and the standard term for each.
   private static let replacements = [
@@ -72,5 +72,16 @@ import Testing
         #expect(anchors.contains(String(anchor)), "\(path) links to \(file)#\(anchor)")
       }
     }
+  }
+
+  @Test("every number in a table of the README is also on the page of benchmarks")
+  func figures() throws {
+    func numbers(in text: Substring) -> Set<Substring> {
+      Set(text.matches(of: /\d+(?:[.,]\d+)*/).map(\.output))
+    }
+    let measured = numbers(in: try Repository.text("docs/reference/benchmarks.md")[...])
+    let rows = try Repository.text("README.md").split(separator: "\n").filter { $0.hasPrefix("|") }
+    #expect(!rows.isEmpty)
+    for row in rows { #expect(numbers(in: row).subtracting(measured).sorted() == [], "\(row)") }
   }
 }
