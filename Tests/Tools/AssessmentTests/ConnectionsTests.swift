@@ -84,6 +84,14 @@ import Testing
     #expect(connections.xids == [20] + Array(0..<10) && connections.coverage.gaps == 0)
   }
 
+  @Test("a new connection whose SYN is missing is a gap, and not a repetition")
+  func missedReconnect() {
+    var later = Conversation(isOpened: false, sequence: 3 << 30)
+    later.read(20..<21)
+    let connections = Connections(packets() + later.packets)
+    #expect(connections.xids == Array(0..<10) + [20] && connections.coverage.gaps > 0)
+  }
+
   @Test("TLS is counted as encrypted, with or without its handshake", arguments: [true, false])
   func tls(isOpened: Bool) {
     var conversation = Conversation(isOpened: isOpened)

@@ -23,9 +23,11 @@ func readReply(_ xid: UInt32) -> [UInt8] {
 /// Writes the Ethernet frames of one TCP connection.
 struct Conversation {
   private(set) var packets: [PacketReader.Packet] = []
-  private var next: (client: UInt32, server: UInt32) = (.max - 5000, 100)
+  private var next: (client: UInt32, server: UInt32)
 
-  init(isOpened: Bool = true) {
+  /// - Parameter sequence: the first sequence number of both ends. The default soon wraps around.
+  init(isOpened: Bool = true, sequence: UInt32 = .max - 5000) {
+    next = (sequence, sequence)
     guard isOpened else { return }
     add([], isFromClient: true, flags: .syn)
     add([], isFromClient: false, flags: [.syn, .ack])

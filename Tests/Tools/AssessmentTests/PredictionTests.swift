@@ -9,6 +9,7 @@ private struct Site {
   var model = LoadModel()
   var seconds = 0.0
   var usesKerberos = false
+  var compressedShare = 1.0
 
   init(nodes: Int, limits: LoadModel.Limits = .init()) {
     model = LoadModel(limits)
@@ -21,6 +22,7 @@ private struct Site {
     call.server = IPAddress("10.1.0.1") ?? client
     call.file = Self.root
     call.usesKerberos = usesKerberos
+    call.compressedShare = compressedShare
     edit(&call)
     model.add(call)
   }
@@ -67,25 +69,47 @@ private struct Site {
     #expect(isNear(prediction.saved?.bytes, 0.75))
     #expect(prediction.remaining.first?.reason == .firstCopy)
     #expect(prediction.gaining.first?.path == "/file10" && prediction.notGaining.isEmpty)
-    #expect(prediction.cache.nodeBytes >> 20 == 50 && prediction.cache.leastNodeBytes >> 20 == 12)
+    #expect(prediction.cache.map { [$0.nodeBytes >> 20, $0.leastNodeBytes >> 20] } == [50, 16])
     #expect(prediction.text.contains("Peers would have served 75% of the bytes"))
   }
 
-  @Test("nodes that read only their own files gain nothing, and are told so")
-  func unshared() {
+  @Test(
+    "nodes that read only their own files are not served by peers, even if those compress well",
+    arguments: [1, 0.1])
+  func unshared(compressedShare: Double) {
     var site = Site(nodes: 4)
+    site.compressedShare = compressedShare
     for node in 0..<4 { site.read(10 + 2 * node..<12 + 2 * node, by: node) }
-    let prediction = site.predict(nodes: 1000)
-    #expect(prediction.verdict == .notWorthwhile && prediction.remaining.first?.reason == .readOnce)
-    #expect(isNear(prediction.projection?.saved.bytes, 0))
+    let prediction = site.predict()
+    #expect(prediction.served == .zero && isNear(prediction.saved?.bytes, 1 - compressedShare))
+    #expect(prediction.remaining.contains { $0.reason == .readOnce })
     #expect(prediction.text.hasPrefix("p2pnfs is not worth installing"))
+    // The nodes that were not captured may read the same files.
+    #expect(!site.predict(nodes: 1000).isConfident)
+  }
+
+  @Test("hosts that only mount are not nodes, and many nodes do not hide the busiest one's cache")
+  func manyNodes() {
+    var site = Site(nodes: 200)
+    for node in 100..<180 { site.read(10..<11, by: node) }
+    site.read(10..<20, by: 199)
+    #expect(site.predict().nodeCount == 81)
+    #expect(site.predict().cache.map { $0.nodeBytes >> 20 } == 50)
   }
 
   @Test("in a larger cluster, only the shared files leave the server once")
   func projection() {
     var site = storm()
     for node in 0..<4 { site.read(100 + 10 * node..<110 + 10 * node, by: node) }
-    #expect(isNear(site.predict(nodes: 1000).projection?.saved.bytes, 0.5))
+    #expect(isNear(site.predict(nodes: 1000).projection?.servedAtLeast.bytes, 0.5))
+  }
+
+  @Test("a few nodes that overlap a little give no verdict on the cluster")
+  func shuffled() {
+    var site = Site(nodes: 2)
+    site.read(10..<20, by: 0)
+    site.read(19..<29, by: 1)
+    #expect(site.predict(nodes: 40).verdict == .unknown)
   }
 
   @Test("a changed file leaves the server again", arguments: [true, false])
@@ -136,6 +160,7 @@ private struct Site {
       (Coverage(truncatedPackets: 1), "truncated"),
       (Coverage(encrypted: Load(bytes: 100, requests: 0)), "encrypted"),
       (Coverage(unreadable: Load(bytes: 100, requests: 0)), "decoded"),
+      (Coverage(partlyDecodedReplies: 1), "tshark"),
       (Coverage(earlyEnd: "it was interrupted"), "interrupted"),
     ])
   func flaws(coverage: Coverage, word: String) {
@@ -161,7 +186,7 @@ private struct Site {
 
   @Test("one node that reads each file once says nothing about the cluster")
   func oneNode() {
-    var site = Site(nodes: 1)
+    var site = Site(nodes: 2)
     site.read(10..<20, by: 0)
     #expect(site.predict().verdict == .unknown)
   }

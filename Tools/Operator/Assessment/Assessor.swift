@@ -1,4 +1,4 @@
-import Glibc
+import Foundation
 import Settings
 import Synchronization
 
@@ -24,11 +24,17 @@ public final class Assessor: Sendable {
 
   private struct Control {
     var process: pid_t?
-    var isStopped = false
+    /// When to stop, and the time of the latest packet, since 1970.
+    var endSeconds = Double.infinity
+    var latestSeconds = 0.0
+    /// Since when the next packet has been awaited.
+    var idleSince: ContinuousClock.Instant?
   }
 
   /// The kernel's buffer for a capture, in MiB. It holds the packets while tshark is behind.
-  private static let captureBufferMiB = 256
+  private static let captureBufferMiB = 128
+  /// The kernel passes packets to dumpcap every 250 ms, so after this time it has no more.
+  private static let drainTime = Duration.milliseconds(750)
 
   private let source: Source
   private let port: UInt16
@@ -45,10 +51,27 @@ public final class Assessor: Sendable {
   }
 
   /// Stops reading packets. ``run(nodeCount:progress:)`` then assesses those that it has.
-  public func stop() {
-    control.withLock {
-      $0.isStopped = true
-      if let process = $0.process { kill(process, SIGINT) }
+  public func stop() { stop(after: .zero) }
+
+  private func stop(after time: Duration) {
+    let end = Date.now.timeIntervalSince1970 + time / .seconds(1)
+    control.withLock { $0.endSeconds = min($0.endSeconds, end) }
+  }
+
+  /// Ends the program that supplies the packets when it is time. dumpcap would discard those that
+  /// wait in the kernel, so a capture goes on until they have been read.
+  private func endSupplyWhenDue() async {
+    while (try? await Task.sleep(for: .milliseconds(100))) != nil {
+      let isOver = control.withLock {
+        let overdue = Duration.seconds(max(0, Date.now.timeIntervalSince1970 - $0.endSeconds))
+        guard overdue > .zero, let process = $0.process else { return false }
+        if case .interface = source, $0.latestSeconds < $0.endSeconds {
+          guard min(overdue, .now - ($0.idleSince ?? .now)) > Self.drainTime else { return false }
+        }
+        kill(process, SIGINT)
+        return true
+      }
+      if isOver { return }
     }
   }
 
@@ -66,22 +89,31 @@ public final class Assessor: Sendable {
     let complaint = try await Wireshark.stream(program, arguments) { process, output in
       control.withLock { $0.process = process }
       defer { control.withLock { $0.process = nil } }
-      if control.withLock({ $0.isStopped }) { stop() }
+      let timer = Task { await endSupplyWhenDue() }
+      defer { timer.cancel() }
       for try await buffer in output {
+        control.withLock { $0.idleSince = nil }
+        if case .interface(_, let duration) = source { stop(after: duration) }
         try buffer.withUnsafeBytes { try pipeline.add($0) }
         try await pipeline.decode()
         progress(pipeline.progress)
+        control.withLock {
+          $0.latestSeconds = pipeline.latestSeconds
+          $0.idleSince = .now
+        }
       }
     }
     var coverage = try await pipeline.finish()
     if let complaint {
       guard coverage.packets > 0 else { throw complaint }
       coverage.earlyEnd =
-        control.withLock { $0.isStopped } ? "it was interrupted" : complaint.description
+        control.withLock { $0.endSeconds <= Date.now.timeIntervalSince1970 }
+        ? "it was interrupted."
+        : "\(complaint) 'editcap FILE COPY' makes a readable copy of a file that was cut short."
     }
     guard coverage.packets > 0 else {
       throw AssessmentError(
-        "none of the \(coverage.otherPackets) packets is NFS traffic on port \(port)"
+        "the capture has no NFS traffic on port \(port)"
           + (server.map { " of \($0)" } ?? "")
           + ". Capture while a job runs. NFS over RDMA, IPsec or a tunnel is not visible.")
     }
@@ -94,7 +126,8 @@ public final class Assessor: Sendable {
       return ("mergecap", ["-F", "pcapng", "-w", "-", "--"] + paths)
     case .interface(let name, let duration):
       let filter = "port \(port)" + (server.map { " and host \($0)" } ?? "")
-      let limit = "duration:\(max(1, duration.components.seconds))"
+      // dumpcap ends by itself in case this process is killed.
+      let limit = "duration:\(duration.components.seconds + 60)"
       return (
         "dumpcap",
         ["-q", "-i", name, "-f", filter, "-B", "\(Self.captureBufferMiB)", "-a", limit, "-w", "-"]
@@ -108,13 +141,14 @@ private struct Pipeline {
   var connections: Connections
   private(set) var model = LoadModel()
   private(set) var progress = Assessor.Progress()
+  private(set) var latestSeconds = 0.0
 
   private var reader = PacketReader()
-  private var latestSeconds = 0.0
   private var batch = Dissector()
   private var decoding: Task<Result<Dissector.Result, AssessmentError>, Never>?
   private var unreadable = Load()
   private var encrypted = Load()
+  private var partlyDecodedReplies = 0
 
   init(connections: Connections) { self.connections = connections }
 
@@ -143,6 +177,7 @@ private struct Pipeline {
     coverage.droppedPackets = reader.droppedCount
     coverage.unreadable += unreadable
     coverage.encrypted += encrypted
+    coverage.partlyDecodedReplies = partlyDecodedReplies
     return coverage
   }
 
@@ -163,6 +198,7 @@ private struct Pipeline {
     guard let previous else { return }
     unreadable += previous.unreadable
     encrypted += previous.encrypted
+    partlyDecodedReplies += previous.partlyDecodedReplies
     for call in previous.calls { model.add(call) }
   }
 }

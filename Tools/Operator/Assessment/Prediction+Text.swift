@@ -36,33 +36,35 @@ extension Prediction {
   }
 
   private var savings: [String] {
-    guard let saved else { return [] }
+    guard let served, let saved else { return [] }
+    let hedge = isConfident ? "" : "roughly "
     func share(_ part: KeyPath<Load, Double>) -> String {
-      let (least, most) = (savedAtLeast[keyPath: part], savedAtMost[keyPath: part])
-      guard !isConfident else { return Self.percent(saved[keyPath: part]) }
+      let (least, most) = (servedAtLeast[keyPath: part], servedAtMost[keyPath: part])
       return most - least < 0.02
-        ? "roughly " + Self.percent(saved[keyPath: part])
+        ? hedge + Self.percent(served[keyPath: part])
         : "between \(Self.percent(least)) and \(Self.percent(most))"
+    }
+    func change(_ share: Double) -> String {
+      hedge + Self.percent(abs(share)) + (share < 0 ? " more" : " fewer")
     }
     var sentences = [
       "Peers would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
-        + "requests."
+        + "requests.",
+      "With their compression, read-ahead and own requests, the server would have had "
+        + "\(change(saved.bytes)) bytes and \(change(saved.requests)) requests.",
     ]
-    if min(saved.bytes, saved.requests) < -0.05 {
-      let part = saved.bytes < saved.requests ? "bytes" : "requests"
-      let added = Self.percent(-min(saved.bytes, saved.requests))
-      sentences.append("They would have added \(added) to the server's \(part).")
-    }
     if let projection {
       sentences.append(
-        "If all \(projection.nodeCount) nodes behave like these \(nodeCount), expect about "
-          + "\(Self.percent(projection.saved.bytes)) of the bytes and "
-          + "\(Self.percent(projection.saved.requests)) of the requests.")
+        "If \(projection.nodeCount) nodes behave like these \(nodeCount), peers serve "
+          + "\(Self.percent(projection.servedAtLeast.bytes)) of the bytes and "
+          + "\(Self.percent(projection.servedAtLeast.requests)) of the requests, or more.")
     }
     return sentences
   }
 
   private var loads: [String] {
+    guard let withPeers, let peakWithPeers else { return [] }
+    let peak = "PEAK IN " + Quantity.latency(timeline.intervalSeconds)
     let title = "\(nodeCount) NODE\(nodeCount == 1 ? "" : "S") IN \(duration)"
     func row(_ name: String, _ load: Load, _ peak: Load) -> [String] {
       [
@@ -71,7 +73,7 @@ extension Prediction {
       ]
     }
     return TextTable.lines([
-      [title, "BYTES", "REQUESTS", "PEAK BYTES", "PEAK REQUESTS"],
+      [title, "BYTES", "REQUESTS", peak, "REQUESTS"],
       row("the server today", withoutPeers, peakWithoutPeers),
       row("with peers", withPeers, peakWithPeers),
     ])
@@ -81,7 +83,7 @@ extension Prediction {
 
   private var advice: [String] {
     var sentences: [String] = []
-    if verdict != .notWorthwhile {
+    if let cache, verdict != .notWorthwhile {
       sentences.append("A node needs a cache of \(Quantity.bytes(cache.nodeBytes)).")
       if 3 * (cache.leastNodeBytes / 2) < cache.nodeBytes {
         sentences.append(

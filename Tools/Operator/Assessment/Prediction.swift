@@ -7,16 +7,17 @@ import Terminal
 public struct Prediction: Encodable, Sendable {
   /// Whether p2pnfs is worth installing for this traffic.
   public enum Verdict: String, Encodable, Sendable {
-    /// Peers save at least half of the bytes or of the requests.
+    /// Peers serve and save at least 40% of the bytes or of the requests. Two nodes that read the
+    /// same files reach that.
     case worthwhile
     case marginal
-    /// Peers save less than a fifth of the bytes and of the requests.
+    /// Peers serve or save less than 20% of the bytes and of the requests.
     case notWorthwhile
     /// The capture shows too little.
     case unknown
 
-    init(saved: Load) {
-      self = saved.larger >= 0.5 ? .worthwhile : saved.larger >= 0.2 ? .marginal : .notWorthwhile
+    init(_ share: Load) {
+      self = share.larger >= 0.4 ? .worthwhile : share.larger >= 0.2 ? .marginal : .notWorthwhile
     }
   }
 
@@ -44,16 +45,18 @@ public struct Prediction: Encodable, Sendable {
     public var leastNodeBytes: Int
   }
 
-  /// The savings in a larger cluster whose other nodes behave like those in the capture.
+  /// A larger cluster whose other nodes behave like those in the capture.
   public struct Projection: Encodable, Sendable {
     public var nodeCount: Int
-    public var saved: Load
+    /// The shares that peers serve if what only one captured node has read is read by no other.
+    public var servedAtLeast: Load
   }
 
   /// With fewer requests, the cost of mounting decides the result.
   private static let leastRequests = 200.0
   /// The share of a cache that holds data which the cluster keeps only once.
   private static let usableCacheShare = 0.8
+  private static let leastCacheBytes = 16 << 20
   /// A place is listed if it has this share of the bytes or of the requests.
   private static let leastPlaceShare = 0.04
   private static let placeLimit = 8
@@ -63,25 +66,29 @@ public struct Prediction: Encodable, Sendable {
   public let isConfident: Bool
   /// Sentences that say what the capture lacks, and what to do about it.
   public let doubts: [String]
-  /// The shares of the readable traffic that the server is spared, at most 1. They are negative if
-  /// peers add load, and nil if the verdict is unknown.
+  /// The shares of the readable traffic that peers serve from what a node has used before. This and
+  /// the other optional results are nil if the verdict is unknown.
+  public let served: Load?
+  /// The shares of all traffic if peers serve none of the rest, and if they serve all of it.
+  public let servedAtLeast: Load
+  public let servedAtMost: Load
+  /// The shares by which the server's load falls. They include compression, the peers' larger
+  /// requests and their own traffic, and are negative if the load rises.
   public let saved: Load?
-  /// The shares of all traffic if none of the rest gains, and if all of it does.
-  public let savedAtLeast: Load
-  public let savedAtMost: Load
   /// The share of the load that is saved only with `serve.private`, as far as modes show that.
   public let savedOnPrivateFiles: Load
   public let projection: Projection?
+  /// The nodes that have run a job.
   public let nodeCount: Int
   /// The readable traffic of each server, by its address.
   public let servers: [String: Load]
   /// The readable traffic, and what it would have been.
   public let withoutPeers: Load
-  public let withPeers: Load
+  public let withPeers: Load?
   /// The highest rates per second within an interval of the timeline.
   public let peakWithoutPeers: Load
-  public let peakWithPeers: Load
-  public let cache: Cache
+  public let peakWithPeers: Load?
+  public let cache: Cache?
   /// The places that gain most, and those that leave most load at the server.
   public let gaining: [Place]
   public let notGaining: [Place]
@@ -94,107 +101,87 @@ public struct Prediction: Encodable, Sendable {
     let before = model.withoutPeers
     let after = model.remaining.values.reduce(Load(), +)
     withoutPeers = before
-    withPeers = after
     nodeCount = model.nodeCount
     servers = Dictionary(model.servers.map { ("\($0.key)", $0.value) }, uniquingKeysWith: +)
     timeline = model.timeline
     peakWithoutPeers = timeline.peak(of: \.withoutPeers)
-    peakWithPeers = timeline.peak(of: \.withPeers)
+    savedOnPrivateFiles = model.files.privateSavings.share(of: before)
+
+    // Bytes outside any message stand for as many requests as the others do.
+    var hidden = captured.encrypted + captured.unreadable
+    hidden.requests = max(hidden.requests, hidden.bytes * before.requests / max(1, before.bytes))
+    servedAtLeast = model.served.share(of: before + hidden)
+    servedAtMost = (model.served + hidden).share(of: before + hidden)
+    let (served, saved) = (model.served.share(of: before), (before - after).share(of: before))
+    let projection = clusterSize.flatMap { Self.projection(of: model, to: $0) }
+    let expected = Verdict(
+      projection?.servedAtLeast
+        ?? Load(
+          bytes: min(served.bytes, saved.bytes), requests: min(served.requests, saved.requests)))
+    let bounds = Set([servedAtLeast, servedAtMost].map(Verdict.init))
+    // A few nodes of many overlap only a little in a shuffled data set.
+    let mayShareMore = projection != nil && expected != .worthwhile
+    let isKnown =
+      before.requests >= Self.leastRequests && hidden.bytes <= before.bytes
+      && !(mayShareMore && served.bytes >= 0.01)
+      && !bounds.isSuperset(of: [.worthwhile, .notWorthwhile])
+      && (nodeCount > 1 || expected == .worthwhile)
+    verdict = isKnown ? expected : .unknown
+    self.served = isKnown ? served : nil
+    self.saved = isKnown ? saved : nil
+    self.projection = isKnown ? projection : nil
+    withPeers = isKnown ? after : nil
+    peakWithPeers = isKnown ? timeline.peak(of: \.withPeers) : nil
 
     var coverage = captured
     coverage.earlierMounts = model.earlierMountCount
-    coverage.forgotten = model.files.forgottenCount + model.cache.forgottenCount
+    coverage.forgotten += model.files.forgottenCount + model.cache.forgottenCount
     self.coverage = coverage
-    doubts = Self.doubts(coverage, nodeCount: nodeCount, requests: before.requests)
+    var doubts = coverage.doubts(nodeCount: nodeCount)
+    if before.requests < Self.leastRequests, hidden.bytes <= before.bytes {
+      doubts.append("The capture has too few requests. Capture while a job runs.")
+    } else if nodeCount == 1 {
+      doubts.append(
+        "Only one node runs a job, so the capture cannot show what nodes share. Capture on the "
+          + "server, or on at least two nodes.")
+    } else if mayShareMore {
+      doubts.append(
+        "Other nodes may read what only one of these has read, as with a shuffled data set. "
+          + "Capture on the server to see that.")
+    }
+    self.doubts = doubts
     isConfident = doubts.isEmpty
 
-    // Bytes outside any message stand for as many requests as the others do.
-    var hidden = coverage.encrypted + coverage.unreadable
-    hidden.requests = max(hidden.requests, hidden.bytes * before.requests / max(1, before.bytes))
-    savedAtLeast = (before - after).share(of: before + hidden)
-    savedAtMost = (before - after + hidden).share(of: before + hidden)
-    let shares = (before - after).share(of: before)
-    let bounds = Set([savedAtLeast, savedAtMost].map(Verdict.init))
-    let isKnown =
-      before.requests >= Self.leastRequests && hidden.bytes <= before.bytes
-      && !bounds.isSuperset(of: [.worthwhile, .notWorthwhile])
-      && (nodeCount > 1 || Verdict(saved: shares) == .worthwhile)
-    verdict = isKnown ? Verdict(saved: shares) : .unknown
-    saved = isKnown ? shares : nil
-    savedOnPrivateFiles = model.files.privateSavings.share(of: before)
-
-    let clusterSize = max(clusterSize ?? 0, nodeCount, 1)
-    let factor = Double(clusterSize) / Double(max(1, nodeCount))
-    let shared = model.cache.shared
-    let projected = (before * factor - (after - shared) * factor - shared)
-    projection =
-      isKnown && nodeCount > 1 && clusterSize > nodeCount
-      ? Projection(nodeCount: clusterSize, saved: projected.share(of: before * factor)) : nil
-    func quota(_ bytes: Double) -> Int { Int(min(bytes / Self.usableCacheShare, 1e18)) }
-    cache = Cache(
+    func quota(_ bytes: Double) -> Int {
+      max(Self.leastCacheBytes, Int(min(bytes / Self.usableCacheShare, 1e18)))
+    }
+    let cache = Cache(
       nodeBytes: quota(model.cache.largestNodeBytes),
       leastNodeBytes: quota(model.cache.fetched.bytes / Double(max(1, nodeCount))))
-
-    remaining = Reason.allCases.compactMap { reason in
-      model.remaining[reason].flatMap {
-        $0.requests >= 0.5 ? Remainder(reason: reason, load: $0) : nil
-      }
-    }.sorted { $0.load.share(of: before).larger > $1.load.share(of: before).larger }
+    self.cache = isKnown ? cache : nil
+    remaining = Reason.allCases.map { Remainder(reason: $0, load: model.remaining[$0] ?? .zero) }
+      .filter { isKnown && $0.load.requests >= 0.5 }
+      .sorted { $0.load.share(of: before).larger > $1.load.share(of: before).larger }
     func places(_ weighed: @escaping (Load, Load) -> Load) -> [Place] {
-      model.files.heaviest(least: Self.leastPlaceShare) { weighed($0, $1).share(of: before).larger }
-        .prefix(Self.placeLimit).map {
-          Place(
-            path: $0.path, isRemainder: $0.isRemainder, withoutPeers: $0.withoutPeers,
-            withPeers: $0.withPeers)
-        }
+      guard isKnown else { return [] }
+      return model.files.heaviest(least: Self.leastPlaceShare) {
+        weighed($0, $1).share(of: before).larger
+      }
+      .prefix(Self.placeLimit).map {
+        Place(
+          path: $0.path, isRemainder: $0.isRemainder, withoutPeers: $0.withoutPeers,
+          withPeers: $0.withPeers)
+      }
     }
-    gaining = places { $0 - $1 }
-    notGaining = places { Verdict(saved: ($0 - $1).share(of: $0)) == .notWorthwhile ? $0 : .zero }
+    gaining = expected == .notWorthwhile ? [] : places { $0 - $1 }
+    notGaining = places { Verdict(($0 - $1).share(of: $0)) == .notWorthwhile ? $0 : .zero }
   }
 
-  private static func doubts(_ coverage: Coverage, nodeCount: Int, requests: Double) -> [String] {
-    var doubts: [String] = []
-    func add(if condition: Bool, _ sentences: @autoclosure () -> String) {
-      if condition { doubts.append(sentences()) }
-    }
-    let reported = coverage.droppedPackets > 0 ? "\(coverage.droppedPackets) " : ""
-    add(
-      if: coverage.gaps + coverage.droppedPackets > 0,
-      "The capture has dropped \(reported)packets (gaps in TCP streams: \(coverage.gaps)). "
-        + "Use a larger capture buffer, or capture on a few nodes.")
-    add(
-      if: coverage.truncatedPackets > 0,
-      "The capture has truncated \(coverage.truncatedPackets) of \(coverage.packets) packets. "
-        + "Capture whole packets (-s 0).")
-    add(
-      if: coverage.earlierMounts > 0,
-      "The capture starts after the mount on \(coverage.earlierMounts) of \(nodeCount) nodes. It "
-        + "lacks what they had cached, and some names and sizes. Capture on nodes that mount anew.")
-    add(
-      if: coverage.encrypted != .zero,
-      "Some traffic is encrypted: \(Quantity.bytes(coverage.encrypted)) (TLS connections: "
-        + "\(coverage.tlsConnections); requests with krb5p: \(Int(coverage.encrypted.requests))). "
-        + "Capture a few nodes without encryption.")
-    add(
-      if: coverage.unreadable != .zero,
-      "Some traffic cannot be decoded, because it is incomplete or is not NFSv3 or NFSv4: "
-        + "\(Quantity.bytes(coverage.unreadable)), with at least "
-        + "\(Int(coverage.unreadable.requests)) requests.")
-    add(
-      if: coverage.forgotten > 0,
-      "The traffic has too many files and blocks, so \(coverage.forgotten) were forgotten and may "
-        + "count as new again. The savings may be higher. Assess a shorter capture.")
-    add(
-      if: coverage.earlyEnd != nil,
-      "The capture was not read to its end: \(coverage.earlyEnd ?? "")")
-    add(
-      if: nodeCount == 1,
-      "The capture has only one node, so it cannot show what nodes share. Capture on the server, "
-        + "or on at least two nodes.")
-    add(
-      if: requests < leastRequests,
-      "The capture has only \(Int(requests)) readable requests. Capture while a job runs.")
-    return doubts
+  private static func projection(of model: LoadModel, to clusterSize: Int) -> Projection? {
+    guard model.nodeCount > 1, clusterSize > model.nodeCount else { return nil }
+    // What several nodes use has one first use in the larger cluster too.
+    let served = model.served + model.shared * (1 - Double(model.nodeCount) / Double(clusterSize))
+    return Projection(nodeCount: clusterSize, servedAtLeast: served.share(of: model.withoutPeers))
   }
 }
 

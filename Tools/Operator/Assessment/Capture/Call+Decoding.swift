@@ -85,19 +85,19 @@ extension Call {
       attributes = all.first ?? Attributes()
     }
     if kind == .changeName { otherDirectory = call.handles.dropFirst().first }
-    return kind != .read || setRange(call.number(.offset3), reply.number(.count3), replyBytes)
+    return kind != .read
+      || setRange(call.number(.offset3), reply.number(.count3), limit: replyBytes)
   }
 
   private mutating func decode4(
     _ call: DissectedMessage, _ reply: DissectedMessage, _ replyBytes: UInt64
   ) -> Bool {
-    let numbers = call.numbers(.operation)
-    let operations = numbers.compactMap { NfsOpnum4(rawValue: UInt32(clamping: $0)) }
+    let operations = call.numbers(.operation).compactMap {
+      NfsOpnum4(rawValue: UInt32(clamping: $0))
+    }
     kind =
       Kind.allCases.first { Self.operations4[$0]?.isDisjoint(with: operations) == false } ?? .other
-    guard let count = call.number(.operationCount), kind != .other || count == numbers.count else {
-      return false
-    }
+    guard !operations.isEmpty, kind != .other || !call.lacksOperations else { return false }
     let all = Self.attributes(reply, .size4, .type4, .mode4, .inode4, reply.numbers(.change))
     if kind == .list {
       let named = Self.aligned(reply.texts(.entryName4), reply.handles)
@@ -114,19 +114,19 @@ extension Call {
     case .lock: isForWriting = call.number(.lockType).map { $0 % 2 == 0 } ?? false
     case .changeName: otherDirectory = call.handles.dropFirst().first
     case .write: file = call.handles.last
-    case .read: return setRange(call.number(.offset4), reply.number(.dataLength), replyBytes)
+    case .read:
+      let limit = min(replyBytes, call.number(.count4) ?? .max)
+      return setRange(call.number(.offset4), reply.number(.dataLength), limit: limit)
     default: break
     }
     return true
   }
 
-  /// Sets the range of a READ. A truncated reply lacks the count, but its length is known.
-  private mutating func setRange(_ offset: UInt64?, _ count: UInt64?, _ replyBytes: UInt64) -> Bool
-  {
+  /// Sets the range of a READ.
+  /// - Parameter limit: the most that it can have returned. A truncated reply lacks the count.
+  private mutating func setRange(_ offset: UInt64?, _ count: UInt64?, limit: UInt64) -> Bool {
     guard let offset, offset < 1 << 62 else { return false }
-    let headerBytes: UInt64 = 100
-    let length = count ?? max(replyBytes, headerBytes) - headerBytes
-    range = offset..<offset + min(length, replyBytes, 1 << 24)
+    range = offset..<offset + min(count ?? limit, limit, 1 << 24)
     return true
   }
 

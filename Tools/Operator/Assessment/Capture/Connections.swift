@@ -12,15 +12,19 @@ struct Connections {
     var toServer = RecordStream()
     var toClient = RecordStream()
     /// The calls that have no reply yet, by XID.
-    var pending = BoundedCache<UInt32, RPCExchange>(capacity: 4096)
+    var pending = BoundedCache<UInt32, RPCExchange>(capacity: pendingLimit)
+    /// The most calls that `pending` has had since it was last empty. It keeps their memory.
+    var pendingPeak = 0
 
     var heldBytes: Int {
-      toServer.heldBytes + toClient.heldBytes + pending.count * RPCExchange.callBytes
+      toServer.heldBytes + toClient.heldBytes + pendingPeak * RPCExchange.callBytes
     }
   }
 
+  private static let pendingLimit = 4096
   /// The limits on all connections together. Beyond them, the least recently used one is ended,
-  /// and its incomplete messages count as unreadable.
+  /// and its incomplete messages count as unreadable. From half the memory on, less of each reply
+  /// is kept.
   private static let countLimit = 65_536
   private static let heldLimitBytes = 128 << 20
 
@@ -61,13 +65,15 @@ struct Connections {
     }
     var connection = connections.removeValue(forKey: key) ?? Connection()
     heldBytes -= connection.heldBytes
-    Self.add(segment, isFromClient: isFromClient, to: &connection)
+    let replyLimit = heldBytes > Self.heldLimitBytes / 2 ? RPCExchange.callBytes : .max
+    Self.add(segment, isFromClient: isFromClient, to: &connection, replyLimit: replyLimit)
     pair(&connection, key, at: packet.seconds, isTCP: segment.isTCP)
     heldBytes += connection.heldBytes
     connections[key] = connection
     while connections.count > Self.countLimit || heldBytes > Self.heldLimitBytes,
       let oldest = connections.oldest?.key
     {
+      if connections[oldest]?.heldBytes != 0 { coverage.forgotten += 1 }
       end(oldest, at: packet.seconds)
     }
   }
@@ -77,7 +83,9 @@ struct Connections {
     while let oldest = connections.oldest?.key { end(oldest, at: seconds) }
   }
 
-  private static func add(_ segment: Segment, isFromClient: Bool, to connection: inout Connection) {
+  private static func add(
+    _ segment: Segment, isFromClient: Bool, to connection: inout Connection, replyLimit: Int
+  ) {
     guard segment.isTCP else {
       let kept = segment.payload.readableBytesView.prefix(
         isFromClient ? RPCExchange.callBytes : .max)
@@ -91,7 +99,7 @@ struct Connections {
     }
     let keepCall: RecordStream.Keep = { _ in RPCExchange.callBytes }
     let keepReply: RecordStream.Keep = { [pending = connection.pending] in
-      pending[$0]?.keptReplyBytes ?? RPCExchange.callBytes
+      min(replyLimit, pending[$0]?.keptReplyBytes ?? RPCExchange.callBytes)
     }
     let hasAck = segment.flags.contains(.ack)
     if isFromClient {
@@ -117,6 +125,7 @@ struct Connections {
         client: key.client.address, server: key.server.address, seconds: seconds,
         isOnEarlierConnection: isTCP && connection.toServer.initialSequence == nil, call: record)
       if let evicted = connection.pending.insert(call, forKey: xid) { lose(evicted.value.call) }
+      connection.pendingPeak = max(connection.pendingPeak, connection.pending.count)
     }
     for record in exchange(&connection.toClient.records, with: []) where !record.isCall {
       guard record.isReply,
@@ -128,6 +137,9 @@ struct Connections {
       call.complete(with: record)
       exchanges.append(call)
     }
+    guard connection.pending.isEmpty else { return }
+    connection.pending = BoundedCache(capacity: Self.pendingLimit)
+    connection.pendingPeak = 0
   }
 
   /// Counts a call without a reply, or a reply without a call.

@@ -1,3 +1,5 @@
+import Terminal
+
 /// What a capture has and lacks.
 public struct Coverage: Codable, Sendable {
   /// The packets to and from the NFS port, and all others.
@@ -15,10 +17,54 @@ public struct Coverage: Codable, Sendable {
   public var encrypted = Load()
   /// The traffic that is incomplete or is not NFSv3 or NFSv4.
   public var unreadable = Load()
+  /// The complete replies that tshark has decoded only in part, because it is too old for them.
+  public var partlyDecodedReplies = 0
   /// The nodes that had mounted before the capture began.
   public var earlierMounts = 0
-  /// The files and blocks that the model has forgotten to bound its memory.
+  /// The connections, files and blocks that were forgotten to bound the memory.
   public var forgotten = 0
   /// Why the capture was not read to its end, if it was not.
   public var earlyEnd: String?
+
+  /// Returns sentences on each flaw and its remedy.
+  func doubts(nodeCount: Int) -> [String] {
+    var doubts: [String] = []
+    func add(if condition: Bool, _ sentences: @autoclosure () -> String) {
+      if condition { doubts.append(sentences()) }
+    }
+    let reported = droppedPackets > 0 ? "reported as dropped: \(droppedPackets); " : ""
+    add(
+      if: gaps + droppedPackets > 0,
+      "The capture has dropped packets (\(reported)gaps in TCP streams: \(gaps)). Use a larger "
+        + "capture buffer, or capture on a few nodes.")
+    add(
+      if: truncatedPackets > 0,
+      "The capture has truncated \(truncatedPackets) of \(packets) packets. That hides listings "
+        + "and how well the data compresses, so the load may fall much more. Capture with -s 0.")
+    add(
+      if: earlierMounts > 0,
+      "The capture does not show the mount on \(earlierMounts) of \(nodeCount) nodes. If it starts "
+        + "after the mount, it lacks what they had cached, and some names and sizes. Let nodes "
+        + "mount anew during the capture.")
+    add(
+      if: encrypted != .zero,
+      "Some traffic is encrypted: \(Quantity.bytes(encrypted)) (TLS connections: "
+        + "\(tlsConnections); requests with krb5p: \(Int(encrypted.requests))). Capture a few "
+        + "nodes without encryption.")
+    add(
+      if: unreadable != .zero,
+      "Some traffic cannot be decoded: \(Quantity.bytes(unreadable)) (known requests: "
+        + "\(Int(unreadable.requests))). It is incomplete, was captured in only one direction, or "
+        + "is neither NFSv3 nor an NFSv4 that this tshark knows.")
+    add(
+      if: partlyDecodedReplies > 0,
+      "This tshark is too old for some replies, and has decoded them only in part "
+        + "(\(partlyDecodedReplies)). Assess the capture with a newer one.")
+    add(
+      if: forgotten > 0,
+      "The traffic has too many connections, files or blocks, so some were forgotten "
+        + "(\(forgotten)). The savings may be higher. Assess a shorter capture, or fewer nodes.")
+    add(if: earlyEnd != nil, "The capture was not read to its end: \(earlyEnd ?? "")")
+    return doubts
+  }
 }

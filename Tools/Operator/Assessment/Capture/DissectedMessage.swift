@@ -5,7 +5,7 @@ struct DissectedMessage {
     case frame, flavor, gssService, status, handle
     case procedure, offset3, count3, size3, type3, mode3, inode3, ctimeSeconds, ctimeNanoseconds
     case entryInode3, name3, entryName3
-    case operation, operationCount, offset4, dataLength, openType, shareAccess, lockType
+    case operation, operationCount, offset4, count4, dataLength, openType, shareAccess, lockType
     case size4, type4, mode4, inode4, change, name4, entryName4
 
     /// The field's name in Wireshark 4.
@@ -31,6 +31,7 @@ struct DissectedMessage {
       case .operation: "nfs.opcode"
       case .operationCount: "nfs.ops.count"
       case .offset4: "nfs.offset4"
+      case .count4: "nfs.count4"
       case .dataLength: "nfs.read.data_length"
       case .openType: "nfs.open.opentype"
       case .shareAccess: "nfs.open4.share_access"
@@ -58,6 +59,10 @@ struct DissectedMessage {
   /// Whether the call is encrypted with `rpc_gss_svc_privacy` (RFC 2203 §5).
   var isEncrypted: Bool { number(.gssService) == 3 }
 
+  /// Whether tshark has stopped before the last operation of a COMPOUND. Version 4.0 does so after
+  /// an OPEN that grants a delegation with timestamps.
+  var lacksOperations: Bool { number(.operationCount) ?? 0 > values(.operation).count }
+
   func number(_ field: Field) -> UInt64? { numbers(field).first }
 
   func numbers(_ field: Field) -> [UInt64] {
@@ -65,14 +70,18 @@ struct DissectedMessage {
   }
 
   func texts(_ field: Field) -> [String] {
-    values(field).map { String(decoding: $0, as: UTF8.self) }
+    values(field).map(Self.text)
   }
 
-  /// The value of a field that occurs once, and may contain the separator. A name has at most 255
-  /// bytes on common file systems.
+  /// The value of a field that occurs once, and may contain the separator.
   func text(_ field: Field) -> String? {
     let column = columns[field.rawValue]
-    return column.isEmpty ? nil : String(decoding: column.prefix(255), as: UTF8.self)
+    return column.isEmpty ? nil : Self.text(column)
+  }
+
+  /// Long names are shortened, because the model keeps one for each file.
+  private static func text(_ bytes: ArraySlice<UInt8>) -> String {
+    String(decoding: bytes.prefix(120), as: UTF8.self)
   }
 
   var handles: [Call.FileKey] { values(.handle).map(\.hashValue) }

@@ -12,6 +12,7 @@ struct Dissector {
     var unreadable = Load()
     /// The calls with Kerberos's privacy service.
     var encrypted = Load()
+    var partlyDecodedReplies = 0
   }
 
   /// The limits of a batch. A larger one saves starts of tshark, and needs more memory in it.
@@ -56,6 +57,8 @@ struct Dissector {
       }
       if let decoded = Call(exchange, call, reply) {
         result.calls.append(decoded)
+        let isComplete = exchange.reply.head.readableBytes + 4 >= exchange.reply.byteCount
+        if isComplete, reply.lacksOperations { result.partlyDecodedReplies += 1 }
       } else if call.isEncrypted {
         result.encrypted += load
       } else {

@@ -37,6 +37,10 @@ struct RecordStream {
   /// How many segments may wait for an earlier one. TCP's retransmission fills a gap within one
   /// window, and the receiver's ACK usually reveals sooner that only the capture has lost it.
   private static let earlyLimit = 4096
+  /// The memory of such a segment, beside its data.
+  private static let earlyOverheadBytes = 384
+  /// How far before the stream's first byte a repeated segment can begin.
+  private static let windowLimitBytes = 64 << 20
 
   /// The complete messages that have not been taken.
   var records: [Record] = []
@@ -50,6 +54,7 @@ struct RecordStream {
   private(set) var initialSequence: UInt32?
 
   private var next: UInt32?
+  private var consumedBytes = 0
   private var acknowledged: UInt32?
   private var early: [Segment] = []
   private var earlyBytes = 0
@@ -58,7 +63,7 @@ struct RecordStream {
   private var hasHole = false
 
   /// The memory that the stream holds.
-  var heldBytes: Int { earlyBytes + record.head.capacity }
+  var heldBytes: Int { earlyBytes + early.count * Self.earlyOverheadBytes + record.head.capacity }
 
   /// Adds a segment, which may be early or repeated.
   mutating func add(_ segment: Segment, keeping keep: Keep) {
@@ -68,6 +73,14 @@ struct RecordStream {
       position = .start
     }
     guard segment.byteCount > 0 else { return }
+    // The capture has missed the SYN of a new connection between the same ports.
+    if -distance(to: segment.sequence) > consumedBytes + Self.windowLimitBytes {
+      finish(keeping: keep)
+      gapCount += 1
+      next = nil
+      acknowledged = nil
+      consumedBytes = 0
+    }
     if distance(to: segment.sequence) <= 0 {
       consume(segment, keep)
     } else {
@@ -91,7 +104,9 @@ struct RecordStream {
   mutating func finish(keeping keep: Keep) {
     consumeEarly(keep, isFinal: true)
     // A FIN takes one sequence number.
-    if let acknowledged, distance(to: acknowledged) > 1 { skipGap(to: acknowledged &- 1) }
+    if let acknowledged, (2...Self.windowLimitBytes).contains(distance(to: acknowledged)) {
+      skipGap(to: acknowledged &- 1)
+    }
     loseSynchronization()
   }
 
@@ -108,6 +123,7 @@ struct RecordStream {
         skipGap(to: first.sequence)
       }
       early.removeFirst()
+      if early.isEmpty { early = [] }
       earlyBytes -= first.payload.capacity
       consume(first, keep)
     }
@@ -115,6 +131,7 @@ struct RecordStream {
 
   private mutating func skipGap(to sequence: UInt32) {
     gapCount += 1
+    consumedBytes += distance(to: sequence)
     skip(distance(to: sequence))
     next = sequence
   }
@@ -123,6 +140,7 @@ struct RecordStream {
     let repeated = -distance(to: segment.sequence)
     guard repeated < segment.byteCount else { return }
     next = segment.sequence &+ UInt32(segment.byteCount)
+    consumedBytes += segment.byteCount - repeated
     var bytes = segment.payload
     bytes.moveReaderIndex(to: min(repeated, bytes.writerIndex))
     while bytes.readableBytes > 0 { read(&bytes, keep) }
@@ -154,6 +172,8 @@ struct RecordStream {
       let count = min(remaining, bytes.readableBytes, wanted > 0 ? wanted : .max)
       if let part = bytes.readSlice(length: count), wanted > 0 {
         record.head.writeImmutableBuffer(part)
+      } else {
+        hasHole = true
       }
       advance(count)
     }

@@ -10,33 +10,46 @@ struct ClusterCache {
     var index: Int
   }
 
+  /// A node, and what it has stored.
+  struct Reader {
+    let id: Int32
+    /// Its bit in ``Block/readers``. Only the first 64 nodes that read data get one. The others
+    /// count a block again whenever another node has read it meanwhile.
+    fileprivate var bit: UInt64 = 0
+    fileprivate var storedBytes = 0.0
+
+    init(id: Int32) { self.id = id }
+  }
+
   private struct Block {
     /// A bit for each of its 64 pages that has been fetched, and for each that has been read.
     var fetchedPages: UInt64 = 0
     var readPages: UInt64 = 0
-    /// A bit for each node that has read it. Nodes from the 64th on share the last bit.
-    var nodes: UInt64 = 0
+    var readers: UInt64 = 0
     var cost = Load()
+    var firstUse: FirstUse
+    var latestReader: Int32
     var isReadAgain = false
   }
 
   static let blockBytes: UInt64 = 256 << 10
   static let pageBytes = blockBytes / 64
 
-  /// The cost of all fetches, of those whose data was read again, and of those whose data was read
-  /// by several nodes.
+  /// The cost of all fetches, and of those whose data was read again.
   private(set) var fetched = Load()
   private(set) var readAgain = Load()
+  /// The load without peers of the READs of data that had been read before, and of the first READs
+  /// of data that another node has read too.
+  private(set) var repeated = Load()
   private(set) var shared = Load()
-  /// The blocks that were evicted to bound this table. An entry takes about 120 bytes.
+  /// The most that one node has stored.
+  private(set) var largestNodeBytes = 0.0
+  /// The blocks that were evicted to bound this table. An entry takes about 150 bytes.
   private(set) var forgottenCount = 0
-  private var nodeBytes = [Double](repeating: 0, count: 64)
+  private var nextBit: UInt64 = 1
   private var blocks: BoundedCache<Int, Block>
 
   init(capacity: Int) { blocks = BoundedCache(capacity: capacity) }
-
-  /// The most that one of the first 63 nodes has stored.
-  var largestNodeBytes: Double { nodeBytes.dropLast().max() ?? 0 }
 
   /// Returns the bits of the pages that a range of a file has in one block.
   static func pages(of range: Range<UInt64>, inBlock index: UInt64) -> UInt64 {
@@ -49,30 +62,39 @@ struct ClusterCache {
 
   /// Records that a node reads some pages of a block.
   /// - Parameters:
+  ///   - load: what that has cost without peers.
   ///   - loaded: the pages that a peer loads if it lacks one of those that are read.
   ///   - price: returns the cost of fetching a number of pages.
   /// - Returns: the cost of the fetch, which is zero if the cluster has the pages.
   mutating func read(
-    _ pages: UInt64, of key: Key, by node: Int, loading loaded: UInt64, price: (Int) -> Load
+    _ pages: UInt64, of key: Key, by reader: inout Reader, load: Load, loading loaded: UInt64,
+    price: (Int) -> Load
   ) -> Load {
     let hash = key.hashValue
-    var block = blocks[hash] ?? Block()
+    var block = blocks[hash] ?? Block(firstUse: FirstUse(by: reader.id), latestReader: reader.id)
     let previous = block
-    let bit: UInt64 = 1 << min(node, 63)
     var cost = Load()
-    if pages & ~block.fetchedPages != 0 {
-      cost = price(((pages | loaded) & ~block.fetchedPages).nonzeroBitCount)
-      block.fetchedPages |= pages | loaded
+    if loaded & ~block.fetchedPages != 0, pages & block.fetchedPages != pages || pages == 0 {
+      cost = price((loaded & ~block.fetchedPages).nonzeroBitCount)
+      block.fetchedPages |= loaded
     }
-    block.nodes |= bit
-    block.isReadAgain =
-      block.isReadAgain || block.nodes != bit || key.index >= 0 && block.readPages & pages != 0
-    block.readPages |= pages
     block.cost += cost
     fetched += cost
+
+    let oldCount = (pages & block.readPages).nonzeroBitCount
+    let old = load * (Double(oldCount) / Double(max(1, pages.nonzeroBitCount)))
+    repeated += old
+    shared += block.firstUse.add(load - old, by: reader.id)
+    block.readPages |= pages
+    block.isReadAgain = block.isReadAgain || block.firstUse.isShared || old != .zero
     if block.isReadAgain { readAgain += previous.isReadAgain ? cost : block.cost }
-    if block.nodes != bit { shared += previous.nodes.nonzeroBitCount > 1 ? cost : block.cost }
-    nodeBytes[min(node, 63)] += previous.nodes & bit == 0 ? block.cost.bytes : cost.bytes
+
+    if reader.bit == 0, key.index >= 0 { reader.bit = exchange(&nextBit, with: nextBit << 1) }
+    let isNew = reader.bit == 0 ? block.latestReader != reader.id : block.readers & reader.bit == 0
+    reader.storedBytes += isNew ? block.cost.bytes : cost.bytes
+    largestNodeBytes = max(largestNodeBytes, min(reader.storedBytes, fetched.bytes))
+    block.readers |= reader.bit
+    block.latestReader = reader.id
     if blocks.insert(block, forKey: hash) != nil { forgottenCount += 1 }
     return cost
   }

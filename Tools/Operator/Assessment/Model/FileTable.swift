@@ -17,6 +17,9 @@ struct FileTable {
     fileprivate var change: (value: UInt64, isVersion3: Bool)?
     /// The number of a directory's small files that peers have fetched, and the latest of them.
     var fetched: (count: Int, latest: Call.FileKey?) = (0, nil)
+    /// The first calls on its metadata, and their time.
+    var firstUse: FirstUse?
+    var firstUsedAt = 0.0
     /// The load of the calls on it.
     var withoutPeers = Load()
     var withPeers = Load()
@@ -34,7 +37,7 @@ struct FileTable {
   /// Renames and reused handles can make the recorded parents form a cycle.
   private static let depthLimit = 64
 
-  /// The files with calls that were evicted. An entry takes about 250 bytes.
+  /// The files with calls that were evicted. An entry takes up to 450 bytes.
   private(set) var forgottenCount = 0
   private var files: BoundedCache<Call.FileKey, File>
 

@@ -9,13 +9,15 @@ import Support
 struct LoadModel {
   /// The sizes of the tables.
   struct Limits {
-    var files = 1 << 19
-    var blocks = 1 << 20
+    var files = 390_000
+    var blocks = 780_000
     var nodes = 1 << 16
   }
 
   private struct Node {
-    var index: Int
+    var reader: ClusterCache.Reader
+    /// The number of its calls that only a job makes.
+    var jobCalls = 0
     var latestSeconds: Double
     var hasMounted = false
     var hadMountedEarlier = false
@@ -42,7 +44,7 @@ struct LoadModel {
     static let relayBytes = 250.0
     /// What a COMPOUND and its session add to a call of NFSv3.
     static let compoundBytes = 150.0
-    /// The FETCHes for a block. The MDS redirects some, and read-ahead joins later blocks of a file.
+    /// The FETCHes for a block. The MDS redirects some, and read-ahead joins a file's later ones.
     static func fetches(ofBlock index: UInt64) -> Double { index < 16 ? 1.25 : 0.45 }
   }
 
@@ -60,7 +62,10 @@ struct LoadModel {
   private static let busySeconds = 60.0
   /// A node that pauses for longer has left the capture, and its peer's reports are not counted.
   private static let pauseSeconds = 60.0
-  /// NFSv3 has no opens, so a READ after such a pause is taken for one.
+  /// A mount alone takes fewer lookups and calls for attributes, and reads nothing.
+  private static let leastJobCalls = 50
+  /// Calls on a file that are this far apart belong to different uses. NFSv3 has no opens, so a
+  /// READ after such a pause is taken for one.
   private static let reopenSeconds = 10.0
 
   private(set) var withoutPeers = Load()
@@ -69,6 +74,9 @@ struct LoadModel {
   private(set) var cache: ClusterCache
   /// The load of each server without peers.
   private(set) var servers = BoundedCache<IPAddress, Load>(capacity: 256)
+  /// As ``ClusterCache/repeated`` and ``ClusterCache/shared``, for the calls on metadata.
+  private var repeatedMetadata = Load()
+  private var sharedMetadata = Load()
   private var relayed: [Reason: Load] = [:]
   private var nodes: BoundedCache<IPAddress, Node>
   private var uses = BoundedCache<Int, Use>(capacity: 65_536)
@@ -79,8 +87,17 @@ struct LoadModel {
     nodes = BoundedCache(capacity: limits.nodes)
   }
 
-  var nodeCount: Int { nodes.count }
-  var earlierMountCount: Int { nodes.count { $0.value.hadMountedEarlier } }
+  /// The nodes that run a job, unlike those that only keep a mount or monitor the server.
+  private var activeNodes: [Node] {
+    nodes.map(\.value).filter { $0.jobCalls >= Self.leastJobCalls }
+  }
+  var nodeCount: Int { activeNodes.count }
+  var earlierMountCount: Int { activeNodes.count(where: \.hadMountedEarlier) }
+
+  /// The load of the calls that peers serve from what a node has used before.
+  var served: Load { cache.repeated + repeatedMetadata }
+  /// The load of the first uses of what several nodes have used.
+  var shared: Load { cache.shared + sharedMetadata }
 
   /// The MDS's load with peers.
   var remaining: [Reason: Load] {
@@ -94,9 +111,10 @@ struct LoadModel {
     withoutPeers += load
     servers[call.server, default: Load()] += load
     files.learn(from: call)
-    let (node, maintenance) = track(call)
+    var (node, maintenance) = track(call)
     let subject = call.kind == .open ? call.entries.first?.file ?? call.file : call.file
-    let cost = cost(of: call, on: subject, by: node)
+    let cost = cost(of: call, on: subject, by: &node.reader)
+    nodes[call.client] = node
     files.update(subject) {
       $0.withoutPeers += load
       $0.withPeers += cost
@@ -104,17 +122,22 @@ struct LoadModel {
     timeline.add(.init(withoutPeers: load, withPeers: cost + maintenance), at: call.seconds)
   }
 
-  /// Returns the index of a call's node, and what its peer has cost since its previous call.
-  private mutating func track(_ call: Call) -> (node: Int, maintenance: Load) {
-    var node = nodes[call.client] ?? Node(index: nodes.count, latestSeconds: call.seconds)
+  /// Returns a call's node, and what its peer has cost since its previous call.
+  private mutating func track(_ call: Call) -> (node: Node, maintenance: Load) {
+    var node =
+      nodes[call.client] ?? Node(reader: .init(id: Int32(nodes.count)), latestSeconds: call.seconds)
     let elapsed = max(0, call.seconds - node.latestSeconds)
     node.latestSeconds += elapsed
     node.hasMounted = node.hasMounted || call.kind == .mount
     if call.isOnEarlierConnection || !node.hasMounted && call.file != nil {
       node.hadMountedEarlier = true
     }
-    nodes[call.client] = node
-    return (node.index, relay(Price.second * min(elapsed, Self.pauseSeconds), .maintenance))
+    switch call.kind {
+    case .mount, .other: break
+    case .lookup, .attributes: node.jobCalls += 1
+    default: node.jobCalls += Self.leastJobCalls
+    }
+    return (node, relay(Price.second * min(elapsed, Self.pauseSeconds), .maintenance))
   }
 
   private mutating func relay(_ load: Load, _ reason: Reason) -> Load {
@@ -127,7 +150,9 @@ struct LoadModel {
     return Load(bytes: Double(call.byteCount) + added, requests: 1)
   }
 
-  private mutating func cost(of call: Call, on key: Call.FileKey?, by node: Int) -> Load {
+  private mutating func cost(
+    of call: Call, on key: Call.FileKey?, by node: inout ClusterCache.Reader
+  ) -> Load {
     let load = Self.relayed(call)
     let file = files[key]
     switch call.kind {
@@ -139,39 +164,57 @@ struct LoadModel {
       // NFSv4 also closes a file that it has created.
       let isFile = call.isVersion3 && call.entries.first?.attributes.isDirectory == false
       return relay(isFile ? load + Price.call : load, .changes)
-    case .read: return key.map { read(call, of: $0, by: node) } ?? .zero
+    case .read: return key.map { read(call, of: $0, by: &node) } ?? .zero
     case .delegationReturn:
-      // The MDS grants no write delegations, and peers grant none at all.
-      let isKept = call.usesKerberos || file.version == 0 && file.size ?? 0 > Self.smallFileBytes
-      return isKept ? relay(load, call.usesKerberos ? .kerberos : .largeOpens) : .zero
+      // The MDS grants no write delegations.
+      guard file.version == 0 || call.usesKerberos else { return .zero }
     case .open, .close, .list, .lookup, .attributes: break
     }
     if call.usesKerberos { return relay(load, .kerberos) }
     // A directory in which names are being created still answers for its older files.
-    let object = call.kind == .lookup ? files[call.entries.first?.file ?? key] : file
-    if call.seconds - object.changedAt < Self.busySeconds { return relay(load, .changing) }
-    if call.kind == .open || call.kind == .close, !file.isDirectory {
+    let object = call.kind == .lookup ? call.entries.first?.file ?? key : key
+    if call.seconds - files[object].changedAt < Self.busySeconds { return relay(load, .changing) }
+    if [.open, .close, .delegationReturn].contains(call.kind), !file.isDirectory {
       if call.isForWriting { return relay(load + Price.call, .locks) }
       if file.size ?? 0 > Self.smallFileBytes { return relay(load, .largeOpens) }
     }
+    recordMetadataUse(of: object, in: call, by: node.id)
     let isInside = file.isDirectory || call.kind == .list || call.kind == .lookup
-    return loadDirectory(isInside ? key : file.parent, by: node)
+    return loadDirectory(isInside ? key : file.parent, by: &node)
   }
 
-  private mutating func loadDirectory(_ key: Call.FileKey?, by node: Int) -> Load {
+  private mutating func recordMetadataUse(of key: Call.FileKey?, in call: Call, by node: Int32) {
+    let load = Load(bytes: call.byteCount, requests: 1)
+    let file = files[key]
+    var firstUse = file.firstUse ?? FirstUse(by: node)
+    let since = file.firstUse == nil ? call.seconds : file.firstUsedAt
+    let isRepeated = node != firstUse.node || call.seconds - since > Self.reopenSeconds
+    if isRepeated { repeatedMetadata += load }
+    sharedMetadata += firstUse.add(isRepeated ? .zero : load, by: node)
+    files.update(key) {
+      $0.firstUse = firstUse
+      $0.firstUsedAt = since
+    }
+  }
+
+  private mutating func loadDirectory(_ key: Call.FileKey?, by node: inout ClusterCache.Reader)
+    -> Load
+  {
     guard let key else { return .zero }
     let object = ClusterCache.Key(file: key, version: 0, index: -1)
-    return cache.read(1, of: object, by: node, loading: 1) { _ in Price.directory }
+    return cache.read(1, of: object, by: &node, load: .zero, loading: 1) { _ in Price.directory }
   }
 
-  private mutating func read(_ call: Call, of key: Call.FileKey, by node: Int) -> Load {
+  private mutating func read(_ call: Call, of key: Call.FileKey, by node: inout ClusterCache.Reader)
+    -> Load
+  {
     let load = Self.relayed(call)
     let file = files[key]
     guard call.seconds - file.changedAt >= Self.settlingSeconds else {
       return relay(load, .changing)
     }
     let size = max(file.size ?? .max, call.range.upperBound)
-    let useKey = [key, node].hashValue
+    let useKey = [key, Int(node.id)].hashValue
     let previous = uses[useKey]
     uses[useKey] = Use(seconds: call.seconds, end: call.range.upperBound)
     let isOpen = call.seconds - (previous?.seconds ?? -.infinity) > Self.reopenSeconds
@@ -193,15 +236,20 @@ struct LoadModel {
     let span = isSmall ? 0..<size : call.range
     for index in span.lowerBound / blockBytes...(span.upperBound - 1) / blockBytes {
       let whole = ClusterCache.pages(of: 0..<size, inBlock: index)
-      let pages = isSmall ? whole : ClusterCache.pages(of: call.range, inBlock: index)
+      let pages = ClusterCache.pages(of: call.range, inBlock: index)
+      let part = call.range.clamped(to: index * blockBytes..<(index + 1) * blockBytes)
+      let today =
+        Load(bytes: call.byteCount, requests: 1) * (Double(part.count) / Double(call.range.count))
       let block = ClusterCache.Key(file: key, version: file.version, index: Int(index))
       let isBundled = size <= Self.bundledFileBytes && !call.usesKerberos
-      cost += cache.read(pages, of: block, by: node, loading: isSparse ? pages : whole) { count in
+      cost += cache.read(
+        pages, of: block, by: &node, load: today, loading: isSparse ? pages : whole
+      ) { count in
         let bytes = Double(min(size, UInt64(count) * ClusterCache.pageBytes))
         let share = isBundled ? Self.shareOfFetch(of: key, bytes: bytes, in: &files) : 1
         return Load(
           bytes: bytes * call.compressedShare + Price.blockBytes * share,
-          requests: Price.fetches(ofBlock: index) * share)
+          requests: isSparse ? 1 : Price.fetches(ofBlock: index) * share)
       }
     }
     return cost
