@@ -147,6 +147,15 @@ private struct Site {
     #expect(site.predict().remaining.first?.reason == .kerberos)
   }
 
+  @Test("savings on files whose locks a capture can hide are uncertain")
+  func hiddenLocks() {
+    var site = storm()
+    for file in 10..<15 {
+      site.call(.lookup, by: 0) { $0.entries = [.init(file: file, name: "\(file).h5")] }
+    }
+    #expect(site.predict().doubts.first?.contains("lock") == true)
+  }
+
   @Test("savings on files that not every user may read name the setting that they need")
   func privateFiles() {
     #expect(storm(mode: 0o640).predict().text.contains("serve.private"))

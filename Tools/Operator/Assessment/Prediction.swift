@@ -149,6 +149,12 @@ public struct Prediction: Encodable, Sendable {
         "Other nodes may read what only one of these has read, as with a shuffled data set. "
           + "Capture on the server to see that.")
     }
+    if model.files.savingsOnLockedFormats.share(of: before).requests >= 0.1 {
+      doubts.append(
+        "HDF5, netCDF and SQLite lock their files. A capture hides the locks of NFSv3 and those "
+          + "under a delegation, but peers send each to the server, so they may save far fewer "
+          + "requests. Set HDF5_USE_FILE_LOCKING=FALSE, and open databases read-only.")
+    }
     self.doubts = doubts
     isConfident = doubts.isEmpty
 

@@ -84,6 +84,15 @@ struct FileTable {
     }
   }
 
+  /// The sum of what peers save on HDF5, netCDF and SQLite files, whose libraries take locks.
+  var savingsOnLockedFormats: Load {
+    let suffixes = [".h5", ".hdf5", ".nc", ".nc4", ".db", ".sqlite", ".sqlite3"]
+    return files.reduce(Load()) { sum, entry in
+      let isLocked = suffixes.contains { entry.value.name?.hasSuffix($0) == true }
+      return isLocked ? sum + entry.value.withoutPeers - entry.value.withPeers : sum
+    }
+  }
+
   /// Returns the deepest files and trees whose weight reaches `least`, the heaviest first.
   func heaviest(least: Double, weight: (_ withoutPeers: Load, _ withPeers: Load) -> Double)
     -> [Tree]
