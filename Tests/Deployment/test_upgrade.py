@@ -47,7 +47,7 @@ FILES = """mkdir -p /srv/data; cd /srv/data; chmod 755 .; mkdir -m 777 out
 class Release:
     deb: Path
     version: str
-    # The unpacked package.
+    # The extracted package.
     root: Path
 
 
