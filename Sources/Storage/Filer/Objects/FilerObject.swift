@@ -162,7 +162,8 @@ package final class FilerObject: FileObject {
       let mayRepeat = status.isCoarse && tickEnd(of: next).map { ticket.sentAt < $0 } == true
       next.isSettled = hasAged && !mayRepeat || isEqual && previous.isSettled
       // Attributes that have never settled stand for no version, so there is none to end.
-      isUnaltered = isEqual && isModified && (next.isSettled || export.versions.isOld(status))
+      let mayBeShared = hasAged || next.isSettled || export.versions.isOld(status)
+      isUnaltered = isEqual && isModified && mayBeShared
       if isUnaltered { export.versions.end(status) }
       // Until it has settled, a file can change unnoticed. So can a directory, but a direct mount
       // trusts its attributes too, and the epoch still ends when it settles.
