@@ -82,6 +82,7 @@ extension ProcessTests {
       }
       let report = try await run("$0 assess job-3.pcapng --html page; cat page", in: folder)
       #expect(report.contains("with peers (predicted)") && !report.contains(Self.contents))
+      try await run("! $0 assess --html job-3.pcapng job-4.2.pcapng", in: folder)
       let refusal = try await run("! $0 assess job/command 2>&1", in: folder)
       #expect(refusal.contains("job/command"))
     }

@@ -84,12 +84,20 @@ import Testing
     #expect(connections.xids == [20] + Array(0..<10) && connections.coverage.gaps == 0)
   }
 
-  @Test("a new connection whose SYN is missing is a gap, and not a repetition")
-  func missedReconnect() {
-    var later = Conversation(isOpened: false, sequence: 3 << 30)
+  @Test(
+    "a new connection whose SYN is missing is a gap, and not a repetition",
+    arguments: [3 << 30, 10_000] as [UInt32])
+  func missedReconnect(sequence: UInt32) {
+    var later = Conversation(isOpened: false, sequence: sequence)
     later.read(20..<21)
     let connections = Connections(packets() + later.packets)
     #expect(connections.xids == Array(0..<10) + [20] && connections.coverage.gaps > 0)
+  }
+
+  @Test("what is in flight at the end of a capture is no flaw")
+  func inFlight() {
+    #expect(Connections(packets().dropLast(4), endingAt: 0).coverage.unreadable == .zero)
+    #expect(Connections(packets().dropLast(4)).coverage.unreadable.requests == 2)
   }
 
   @Test("TLS is counted as encrypted, with or without its handshake", arguments: [true, false])

@@ -61,10 +61,11 @@ struct Conversation {
 
 extension Connections {
   /// Follows all packets to the end.
-  init(_ packets: some Sequence<PacketReader.Packet>) {
+  /// - Parameter seconds: when the capture ends. All packets have the time 0.
+  init(_ packets: some Sequence<PacketReader.Packet>, endingAt seconds: Double = 10) {
     self.init(port: 2049, server: nil)
     for packet in packets { add(packet) }
-    finish(at: 0)
+    finish(at: seconds)
   }
 
   var xids: [UInt32] { exchanges.compactMap(\.call.xid) }

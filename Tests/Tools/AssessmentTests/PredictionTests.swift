@@ -85,7 +85,7 @@ private struct Site {
     #expect(prediction.remaining.contains { $0.reason == .readOnce })
     #expect(prediction.text.hasPrefix("p2pnfs is not worth installing"))
     // The nodes that were not captured may read the same files.
-    #expect(!site.predict(nodes: 1000).isConfident)
+    #expect(site.predict(nodes: 1000).verdict == .unknown)
   }
 
   @Test("hosts that only mount are not nodes, and many nodes do not hide the busiest one's cache")
@@ -110,6 +110,19 @@ private struct Site {
     site.read(10..<20, by: 0)
     site.read(19..<29, by: 1)
     #expect(site.predict(nodes: 40).verdict == .unknown)
+  }
+
+  @Test("nodes that read different pages of the same blocks share nothing")
+  func strided() {
+    var site = Site(nodes: 2)
+    for record: UInt64 in 0..<1000 {
+      site.call(.read, by: Int(record % 2)) {
+        $0.file = 10
+        $0.range = record << 14..<(record + 1) << 14
+        $0.byteCount += 1 << 14
+      }
+    }
+    #expect(site.predict(nodes: 200).projection?.servedAtLeast ?? .zero == .zero)
   }
 
   @Test("a changed file leaves the server again", arguments: [true, false])
@@ -142,7 +155,7 @@ private struct Site {
   func kerberos() {
     var site = Site(nodes: 2)
     site.usesKerberos = true
-    for number in 0..<1000 { site.call(.lookup, by: number % 2) }
+    for number in 0..<1000 { site.call(.lookup, by: number % 2) { $0.file = 10 + number } }
     #expect(site.predict().verdict == .notWorthwhile)
     #expect(site.predict().remaining.first?.reason == .kerberos)
   }
@@ -193,10 +206,11 @@ private struct Site {
     #expect(most.verdict == .unknown && most.saved == nil && !most.text.contains("%"))
   }
 
-  @Test("one node that reads each file once says nothing about the cluster")
+  @Test("one node that reads each file once, beside one that polls, says nothing about the cluster")
   func oneNode() {
     var site = Site(nodes: 2)
     site.read(10..<20, by: 0)
+    for _ in 0..<100 { site.call(.attributes, by: 1) }
     #expect(site.predict().verdict == .unknown)
   }
 

@@ -38,7 +38,7 @@ struct AssessCommand: AsyncParsableCommand {
   private struct Row: Encodable {
     var workload: String
     var version: String
-    /// The shares of the kernel's server's load that the MDS does not have.
+    /// The fractions by which the MDS's load is lower than that of the kernel's server.
     var predicted: Shares
     var measured: Shares
     var withoutPeers: ImportRun.Cost

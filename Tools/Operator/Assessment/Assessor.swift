@@ -33,7 +33,7 @@ public final class Assessor: Sendable {
 
   /// The kernel's buffer for a capture, in MiB. It holds the packets while tshark is behind.
   private static let captureBufferMiB = 128
-  /// The kernel passes packets to dumpcap every 250 ms, so after this time it has no more.
+  /// How long to wait for the last packets. The kernel passes them to dumpcap every 250 ms.
   private static let drainTime = Duration.milliseconds(750)
 
   private let source: Source
@@ -52,6 +52,11 @@ public final class Assessor: Sendable {
 
   /// Stops reading packets. ``run(nodeCount:progress:)`` then assesses those that it has.
   public func stop() { stop(after: .zero) }
+
+  /// Ends the program that supplies the packets at once. Call it before exiting early.
+  public func abort() {
+    control.withLock { if let process = $0.process { kill(process, SIGTERM) } }
+  }
 
   private func stop(after time: Duration) {
     let end = Date.now.timeIntervalSince1970 + time / .seconds(1)
@@ -104,18 +109,22 @@ public final class Assessor: Sendable {
       }
     }
     var coverage = try await pipeline.finish()
-    if let complaint {
-      guard coverage.packets > 0 else { throw complaint }
-      coverage.earlyEnd =
-        control.withLock { $0.endSeconds <= Date.now.timeIntervalSince1970 }
-        ? "it was interrupted."
-        : "\(complaint) 'editcap FILE COPY' makes a readable copy of a file that was cut short."
+    let isDue = control.withLock { $0.endSeconds <= Date.now.timeIntervalSince1970 }
+    if let complaint, coverage.packets == 0 { throw complaint }
+    switch (source, isDue, complaint) {
+    case (.interface, false, _):
+      coverage.earlyEnd = complaint?.description ?? "dumpcap has stopped."
+    case (.files, true, .some): coverage.earlyEnd = "it was interrupted."
+    case (.files, false, let complaint?):
+      coverage.earlyEnd = "\(complaint) 'editcap FILE COPY' repairs a file that was cut short."
+    default: break
     }
     guard coverage.packets > 0 else {
       throw AssessmentError(
         "the capture has no NFS traffic on port \(port)"
           + (server.map { " of \($0)" } ?? "")
-          + ". Capture while a job runs. NFS over RDMA, IPsec or a tunnel is not visible.")
+          + ". Capture while a job runs, and check --server and --port. NFS over RDMA, IPsec or a "
+          + "tunnel is not visible.")
     }
     return Prediction(pipeline.model, coverage, clusterSize: nodeCount)
   }

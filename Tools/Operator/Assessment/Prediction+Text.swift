@@ -25,11 +25,11 @@ extension Prediction {
     if saved != nil {
       sections += [loads, Self.wrapped(advice.joined(separator: " "))]
       sections.append(
-        table(of: gaining, "WHAT GAINS MOST, SAVED") { $0.withoutPeers - $0.withPeers })
+        table(of: gaining, "LARGEST SAVINGS") { $0.withoutPeers - $0.withPeers })
       sections.append(
         Self.table(
           "WHAT REMAINS AT THE SERVER", remaining.map { ($0.reason.explanation, $0.load) }))
-      sections.append(table(of: notGaining, "WHAT WOULD NOT GAIN, REMAINING", \.withPeers))
+      sections.append(table(of: notGaining, "PATHS THAT WOULD NOT GAIN", \.withPeers))
     }
     return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }
       .joined(separator: "\n\n")
@@ -45,18 +45,20 @@ extension Prediction {
         : "between \(Self.percent(least)) and \(Self.percent(most))"
     }
     func change(_ share: Double) -> String {
-      hedge + Self.percent(abs(share)) + (share < 0 ? " more" : " fewer")
+      let amount = Self.percent(abs(share)) + (share < 0 ? " more" : " fewer")
+      return hedge + (abs(share) < 0.005 ? "as many" : amount)
     }
     var sentences = [
       "Peers would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
         + "requests.",
-      "With their compression, read-ahead and own requests, the server would have had "
-        + "\(change(saved.bytes)) bytes and \(change(saved.requests)) requests.",
+      "In all, the server would have handled \(change(saved.bytes)) bytes and "
+        + "\(change(saved.requests)) requests, because peers also compress data, combine reads and "
+        + "add requests of their own.",
     ]
     if let projection {
       sentences.append(
-        "If \(projection.nodeCount) nodes behave like these \(nodeCount), peers serve "
-          + "\(Self.percent(projection.servedAtLeast.bytes)) of the bytes and "
+        "If \(projection.nodeCount) nodes behaved like these \(nodeCount), peers would serve "
+          + "\(hedge)\(Self.percent(projection.servedAtLeast.bytes)) of the bytes and "
           + "\(Self.percent(projection.servedAtLeast.requests)) of the requests, or more.")
     }
     return sentences
@@ -64,7 +66,6 @@ extension Prediction {
 
   private var loads: [String] {
     guard let withPeers, let peakWithPeers else { return [] }
-    let peak = "PEAK IN " + Quantity.latency(timeline.intervalSeconds)
     let title = "\(nodeCount) NODE\(nodeCount == 1 ? "" : "S") IN \(duration)"
     func row(_ name: String, _ load: Load, _ peak: Load) -> [String] {
       [
@@ -73,7 +74,7 @@ extension Prediction {
       ]
     }
     return TextTable.lines([
-      [title, "BYTES", "REQUESTS", peak, "REQUESTS"],
+      [title, "BYTES", "REQUESTS", "PEAK BYTES", "PEAK REQUESTS"],
       row("the server today", withoutPeers, peakWithoutPeers),
       row("with peers", withPeers, peakWithPeers),
     ])
@@ -84,7 +85,9 @@ extension Prediction {
   private var advice: [String] {
     var sentences: [String] = []
     if let cache, verdict != .notWorthwhile {
-      sentences.append("A node needs a cache of \(Quantity.bytes(cache.nodeBytes)).")
+      sentences.append(
+        "A cache of \(Quantity.bytes(cache.nodeBytes)) (cache.bytes) holds all that a node reads."
+      )
       if 3 * (cache.leastNodeBytes / 2) < cache.nodeBytes {
         sentences.append(
           "With \(Quantity.bytes(cache.leastNodeBytes)) each, these nodes would together still "
@@ -92,10 +95,15 @@ extension Prediction {
       }
       if savedOnPrivateFiles.larger >= 0.01 {
         sentences.append(
-          "Files that not every user may read account for "
-            + "\(Self.percent(savedOnPrivateFiles.bytes)) of the bytes, and need serve.private.")
+          "\(Self.percent(savedOnPrivateFiles.bytes)) of the bytes are saved only with "
+            + "serve.private, because not every user may read those files.")
       }
       sentences.append("Jobs get faster only if the server is busy at such peaks, or is far away.")
+    }
+    if projection == nil {
+      sentences.append(
+        "If more than these \(nodeCount) nodes use the server, they may share more: capture on the "
+          + "server, or pass their number with --nodes.")
     }
     if servers.count > 1 {
       let names = servers.sorted { $0.value.bytes > $1.value.bytes }.prefix(8)
@@ -108,7 +116,7 @@ extension Prediction {
   }
 
   private func table(of places: [Place], _ title: String, _ load: (Place) -> Load) -> [String] {
-    Self.table(title, places.map { ($0.path + ($0.isRemainder ? " (the rest)" : ""), load($0)) })
+    Self.table(title, places.map { ($0.path + ($0.isRemainder ? " (other files)" : ""), load($0)) })
   }
 
   private static func table(_ title: String, _ rows: [(name: String, load: Load)]) -> [String] {

@@ -50,6 +50,8 @@ public struct Prediction: Encodable, Sendable {
     public var nodeCount: Int
     /// The shares that peers serve if what only one captured node has read is read by no other.
     public var servedAtLeast: Load
+    /// The shares by which the server's load then falls.
+    public var savedAtLeast: Load
   }
 
   /// With fewer requests, the cost of mounting decides the result.
@@ -66,7 +68,7 @@ public struct Prediction: Encodable, Sendable {
   public let isConfident: Bool
   /// Sentences that say what the capture lacks, and what to do about it.
   public let doubts: [String]
-  /// The shares of the readable traffic that peers serve from what a node has used before. This and
+  /// The shares of the decoded traffic that peers serve from what a node has used before. This and
   /// the other optional results are nil if the verdict is unknown.
   public let served: Load?
   /// The shares of all traffic if peers serve none of the rest, and if they serve all of it.
@@ -80,9 +82,9 @@ public struct Prediction: Encodable, Sendable {
   public let projection: Projection?
   /// The nodes that have run a job.
   public let nodeCount: Int
-  /// The readable traffic of each server, by its address.
+  /// The decoded traffic, by server address.
   public let servers: [String: Load]
-  /// The readable traffic, and what it would have been.
+  /// The decoded traffic, and what it would have been.
   public let withoutPeers: Load
   public let withPeers: Load?
   /// The highest rates per second within an interval of the timeline.
@@ -115,15 +117,13 @@ public struct Prediction: Encodable, Sendable {
     let (served, saved) = (model.served.share(of: before), (before - after).share(of: before))
     let projection = clusterSize.flatMap { Self.projection(of: model, to: $0) }
     let expected = Verdict(
-      projection?.servedAtLeast
-        ?? Load(
-          bytes: min(served.bytes, saved.bytes), requests: min(served.requests, saved.requests)))
+      (projection?.servedAtLeast ?? served).limited(to: projection?.savedAtLeast ?? saved))
     let bounds = Set([servedAtLeast, servedAtMost].map(Verdict.init))
-    // A few nodes of many overlap only a little in a shuffled data set.
-    let mayShareMore = projection != nil && expected != .worthwhile
+    // A few nodes of many hardly overlap in a shuffled data set.
+    let readOnce = (model.remaining[.readOnce] ?? .zero).share(of: after)
+    let mayShareMore = projection != nil && expected != .worthwhile && readOnce.bytes >= 0.2
     let isKnown =
-      before.requests >= Self.leastRequests && hidden.bytes <= before.bytes
-      && !(mayShareMore && served.bytes >= 0.01)
+      before.requests >= Self.leastRequests && hidden.bytes <= before.bytes && !mayShareMore
       && !bounds.isSuperset(of: [.worthwhile, .notWorthwhile])
       && (nodeCount > 1 || expected == .worthwhile)
     verdict = isKnown ? expected : .unknown
@@ -186,8 +186,13 @@ public struct Prediction: Encodable, Sendable {
   private static func projection(of model: LoadModel, to clusterSize: Int) -> Projection? {
     guard model.nodeCount > 1, clusterSize > model.nodeCount else { return nil }
     // What several nodes use has one first use in the larger cluster too.
-    let served = model.served + model.shared * (1 - Double(model.nodeCount) / Double(clusterSize))
-    return Projection(nodeCount: clusterSize, servedAtLeast: served.share(of: model.withoutPeers))
+    let others = 1 - Double(model.nodeCount) / Double(clusterSize)
+    let before = model.withoutPeers
+    let after = model.remaining.values.reduce(Load(), +) - model.cache.fetchedForSeveral * others
+    return Projection(
+      nodeCount: clusterSize,
+      servedAtLeast: (model.served + model.shared * others).share(of: before),
+      savedAtLeast: (before - after).share(of: before))
   }
 }
 

@@ -14,15 +14,22 @@ package final class Interrupt {
   /// Whether a signal has been received.
   package var hasFired: Bool { fired.isSet.load(ordering: .relaxed) }
 
-  /// - Parameter action: called when the first signal is received.
-  package init(_ action: @escaping @Sendable () -> Void = {}) {
+  /// - Parameters:
+  ///   - action: called when the first signal is received.
+  ///   - beforeExit: called when the second is.
+  package init(
+    _ action: @escaping @Sendable () -> Void = {}, beforeExit: @escaping @Sendable () -> Void = {}
+  ) {
     sources = [SIGINT, SIGTERM].map { number in
       signal(number, SIG_IGN)
       return DispatchSource.makeSignalSource(signal: number, queue: .global())
     }
     for source in sources {
       source.setEventHandler { [fired] in
-        if fired.isSet.exchange(true, ordering: .relaxed) { _exit(130) }
+        if fired.isSet.exchange(true, ordering: .relaxed) {
+          beforeExit()
+          _exit(130)
+        }
         action()
       }
       source.resume()

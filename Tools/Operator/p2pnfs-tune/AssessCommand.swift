@@ -2,6 +2,7 @@ import ArgumentParser
 import Assessment
 import Benchmarks
 import Commands
+import Foundation
 import Settings
 import Terminal
 
@@ -12,10 +13,15 @@ struct AssessCommand: AsyncParsableCommand {
     abstract: "Predict from captured NFS traffic what peers would save, before installing them.",
     discussion: """
       It reads packet captures of NFSv3 and NFSv4, taken on the server or at the same time on a \
-      few nodes. Without a file, it captures on this host, which needs root, and stores no packets. \
-      It needs tshark but no daemon, and changes nothing.
+      few nodes. Without a file, it captures on this host, which needs root, and stores no \
+      packets. It needs tshark but no daemon, and changes nothing.
 
-      A capture file holds the contents of files, so keep it private. The results have only names.
+      A capture file holds the contents of files, so keep it private. The results have only names \
+      and addresses.
+
+      In the JSON, 'verdict' is worthwhile, marginal, notWorthwhile or unknown. Keys that begin \
+      with 'served' or 'saved' have fractions, those with 'peak' have rates per second, and the \
+      others have bytes and requests.
       """)
 
   @Argument(help: "Capture files in any format that Wireshark reads.", completion: .file())
@@ -56,6 +62,9 @@ struct AssessCommand: AsyncParsableCommand {
     guard server.map({ IPAddress($0) != nil }) ?? true else {
       throw ValidationError("--server takes an IP address.")
     }
+    if let html, !html.hasSuffix(".html"), !html.hasPrefix("/dev/"), access(html, F_OK) == 0 {
+      throw ValidationError("--html would overwrite \(html). Give it a name such as report.html.")
+    }
     try check("nodes", nodes, 2...1_000_000)
   }
 
@@ -65,7 +74,7 @@ struct AssessCommand: AsyncParsableCommand {
     let assessor = Assessor(
       captures.isEmpty ? .interface(interface ?? "any", for: duration) : .files(captures),
       port: port, server: server.flatMap { IPAddress($0) })
-    let interrupt = Interrupt { assessor.stop() }
+    let interrupt = Interrupt(assessor.stop, beforeExit: assessor.abort)
     let progress = ProgressLine()
     // dumpcap writes its header as soon as it captures.
     var invitation = captures.isEmpty ? Quantity.duration(Int(duration.components.seconds)) : nil
@@ -81,6 +90,9 @@ struct AssessCommand: AsyncParsableCommand {
     } catch {
       printError("\(programName): \(error)")
       throw Exit.failed
+    }
+    if let nodes, nodes <= prediction.nodeCount {
+      printError("The capture already has \(prediction.nodeCount) nodes, so --nodes has no effect.")
     }
     if json { try printJSON(prediction) } else { print(prediction.text) }
     if let html { try OutputFile(path: html).write(page(for: prediction).html.utf8) }
@@ -103,6 +115,10 @@ struct AssessCommand: AsyncParsableCommand {
       chart("Bytes at the server", \.bytes) { $0 < 1 ? "0" : Quantity.rate($0) },
       chart("Requests at the server", \.requests) { Text.fixed($0, digits: 0) + "/s" },
     ]
-    return WebPage(title: prediction.headline, text: prediction.text, sections: charts)
+    let servers = prediction.servers.keys.sorted().prefix(3).joined(separator: ", ")
+    let start = Date(timeIntervalSince1970: min(timeline.startSeconds ?? 0, 1e11))
+    return WebPage(
+      title: "What caches on the nodes would save \(servers), from \(start)", text: prediction.text,
+      sections: charts)
   }
 }

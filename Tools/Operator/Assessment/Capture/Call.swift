@@ -46,7 +46,7 @@ struct Call {
 
   var client: IPAddress
   var server: IPAddress
-  /// The time since 1970.
+  /// When the call was captured, in seconds since 1970.
   var seconds: Double
   var isOnEarlierConnection = false
   /// The size of the call and the reply together.

@@ -15,6 +15,7 @@ struct Connections {
     var pending = BoundedCache<UInt32, RPCExchange>(capacity: pendingLimit)
     /// The most calls that `pending` has had since it was last empty. It keeps their memory.
     var pendingPeak = 0
+    var latestSeconds = 0.0
 
     var heldBytes: Int {
       toServer.heldBytes + toClient.heldBytes + pendingPeak * RPCExchange.callBytes
@@ -22,6 +23,8 @@ struct Connections {
   }
 
   private static let pendingLimit = 4096
+  /// What is incomplete at the end of a capture is no flaw if it began at most this long before.
+  private static let flightSeconds = 1.0
   /// The limits on all connections together. Beyond them, the least recently used one is ended,
   /// and its incomplete messages count as unreadable. From half the memory on, less of each reply
   /// is kept.
@@ -63,7 +66,16 @@ struct Connections {
     {
       end(key, at: packet.seconds)
     }
+    // Later data never has an earlier ACK, so the capture has missed a SYN.
+    if isFromClient, segment.flags.contains(.ack),
+      connections[key]?.toServer.isAhead(segment) == true,
+      connections[key]?.toClient.hasAcknowledgedBeyond(segment.acknowledged) == true
+    {
+      coverage.gaps += 1
+      end(key, at: packet.seconds)
+    }
     var connection = connections.removeValue(forKey: key) ?? Connection()
+    connection.latestSeconds = packet.seconds
     heldBytes -= connection.heldBytes
     let replyLimit = heldBytes > Self.heldLimitBytes / 2 ? RPCExchange.callBytes : .max
     Self.add(segment, isFromClient: isFromClient, to: &connection, replyLimit: replyLimit)
@@ -79,8 +91,11 @@ struct Connections {
   }
 
   /// Ends all connections.
+  /// - Parameter seconds: the time of the last packet.
   mutating func finish(at seconds: Double) {
-    while let oldest = connections.oldest?.key { end(oldest, at: seconds) }
+    while let oldest = connections.oldest?.key {
+      end(oldest, at: seconds, inFlightSince: seconds - Self.flightSeconds)
+    }
   }
 
   private static func add(
@@ -147,13 +162,14 @@ struct Connections {
     coverage.unreadable += Load(bytes: record.byteCount, requests: 1)
   }
 
-  private mutating func end(_ key: Key, at seconds: Double) {
+  private mutating func end(_ key: Key, at seconds: Double, inFlightSince: Double = .infinity) {
     guard var connection = connections.removeValue(forKey: key) else { return }
     heldBytes -= connection.heldBytes
-    connection.toServer.finish { _ in RPCExchange.callBytes }
-    connection.toClient.finish { _ in RPCExchange.callBytes }
+    let isInFlight = connection.latestSeconds >= inFlightSince
+    connection.toServer.finish(isInFlight: isInFlight) { _ in RPCExchange.callBytes }
+    connection.toClient.finish(isInFlight: isInFlight) { _ in RPCExchange.callBytes }
     pair(&connection, key, at: seconds)
-    for (_, call) in connection.pending { lose(call.call) }
+    for (_, call) in connection.pending where call.seconds < inFlightSince { lose(call.call) }
     let isEncrypted = connection.toServer.isEncrypted || connection.toClient.isEncrypted
     if isEncrypted { coverage.tlsConnections += 1 }
     for stream in [connection.toServer, connection.toClient] {

@@ -58,12 +58,12 @@ public struct Coverage: Codable, Sendable {
         + "is neither NFSv3 nor an NFSv4 that this tshark knows.")
     add(
       if: partlyDecodedReplies > 0,
-      "This tshark is too old for some replies, and has decoded them only in part "
-        + "(\(partlyDecodedReplies)). Assess the capture with a newer one.")
+      "tshark has decoded replies only in part (\(partlyDecodedReplies)). Use a newer version, "
+        + "such as 4.6.")
     add(
       if: forgotten > 0,
-      "The traffic has too many connections, files or blocks, so some were forgotten "
-        + "(\(forgotten)). The savings may be higher. Assess a shorter capture, or fewer nodes.")
+      "To limit its memory, assess has dropped its records of \(forgotten) connections, files or "
+        + "blocks. The savings may be higher. Assess a shorter capture, or fewer nodes.")
     add(if: earlyEnd != nil, "The capture was not read to its end: \(earlyEnd ?? "")")
     return doubts
   }

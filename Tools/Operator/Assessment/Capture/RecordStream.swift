@@ -73,7 +73,7 @@ struct RecordStream {
       position = .start
     }
     guard segment.byteCount > 0 else { return }
-    // The capture has missed the SYN of a new connection between the same ports.
+    // A new connection between the same ports, whose SYN is missing, can begin anywhere.
     if -distance(to: segment.sequence) > consumedBytes + Self.windowLimitBytes {
       finish(keeping: keep)
       gapCount += 1
@@ -96,13 +96,23 @@ struct RecordStream {
   /// Records that the other end has received everything before `sequence`, so that no gap there
   /// will be filled.
   mutating func acknowledge(_ sequence: UInt32, keeping keep: Keep) {
-    acknowledged = sequence
+    if !hasAcknowledgedBeyond(sequence) { acknowledged = sequence }
     consumeEarly(keep)
   }
 
+  /// Whether a segment begins after a gap.
+  func isAhead(_ segment: Segment) -> Bool { distance(to: segment.sequence) > 0 }
+
+  /// Whether an ACK is lower than an earlier one.
+  func hasAcknowledgedBeyond(_ sequence: UInt32) -> Bool {
+    Int32(bitPattern: (acknowledged ?? sequence) &- sequence) > 0
+  }
+
   /// Gives up on all gaps and on the incomplete message.
-  mutating func finish(keeping keep: Keep) {
+  /// - Parameter isInFlight: whether only the end of the capture makes that message incomplete.
+  mutating func finish(isInFlight: Bool = false, keeping keep: Keep) {
     consumeEarly(keep, isFinal: true)
+    if isInFlight { record = Record() }
     // A FIN takes one sequence number.
     if let acknowledged, (2...Self.windowLimitBytes).contains(distance(to: acknowledged)) {
       skipGap(to: acknowledged &- 1)

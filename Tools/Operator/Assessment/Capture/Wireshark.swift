@@ -51,6 +51,9 @@ enum Wireshark {
   private static func failure(of program: String, _ status: TerminationStatus, _ messages: String)
     -> AssessmentError
   {
+    if program == "dumpcap", messages.contains("permission") {
+      return AssessmentError("capturing needs root. Run this with sudo, or pass capture files.")
+    }
     let lines = messages.split(separator: "\n").filter {
       !$0.hasPrefix("Running as user") && !$0.hasPrefix("Capturing on")
     }

@@ -1,7 +1,7 @@
 import Support
 
-/// The blocks and directory objects that peers hold, if their caches are large enough and start
-/// empty. The cluster fetches each from the MDS once.
+/// The blocks and directory objects that peers hold. The model assumes that caches start empty and
+/// never evict, so the cluster fetches each from the MDS once.
 struct ClusterCache {
   /// A block of one version of a file, or with the index -1 a directory's object.
   struct Key: Hashable {
@@ -22,21 +22,26 @@ struct ClusterCache {
   }
 
   private struct Block {
-    /// A bit for each of its 64 pages that has been fetched, and for each that has been read.
+    let firstReader: Int32
+    /// A bit for each of its 64 pages that has been fetched, that the first reader has read, and
+    /// that another has read.
     var fetchedPages: UInt64 = 0
-    var readPages: UInt64 = 0
+    var firstPages: UInt64 = 0
+    var otherPages: UInt64 = 0
     var readers: UInt64 = 0
     var cost = Load()
-    var firstUse: FirstUse
     var latestReader: Int32
+    var hasSeveralReaders = false
     var isReadAgain = false
   }
 
   static let blockBytes: UInt64 = 256 << 10
   static let pageBytes = blockBytes / 64
 
-  /// The cost of all fetches, and of those whose data was read again.
+  /// The cost of all fetches, of those of blocks with several readers, and of those of blocks that
+  /// were read again.
   private(set) var fetched = Load()
+  private(set) var fetchedForSeveral = Load()
   private(set) var readAgain = Load()
   /// The load without peers of the READs of data that had been read before, and of the first READs
   /// of data that another node has read too.
@@ -71,7 +76,7 @@ struct ClusterCache {
     price: (Int) -> Load
   ) -> Load {
     let hash = key.hashValue
-    var block = blocks[hash] ?? Block(firstUse: FirstUse(by: reader.id), latestReader: reader.id)
+    var block = blocks[hash] ?? Block(firstReader: reader.id, latestReader: reader.id)
     let previous = block
     var cost = Load()
     if loaded & ~block.fetchedPages != 0, pages & block.fetchedPages != pages || pages == 0 {
@@ -81,12 +86,23 @@ struct ClusterCache {
     block.cost += cost
     fetched += cost
 
-    let oldCount = (pages & block.readPages).nonzeroBitCount
-    let old = load * (Double(oldCount) / Double(max(1, pages.nonzeroBitCount)))
+    func part(_ mask: UInt64) -> Load {
+      load * (Double(mask.nonzeroBitCount) / Double(max(1, pages.nonzeroBitCount)))
+    }
+    let old = part(pages & (block.firstPages | block.otherPages))
     repeated += old
-    shared += block.firstUse.add(load - old, by: reader.id)
-    block.readPages |= pages
-    block.isReadAgain = block.isReadAgain || block.firstUse.isShared || old != .zero
+    if reader.id == block.firstReader {
+      block.firstPages |= pages
+    } else {
+      block.otherPages |= pages
+      block.hasSeveralReaders = true
+    }
+    shared += part(
+      block.firstPages & block.otherPages & ~(previous.firstPages & previous.otherPages))
+    if block.hasSeveralReaders {
+      fetchedForSeveral += previous.hasSeveralReaders ? cost : block.cost
+    }
+    block.isReadAgain = block.isReadAgain || block.hasSeveralReaders || old != .zero
     if block.isReadAgain { readAgain += previous.isReadAgain ? cost : block.cost }
 
     if reader.bit == 0, key.index >= 0 { reader.bit = exchange(&nextBit, with: nextBit << 1) }

@@ -34,7 +34,7 @@ struct FileTable {
     var isRemainder = false
   }
 
-  /// Renames and reused handles can make the recorded parents form a cycle.
+  /// The most parents to follow, because renames and reused handles can create a cycle.
   private static let depthLimit = 64
 
   /// The files with calls that were evicted. An entry takes up to 450 bytes.

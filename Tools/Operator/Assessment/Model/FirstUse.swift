@@ -1,8 +1,8 @@
-/// The first use of a block or of a file's metadata, which no peer can serve.
+/// The first use of a file's metadata, which no peer can serve.
 struct FirstUse {
   private(set) var node: Int32
   /// Whether another node has used the same.
-  private(set) var isShared = false
+  private var isShared = false
   /// Its load without peers, until it is shared.
   private var load = Load()
 

@@ -22,6 +22,10 @@ public struct Load: Codable, Hashable, Sendable, AdditiveArithmetic {
     Load(bytes: bytes / max(1, whole.bytes), requests: requests / max(1, whole.requests))
   }
 
+  func limited(to limit: Load) -> Load {
+    Load(bytes: min(bytes, limit.bytes), requests: min(requests, limit.requests))
+  }
+
   /// The larger of two shares.
   var larger: Double { max(bytes, requests) }
 }

@@ -16,8 +16,9 @@ struct LoadModel {
 
   private struct Node {
     var reader: ClusterCache.Reader
-    /// The number of its calls that only a job makes.
+    /// Its calls on files. A lookup counts as 1, and a READ or a change as `leastJobCalls`.
     var jobCalls = 0
+    var latestFile: Call.FileKey?
     var latestSeconds: Double
     var hasMounted = false
     var hadMountedEarlier = false
@@ -64,8 +65,8 @@ struct LoadModel {
   private static let pauseSeconds = 60.0
   /// A mount alone takes fewer lookups and calls for attributes, and reads nothing.
   private static let leastJobCalls = 50
-  /// Calls on a file that are this far apart belong to different uses. NFSv3 has no opens, so a
-  /// READ after such a pause is taken for one.
+  /// After a pause of this length, a file counts as opened again. NFSv3 has no OPEN, so the next
+  /// READ stands for one.
   private static let reopenSeconds = 10.0
 
   private(set) var withoutPeers = Load()
@@ -89,7 +90,8 @@ struct LoadModel {
 
   /// The nodes that run a job, unlike those that only keep a mount or monitor the server.
   private var activeNodes: [Node] {
-    nodes.map(\.value).filter { $0.jobCalls >= Self.leastJobCalls }
+    let least = max(Self.leastJobCalls, (nodes.map(\.value.jobCalls).max() ?? 0) / 1000)
+    return nodes.map(\.value).filter { $0.jobCalls >= least }
   }
   var nodeCount: Int { activeNodes.count }
   var earlierMountCount: Int { activeNodes.count(where: \.hadMountedEarlier) }
@@ -134,9 +136,10 @@ struct LoadModel {
     }
     switch call.kind {
     case .mount, .other: break
-    case .lookup, .attributes: node.jobCalls += 1
+    case .lookup, .attributes: if call.file != node.latestFile { node.jobCalls += 1 }
     default: node.jobCalls += Self.leastJobCalls
     }
+    node.latestFile = call.file ?? node.latestFile
     return (node, relay(Price.second * min(elapsed, Self.pauseSeconds), .maintenance))
   }
 

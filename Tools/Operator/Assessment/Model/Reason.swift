@@ -5,7 +5,7 @@ public enum Reason: String, CaseIterable, Codable, Sendable {
   /// The reason in words, for a table.
   public var explanation: String {
     switch self {
-    case .firstCopy: "the first copy of what is read again"
+    case .firstCopy: "the first read of data that is read again"
     case .readOnce: "data and directories that are read only once"
     case .changes: "writes and other changes"
     case .changing: "calls on files and directories that are being changed"
