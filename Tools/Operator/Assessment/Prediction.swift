@@ -101,7 +101,7 @@ public struct Prediction: Encodable, Sendable {
 
   init(_ model: LoadModel, _ captured: Coverage, clusterSize: Int? = nil) {
     let before = model.withoutPeers
-    let after = model.remaining.values.reduce(Load(), +)
+    let after = model.withPeers
     withoutPeers = before
     nodeCount = model.nodeCount
     servers = Dictionary(model.servers.map { ("\($0.key)", $0.value) }, uniquingKeysWith: +)
@@ -188,7 +188,7 @@ public struct Prediction: Encodable, Sendable {
     // What several nodes use has one first use in the larger cluster too.
     let others = 1 - Double(model.nodeCount) / Double(clusterSize)
     let before = model.withoutPeers
-    let after = model.remaining.values.reduce(Load(), +) - model.cache.fetchedForSeveral * others
+    let after = model.withPeers - model.cache.fetchedForSeveral * others
     return Projection(
       nodeCount: clusterSize,
       servedAtLeast: (model.served + model.shared * others).share(of: before),

@@ -78,18 +78,18 @@ struct FileTable {
 
   /// The sum of what peers save on files that not every user may read or reach.
   var privateSavings: Load {
-    files.reduce(Load()) { sum, entry in
-      let isPrivate = lineage(of: entry.key).contains { self[$0].isPrivate }
-      return isPrivate ? sum + entry.value.withoutPeers - entry.value.withPeers : sum
-    }
+    savings { key in lineage(of: key).contains { self[$0].isPrivate } }
   }
 
   /// The sum of what peers save on HDF5, netCDF and SQLite files, whose libraries take locks.
   var savingsOnLockedFormats: Load {
     let suffixes = [".h5", ".hdf5", ".nc", ".nc4", ".db", ".sqlite", ".sqlite3"]
-    return files.reduce(Load()) { sum, entry in
-      let isLocked = suffixes.contains { entry.value.name?.hasSuffix($0) == true }
-      return isLocked ? sum + entry.value.withoutPeers - entry.value.withPeers : sum
+    return savings { key in suffixes.contains { self[key].name?.hasSuffix($0) == true } }
+  }
+
+  private func savings(where isIncluded: (Call.FileKey) -> Bool) -> Load {
+    files.reduce(Load()) { sum, entry in
+      isIncluded(entry.key) ? sum + entry.value.withoutPeers - entry.value.withPeers : sum
     }
   }
 

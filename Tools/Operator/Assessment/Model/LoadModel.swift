@@ -102,6 +102,9 @@ struct LoadModel {
   var shared: Load { cache.shared + sharedMetadata }
 
   /// The MDS's load with peers.
+  var withPeers: Load { remaining.values.reduce(Load(), +) }
+
+  /// The same by reason.
   var remaining: [Reason: Load] {
     relayed.merging(
       [.firstCopy: cache.readAgain, .readOnce: cache.fetched - cache.readAgain], uniquingKeysWith: +
@@ -109,7 +112,7 @@ struct LoadModel {
   }
 
   mutating func add(_ call: Call) {
-    let load = Load(bytes: call.byteCount, requests: 1)
+    let load = call.load
     withoutPeers += load
     servers[call.server, default: Load()] += load
     files.learn(from: call)
@@ -187,7 +190,7 @@ struct LoadModel {
   }
 
   private mutating func recordMetadataUse(of key: Call.FileKey?, in call: Call, by node: Int32) {
-    let load = Load(bytes: call.byteCount, requests: 1)
+    let load = call.load
     let file = files[key]
     var firstUse = file.firstUse ?? FirstUse(by: node)
     let since = file.firstUse == nil ? call.seconds : file.firstUsedAt
@@ -242,7 +245,7 @@ struct LoadModel {
       let pages = ClusterCache.pages(of: call.range, inBlock: index)
       let part = call.range.clamped(to: index * blockBytes..<(index + 1) * blockBytes)
       let today =
-        Load(bytes: call.byteCount, requests: 1) * (Double(part.count) / Double(call.range.count))
+        call.load * (Double(part.count) / Double(call.range.count))
       let block = ClusterCache.Key(file: key, version: file.version, index: Int(index))
       let isBundled = size <= Self.bundledFileBytes && !call.usesKerberos
       cost += cache.read(
