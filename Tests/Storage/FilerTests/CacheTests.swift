@@ -1,9 +1,9 @@
-import Backends
 import Glibc
 import NFSv4
 import Testing
 import VFS
 
+@testable import Backends
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -57,6 +57,25 @@ import VFS
         try mds.create("\(step)")
       }
       #expect(try mds.tree.tableSizes.first { $0.name == "ended_versions" }?.entries == 0)
+    }
+  }
+
+  @Test("a write that alters no attribute ends a version that was shared before an eviction")
+  func unalteredAfterEviction() async throws {
+    try await Backend.nfsv3.run { mds in
+      func settledVersion() throws -> ContentVersion {
+        try mds.waitUntil("the file settles") { try mds.tree.version(of: mds.walk("f")).isSettled }
+        return try mds.tree.version(of: mds.walk("f"))
+      }
+      // The file is newer than this run of the MDS.
+      _ = try mds.walk("")
+      mds.filer?.withTree { $0.clock = .wholeSeconds }
+      try mds.place("f", "one")
+      mds.filer?.withTree { $0.clock = .stopped }
+      let shared = try settledVersion()
+      if case .filer(let object) = try mds.walk("f").kind { object.export.objects.evict(object) }
+      try mds.write("two", to: mds.open("f"))
+      #expect(try settledVersion().change != shared.change)
     }
   }
 
