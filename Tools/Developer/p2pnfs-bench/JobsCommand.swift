@@ -91,6 +91,8 @@ struct JobsCommand: AsyncParsableCommand {
           }
         }
       }
+      // What a server has left in the file system can slow the next one, so each takes each place.
+      servers.append(servers.removeFirst())
     }
     progress.clear()
     return report
