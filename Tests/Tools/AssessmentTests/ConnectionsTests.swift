@@ -94,6 +94,27 @@ import Testing
     #expect(connections.xids == Array(0..<10) + [20] && connections.coverage.gaps > 0)
   }
 
+  @Test("calls that are captured before and after an address translation count once")
+  func translated() {
+    func forwarded(after seconds: Double) -> [PacketReader.Packet] {
+      packets().map {
+        var packet = $0
+        let isFromClient = packet.frame.getInteger(at: 26) == 1 as UInt32
+        packet.frame.setInteger(3 as UInt32, at: isFromClient ? 30 : 26)
+        packet.seconds += seconds
+        return packet
+      }
+    }
+    #expect(Connections(packets() + forwarded(after: 0.001)).xids == Array(0..<10))
+    #expect(Connections(packets() + forwarded(after: 1)).xids.count == 20)
+  }
+
+  @Test("packets of an unknown link layer are counted")
+  func unknownLink() {
+    let packet = PacketReader.Packet(seconds: 0, linkType: 147, frame: ByteBuffer(), wireBytes: 0)
+    #expect(Connections([packet]).coverage.unknownLinkPackets == 1)
+  }
+
   @Test("what is in flight at the end of a capture is no flaw")
   func inFlight() {
     #expect(Connections(packets().dropLast(4), endingAt: 0).coverage.unreadable == .zero)

@@ -158,6 +158,8 @@ private struct Pipeline {
   private var unreadable = Load()
   private var encrypted = Load()
   private var partlyDecodedReplies = 0
+  private var cutListings = 0
+  private var layouts = 0
 
   init(connections: Connections) { self.connections = connections }
 
@@ -187,6 +189,8 @@ private struct Pipeline {
     coverage.unreadable += unreadable
     coverage.encrypted += encrypted
     coverage.partlyDecodedReplies = partlyDecodedReplies
+    coverage.cutListings = cutListings
+    coverage.layouts = layouts
     return coverage
   }
 
@@ -208,6 +212,8 @@ private struct Pipeline {
     unreadable += previous.unreadable
     encrypted += previous.encrypted
     partlyDecodedReplies += previous.partlyDecodedReplies
+    cutListings += previous.cutListings
+    layouts += previous.calls.count(where: \.hasLayout)
     for call in previous.calls { model.add(call) }
   }
 }

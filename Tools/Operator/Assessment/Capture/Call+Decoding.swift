@@ -98,6 +98,7 @@ extension Call {
     kind =
       Kind.allCases.first { Self.operations4[$0]?.isDisjoint(with: operations) == false } ?? .other
     guard !operations.isEmpty, kind != .other || !call.lacksOperations else { return false }
+    hasLayout = hasSucceeded && operations.contains(.OP_LAYOUTGET)
     let all = Self.attributes(reply, .size4, .type4, .mode4, .inode4, reply.numbers(.change))
     if kind == .list {
       let named = Self.aligned(reply.texts(.entryName4), reply.handles)
@@ -111,7 +112,9 @@ extension Call {
     case .open:
       isForWriting = call.number(.shareAccess).map { $0 & 2 != 0 } ?? false
       if call.number(.openType) == 1 { kind = .changeName }
-    case .lock: isForWriting = call.number(.lockType).map { $0 % 2 == 0 } ?? false
+    case .lock:
+      let isExclusive = call.number(.lockType).map { $0 % 2 == 0 } ?? false
+      isForWriting = isExclusive && operations.contains(.OP_LOCK)
     case .changeName: otherDirectory = call.handles.dropFirst().first
     case .write: file = call.handles.last
     case .read:

@@ -70,6 +70,8 @@ struct Call {
   var range: Range<UInt64> = 0..<0
   /// Whether an open or a lock allows writing.
   var isForWriting = false
+  /// Whether the client has got a pNFS layout.
+  var hasLayout = false
 
   /// What the call has cost the server.
   var load: Load { Load(bytes: byteCount, requests: 1) }

@@ -30,6 +30,8 @@ struct Connections {
   /// is kept.
   private static let countLimit = 65_536
   private static let heldLimitBytes = 128 << 20
+  /// The longest time that a call takes from one interface of a host to another.
+  private static let forwardingSeconds = 0.01
 
   /// The complete exchanges that have not been taken.
   var exchanges: [RPCExchange] = []
@@ -40,6 +42,8 @@ struct Connections {
   private let server: IPAddress?
   private var connections = BoundedCache<Key, Connection>(capacity: countLimit + 1)
   private var heldBytes = 0
+  /// The latest calls that have been answered, by a digest of their bytes.
+  private var answered = BoundedCache<Int, (key: Key, seconds: Double)>(capacity: 16_384)
 
   /// - Parameter server: the only server to follow, or nil for all.
   init(port: UInt16, server: IPAddress?) {
@@ -51,6 +55,7 @@ struct Connections {
     func isServer(_ end: Segment.Endpoint) -> Bool {
       end.port == port && end.address == server ?? end.address
     }
+    if Segment.linkHeader(of: packet) == nil { coverage.unknownLinkPackets += 1 }
     guard let segment = Segment(packet), isServer(segment.source) || isServer(segment.destination)
     else { return coverage.otherPackets += 1 }
     coverage.packets += 1
@@ -66,7 +71,7 @@ struct Connections {
     {
       end(key, at: packet.seconds)
     }
-    // Later data never has an earlier ACK, so the capture has missed a SYN.
+    // A higher sequence number with a lower ACK means a new connection whose SYN was not captured.
     if isFromClient, segment.flags.contains(.ack),
       connections[key]?.toServer.isAhead(segment) == true,
       connections[key]?.toClient.hasAcknowledgedBeyond(segment.acknowledged) == true
@@ -149,12 +154,29 @@ struct Connections {
         lose(record)
         continue
       }
+      guard !isTranslated(call, on: key) else {
+        coverage.translatedCalls += 1
+        continue
+      }
       call.complete(with: record)
       exchanges.append(call)
     }
     guard connection.pending.isEmpty else { return }
     connection.pending = BoundedCache(capacity: Self.pendingLimit)
     connection.pendingPeak = 0
+  }
+
+  /// Whether the same call has been answered between other addresses. A host that forwards it to or
+  /// from a container captures it before and after the address translation.
+  private mutating func isTranslated(_ call: RPCExchange, on key: Key) -> Bool {
+    let digest = call.call.head.hashValue
+    if let first = answered[digest], first.key != key,
+      abs(first.seconds - call.seconds) < Self.forwardingSeconds
+    {
+      return true
+    }
+    answered[digest] = (key, call.seconds)
+    return false
   }
 
   /// Counts a call without a reply, or a reply without a call.

@@ -5,6 +5,10 @@ public struct Coverage: Codable, Sendable {
   /// The packets to and from the NFS port, and all others.
   public var packets = 0
   public var otherPackets = 0
+  /// Those of the others whose link layer is unknown.
+  public var unknownLinkPackets = 0
+  /// The calls that were captured on both sides of an address translation, and are counted once.
+  public var translatedCalls = 0
   /// The packets that the capturing program has reported as dropped. Only a live capture knows.
   public var droppedPackets = 0
   /// The gaps in TCP's sequence numbers, each of which is one or more dropped packets.
@@ -19,6 +23,10 @@ public struct Coverage: Codable, Sendable {
   public var unreadable = Load()
   /// The complete replies that tshark has decoded only in part, because it is too old for them.
   public var partlyDecodedReplies = 0
+  /// The listings of which only the first entries were decoded.
+  public var cutListings = 0
+  /// The pNFS layouts that clients have got.
+  public var layouts = 0
   /// The nodes that had mounted before the capture began.
   public var earlierMounts = 0
   /// The connections, files and blocks that were forgotten to bound the memory.
@@ -40,7 +48,19 @@ public struct Coverage: Codable, Sendable {
     add(
       if: truncatedPackets > 0,
       "The capture has truncated \(truncatedPackets) of \(packets) packets. That hides listings "
-        + "and how well the data compresses, so the load may fall much more. Capture with -s 0.")
+        + "and how well the data compresses, so the savings may be higher. Capture with -s 0.")
+    add(
+      if: cutListings > 0 && truncatedPackets == 0,
+      "\(cutListings) directory listings were too long to decode completely, so the savings may be "
+        + "higher.")
+    add(
+      if: unknownLinkPackets > 0,
+      "\(unknownLinkPackets) packets were skipped, because their link layer is unknown. Capture "
+        + "with 'tcpdump -i any'.")
+    add(
+      if: layouts > 0,
+      "The server uses pNFS, so the capture may lack the file data. Capture nodes that mount with "
+        + "vers=4.0.")
     add(
       if: earlierMounts > 0,
       "The capture does not show the mount on \(earlierMounts) of \(nodeCount) nodes. If it starts "
@@ -58,8 +78,8 @@ public struct Coverage: Codable, Sendable {
         + "is neither NFSv3 nor an NFSv4 that this tshark knows.")
     add(
       if: partlyDecodedReplies > 0,
-      "tshark has decoded replies only in part (\(partlyDecodedReplies)). Use a newer version, "
-        + "such as 4.6.")
+      "tshark could not fully decode \(partlyDecodedReplies) replies. Use a newer version, such as "
+        + "4.6.")
     add(
       if: forgotten > 0,
       "To limit its memory, assess has dropped its records of \(forgotten) connections, files or "

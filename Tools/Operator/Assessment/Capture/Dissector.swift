@@ -13,6 +13,7 @@ struct Dissector {
     /// The calls with Kerberos's privacy service.
     var encrypted = Load()
     var partlyDecodedReplies = 0
+    var cutListings = 0
   }
 
   /// The limits of a batch. A larger one saves starts of tshark, and needs more memory in it.
@@ -59,6 +60,7 @@ struct Dissector {
         result.calls.append(decoded)
         let isComplete = exchange.reply.head.readableBytes + 4 >= exchange.reply.byteCount
         if isComplete, reply.lacksOperations { result.partlyDecodedReplies += 1 }
+        if !isComplete, decoded.kind == .list { result.cutListings += 1 }
       } else if call.isEncrypted {
         result.encrypted += load
       } else {
@@ -90,7 +92,8 @@ struct Dissector {
     let keptBytes = UInt32(record.head.readableBytes)
     let fullBytes = max(keptBytes, UInt32(min(record.byteCount - 4, (4 << 20) - 1024)))
     file.writeMultipleIntegers(0 as UInt64, headerBytes + keptBytes, headerBytes + fullBytes)
-    // The length 0 stands for an offloaded segment, which may exceed 64 KiB. Ports serve as hosts.
+    // The length 0 stands for an offloaded segment, which may exceed 64 KiB. The port numbers
+    // double as IP addresses.
     file.writeMultipleIntegers(
       0x4500_0000_0000_0000 as UInt64, 0x4006_0000 as UInt32, UInt32(source), UInt32(destination))
     file.writeMultipleIntegers(source, destination, 0 as UInt64, 0x5018_ffff_0000_0000 as UInt64)

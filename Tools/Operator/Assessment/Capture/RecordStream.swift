@@ -161,7 +161,7 @@ struct RecordStream {
     switch position {
     case .searching:
       isEncrypted = isEncrypted || bytes.peekInteger().map(Self.beginsTLSRecord) == true
-      // Encrypted bytes hide no header, but file data can look like a TLS record once.
+      // In TLS, check only the segment's start, in case file data was mistaken for a TLS record.
       let end = isEncrypted ? bytes.readerIndex + 1 : bytes.writerIndex
       let start = (bytes.readerIndex..<end).first { Self.beginsMessage(bytes, at: $0) }
       skippedBytes += (start ?? bytes.writerIndex) - bytes.readerIndex

@@ -67,19 +67,25 @@ struct Segment {
     payload = rest.slice()
   }
 
-  /// Returns where the IP header begins. The cases are LINKTYPE values (draft-ietf-opsawg-pcap).
-  private static func networkOffset(in packet: PacketReader.Packet) -> Int? {
-    var typeOffset: Int
-    var offset: Int
+  /// The position of the EtherType, if any, and the length of the header for each known LINKTYPE
+  /// (draft-ietf-opsawg-pcap).
+  static func linkHeader(of packet: PacketReader.Packet) -> (typeOffset: Int?, byteCount: Int)? {
     switch packet.linkType {
-    case 1: (typeOffset, offset) = (12, 14)  // Ethernet
-    case 113: (typeOffset, offset) = (14, 16)  // Linux's interface "any"
-    case 276: (typeOffset, offset) = (0, 20)  // Its second version
-    case 242: (typeOffset, offset) = (40, 44)  // IP over InfiniBand
-    case 0, 108: return 4  // BSD's loopback
-    case 101, 228, 229: return 0  // Raw IP
-    default: return nil
+    case 1: (12, 14)  // Ethernet
+    case 113: (14, 16)  // Linux's interface "any"
+    case 276: (0, 20)  // Its second version
+    case 242: (40, 44)  // IP over InfiniBand
+    case 0, 108: (nil, 4)  // BSD's loopback
+    case 101, 228, 229: (nil, 0)  // Raw IP
+    default: nil
     }
+  }
+
+  /// Returns where the IP header begins.
+  private static func networkOffset(in packet: PacketReader.Packet) -> Int? {
+    guard let header = linkHeader(of: packet) else { return nil }
+    var offset = header.byteCount
+    guard var typeOffset = header.typeOffset else { return offset }
     while let type = packet.frame.getInteger(at: typeOffset, as: UInt16.self) {
       guard vlanTypes.contains(type) else { return ipTypes.contains(type) ? offset : nil }
       (typeOffset, offset) = (offset + 2, offset + 4)
