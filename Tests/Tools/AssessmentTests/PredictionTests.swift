@@ -97,6 +97,45 @@ private struct Site {
     #expect(site.predict().cache.map { $0.nodeBytes >> 20 } == 50)
   }
 
+  @Test("mounts that only renew their lease change no result")
+  func idleMounts() {
+    var site = storm()
+    for minute in 1...10 {
+      site.seconds = 60 * Double(minute)
+      for node in 0..<24 { site.call(.other, by: node) { $0.file = nil } }
+    }
+    let prediction = site.predict()
+    #expect(prediction.verdict == .worthwhile && isNear(prediction.saved?.bytes, 0.75))
+    #expect(prediction.withPeers?.requests ?? .infinity < prediction.withoutPeers.requests)
+  }
+
+  @Test("a slow listing is one use, and its entries leave the server")
+  func slowListing() {
+    var site = Site(nodes: 2)
+    for page in 0..<200 {
+      site.seconds += 1
+      site.call(.list, by: page % 2) {
+        $0.file = 10 + page % 2
+        $0.entries = [.init(file: 100 + page, name: "\(page)")]
+        $0.byteCount = 64 << 10
+      }
+    }
+    #expect(site.predict().served == .zero && site.predict().saved?.bytes ?? 1 < 0.1)
+  }
+
+  @Test("a file that each reader locks for writing gains nothing")
+  func writeLocks() {
+    var site = Site(nodes: 4)
+    for turn in 0..<8 {
+      site.call(.lock, by: turn % 4) {
+        $0.file = 10
+        $0.isForWriting = true
+      }
+      site.read(10..<11, by: turn % 4)
+    }
+    #expect(site.predict().verdict == .notWorthwhile)
+  }
+
   @Test("in a larger cluster, only the shared files leave the server once")
   func projection() {
     var site = storm()
@@ -182,7 +221,8 @@ private struct Site {
       (Coverage(truncatedPackets: 1), "truncated"),
       (Coverage(encrypted: Load(bytes: 100, requests: 0)), "encrypted"),
       (Coverage(unreadable: Load(bytes: 100, requests: 0)), "decoded"),
-      (Coverage(partlyDecodedReplies: 1), "tshark"),
+      (Coverage(partlyDecodedReplies: 1), "tshark"), (Coverage(cutListings: 1), "listings"),
+      (Coverage(unknownLinkPackets: 1), "link layer"), (Coverage(layouts: 1), "pNFS"),
       (Coverage(earlyEnd: "it was interrupted"), "interrupted"),
     ])
   func flaws(coverage: Coverage, word: String) {
@@ -198,6 +238,22 @@ private struct Site {
     #expect(site.predict().coverage.earlierMounts == 1 && !site.predict().isConfident)
   }
 
+  @Test("a node that uses many handles which it has not looked up has an earlier mount")
+  func secondMount() {
+    var site = storm()
+    for file in 100..<200 { site.call(.attributes, by: 0) { $0.file = file } }
+    #expect(site.predict().coverage.earlierMounts == 1)
+  }
+
+  @Test("no verdict is negative if the shared data may have been missed")
+  func missedSharing() {
+    #expect(storm(limits: .init(blocks: 16)).predict().verdict == .unknown)
+    var site = Site(nodes: 2)
+    for node in 0..<2 { site.read(10 + 5 * node..<15 + 5 * node, by: node) }
+    #expect(site.predict().verdict == .notWorthwhile)
+    #expect(site.predict(Coverage(layouts: 1)).verdict == .unknown)
+  }
+
   @Test("hidden traffic widens the figure to a range, and then removes it")
   func hidden() {
     let some = storm().predict(Coverage(encrypted: Load(bytes: 80 << 20, requests: 0)))
@@ -211,6 +267,7 @@ private struct Site {
     var site = Site(nodes: 2)
     site.read(10..<20, by: 0)
     for _ in 0..<100 { site.call(.attributes, by: 1) }
+    site.call(.read, by: 1)
     #expect(site.predict().verdict == .unknown)
   }
 

@@ -52,8 +52,8 @@ extension Prediction {
       "Peers would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
         + "requests.",
       "In all, the server would have handled \(change(saved.bytes)) bytes and "
-        + "\(change(saved.requests)) requests, because peers also compress data, combine reads and "
-        + "add requests of their own.",
+        + "\(change(saved.requests)) requests, including the effects of compression, larger reads "
+        + "and the requests that busy peers add.",
     ]
     if let projection {
       sentences.append(
@@ -98,6 +98,7 @@ extension Prediction {
           "\(Self.percent(savedOnPrivateFiles.bytes)) of the bytes are saved only with "
             + "serve.private, because not every user may read those files.")
       }
+      sentences.append("An idle peer adds a request every few seconds, which is not included.")
       sentences.append("Jobs get faster only if the server is busy at such peaks, or is far away.")
     }
     if projection == nil {

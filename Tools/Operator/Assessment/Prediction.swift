@@ -71,7 +71,7 @@ public struct Prediction: Encodable, Sendable {
   /// The shares of the decoded traffic that peers serve from what a node has used before. This and
   /// the other optional results are nil if the verdict is unknown.
   public let served: Load?
-  /// The shares of all traffic if peers serve none of the rest, and if they serve all of it.
+  /// The bounds on the served shares, if peers serve none or all of the undecoded traffic.
   public let servedAtLeast: Load
   public let servedAtMost: Load
   /// The shares by which the server's load falls. They include compression, the peers' larger
@@ -109,7 +109,7 @@ public struct Prediction: Encodable, Sendable {
     peakWithoutPeers = timeline.peak(of: \.withoutPeers)
     savedOnPrivateFiles = model.files.privateSavings.share(of: before)
 
-    // Bytes outside any message stand for as many requests as the others do.
+    // Estimate the requests in undecoded bytes from the average size of the decoded ones.
     var hidden = captured.encrypted + captured.unreadable
     hidden.requests = max(hidden.requests, hidden.bytes * before.requests / max(1, before.bytes))
     servedAtLeast = model.served.share(of: before + hidden)
@@ -122,10 +122,14 @@ public struct Prediction: Encodable, Sendable {
     // A few nodes of many hardly overlap in a shuffled data set.
     let readOnce = (model.remaining[.readOnce] ?? .zero).share(of: after)
     let mayShareMore = projection != nil && expected != .worthwhile && readOnce.bytes >= 0.2
+    // Each of these can hide what nodes share, but cannot feign it.
+    let mayMissSharing =
+      nodeCount < 2 || captured.layouts > 0
+      || model.files.forgottenCount + model.cache.forgottenCount > 0
     let isKnown =
       before.requests >= Self.leastRequests && hidden.bytes <= before.bytes && !mayShareMore
       && !bounds.isSuperset(of: [.worthwhile, .notWorthwhile])
-      && (nodeCount > 1 || expected == .worthwhile)
+      && (!mayMissSharing || expected == .worthwhile)
     verdict = isKnown ? expected : .unknown
     self.served = isKnown ? served : nil
     self.saved = isKnown ? saved : nil
@@ -149,11 +153,11 @@ public struct Prediction: Encodable, Sendable {
         "Other nodes may read what only one of these has read, as with a shuffled data set. "
           + "Capture on the server to see that.")
     }
-    if model.files.savingsOnLockedFormats.share(of: before).requests >= 0.1 {
+    if model.files.savingsOnLockedFormats.share(of: before).larger >= 0.1 {
       doubts.append(
-        "HDF5, netCDF and SQLite lock their files. A capture hides the locks of NFSv3 and those "
-          + "under a delegation, but peers send each to the server, so they may save far fewer "
-          + "requests. Set HDF5_USE_FILE_LOCKING=FALSE, and open databases read-only.")
+        "HDF5, netCDF, SQLite and DuckDB lock their files. A capture hides the locks of NFSv3 and "
+          + "those under a delegation, but peers send each to the server, so they may save far "
+          + "less. Set HDF5_USE_FILE_LOCKING=FALSE, and open databases read-only.")
     }
     self.doubts = doubts
     isConfident = doubts.isEmpty
@@ -185,7 +189,7 @@ public struct Prediction: Encodable, Sendable {
 
   private static func projection(of model: LoadModel, to clusterSize: Int) -> Projection? {
     guard model.nodeCount > 1, clusterSize > model.nodeCount else { return nil }
-    // What several nodes use has one first use in the larger cluster too.
+    // Shared data is fetched once, however many nodes there are.
     let others = 1 - Double(model.nodeCount) / Double(clusterSize)
     let before = model.withoutPeers
     let after = model.withPeers - model.cache.fetchedForSeveral * others

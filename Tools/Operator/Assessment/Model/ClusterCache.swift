@@ -3,7 +3,8 @@ import Support
 /// The blocks and directory objects that peers hold. The model assumes that caches start empty and
 /// never evict, so the cluster fetches each from the MDS once.
 struct ClusterCache {
-  /// A block of one version of a file, or with the index -1 a directory's object.
+  /// A block of one version of a file. The index -1 stands for a directory's object, and -2 for the
+  /// page of a listing that begins with the file.
   struct Key: Hashable {
     var file: Call.FileKey
     var version: UInt32

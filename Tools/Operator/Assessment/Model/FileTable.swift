@@ -45,6 +45,8 @@ struct FileTable {
 
   subscript(key: Call.FileKey?) -> File { key.flatMap { files[$0] } ?? File() }
 
+  func contains(_ key: Call.FileKey) -> Bool { files[key] != nil }
+
   mutating func update(_ key: Call.FileKey?, _ body: (inout File) -> Void) {
     guard let key else { return }
     var file = self[key]
@@ -54,10 +56,12 @@ struct FileTable {
     }
   }
 
-  /// Records the names, attributes and changes in a call.
+  /// Records the names, attributes and changes in a call. A write lock counts as a change, because
+  /// peers then stop serving the file.
   mutating func learn(from call: Call) {
     guard call.hasSucceeded else { return }
-    let isChange = call.kind == .write || call.kind == .changeName
+    let isChange =
+      call.kind == .write || call.kind == .changeName || call.kind == .lock && call.isForWriting
     update(call.file) {
       $0.learn(call.attributes, from: call, isChange: isChange)
       if call.kind == .mount, $0.name == nil { $0.name = "" }
@@ -81,9 +85,9 @@ struct FileTable {
     savings { key in lineage(of: key).contains { self[$0].isPrivate } }
   }
 
-  /// The sum of what peers save on HDF5, netCDF and SQLite files, whose libraries take locks.
+  /// The sum of what peers save on HDF5, netCDF and database files, whose libraries take locks.
   var savingsOnLockedFormats: Load {
-    let suffixes = [".h5", ".hdf5", ".nc", ".nc4", ".db", ".sqlite", ".sqlite3"]
+    let suffixes = [".h5", ".hdf5", ".nc", ".nc4", ".db", ".duckdb", ".sqlite", ".sqlite3"]
     return savings { key in suffixes.contains { self[key].name?.hasSuffix($0) == true } }
   }
 

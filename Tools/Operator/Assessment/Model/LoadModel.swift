@@ -16,8 +16,10 @@ struct LoadModel {
 
   private struct Node {
     var reader: ClusterCache.Reader
-    /// Its calls on files. A lookup counts as 1, and a READ or a change as `leastJobCalls`.
-    var jobCalls = 0
+    /// A score that tells a job from an idle mount. A lookup adds 1, and a READ or a change 10.
+    var activity = 0
+    /// The number of handles that it has used although no captured reply has returned them.
+    var unseenHandleCount = 0
     var latestFile: Call.FileKey?
     var latestSeconds: Double
     var hasMounted = false
@@ -31,9 +33,9 @@ struct LoadModel {
   }
 
   private enum Price {
-    /// Half of what a referral to a peer adds to a mount, for which Linux sends two such calls.
+    /// Half of the cost of a referral to a peer, because Linux sends two mount calls.
     static let mount = Load(bytes: 8000, requests: 21)
-    /// A peer's reports and renewals in one second.
+    /// A busy peer's reports and renewals in one second.
     static let second = Load(bytes: 3000, requests: 3)
     /// A directory's object, its name and a lease.
     static let directory = Load(bytes: 4000, requests: 2)
@@ -57,14 +59,16 @@ struct LoadModel {
   private static let directoryBytesPerEntry = 32.0
   /// With layouts, the MDS itself serves a file up to this size.
   private static let firstReadBytes: UInt64 = 16 << 10
-  /// After a change, peers serve no data of a file for the first time, and none of its attributes
-  /// for the second.
+  /// For how long after a change peers serve no data of a file, and none of its attributes.
   private static let settlingSeconds = 2.0
   private static let busySeconds = 60.0
-  /// A node that pauses for longer has left the capture, and its peer's reports are not counted.
-  private static let pauseSeconds = 60.0
-  /// A mount alone takes fewer lookups and calls for attributes, and reads nothing.
-  private static let leastJobCalls = 50
+  /// After this time without calls on files, a peer is idle. Its renewals are then left out, so
+  /// that the result does not depend on how long the capture goes on after the job.
+  private static let idleSeconds = 5.0
+  /// The activity from which a host counts as running a job. Mounting alone stays below it.
+  private static let leastActivity = 50
+  /// A node that uses more unseen handles has another mount from before the capture.
+  private static let unseenHandleLimit = 50
   /// After a pause of this length, a file counts as opened again. NFSv3 has no OPEN, so the next
   /// READ stands for one.
   private static let reopenSeconds = 10.0
@@ -90,8 +94,8 @@ struct LoadModel {
 
   /// The nodes that run a job, unlike those that only keep a mount or monitor the server.
   private var activeNodes: [Node] {
-    let least = max(Self.leastJobCalls, (nodes.map(\.value.jobCalls).max() ?? 0) / 1000)
-    return nodes.map(\.value).filter { $0.jobCalls >= least }
+    let least = max(Self.leastActivity, (nodes.map(\.value.activity).max() ?? 0) / 100)
+    return nodes.map(\.value).filter { $0.activity >= least }
   }
   var nodeCount: Int { activeNodes.count }
   var earlierMountCount: Int { activeNodes.count(where: \.hadMountedEarlier) }
@@ -115,8 +119,8 @@ struct LoadModel {
     let load = call.load
     withoutPeers += load
     servers[call.server, default: Load()] += load
-    files.learn(from: call)
     var (node, maintenance) = track(call)
+    files.learn(from: call)
     let subject = call.kind == .open ? call.entries.first?.file ?? call.file : call.file
     let cost = cost(of: call, on: subject, by: &node.reader)
     nodes[call.client] = node
@@ -134,16 +138,22 @@ struct LoadModel {
     let elapsed = max(0, call.seconds - node.latestSeconds)
     node.latestSeconds += elapsed
     node.hasMounted = node.hasMounted || call.kind == .mount
-    if call.isOnEarlierConnection || !node.hasMounted && call.file != nil {
+    if call.kind != .mount, let key = call.file, !files.contains(key) {
+      node.unseenHandleCount += 1
+    }
+    if call.isOnEarlierConnection || !node.hasMounted && call.file != nil
+      || node.unseenHandleCount > Self.unseenHandleLimit
+    {
       node.hadMountedEarlier = true
     }
     switch call.kind {
     case .mount, .other: break
-    case .lookup, .attributes: if call.file != node.latestFile { node.jobCalls += 1 }
-    default: node.jobCalls += Self.leastJobCalls
+    case .lookup, .attributes: if call.file != node.latestFile { node.activity += 1 }
+    default: node.activity += 10
     }
     node.latestFile = call.file ?? node.latestFile
-    return (node, relay(Price.second * min(elapsed, Self.pauseSeconds), .maintenance))
+    let activeSeconds = call.kind == .other ? 0 : min(elapsed, Self.idleSeconds)
+    return (node, relay(Price.second * activeSeconds, .maintenance))
   }
 
   private mutating func relay(_ load: Load, _ reason: Reason) -> Load {
@@ -186,7 +196,7 @@ struct LoadModel {
     }
     recordMetadataUse(of: object, in: call, by: node.id)
     let isInside = file.isDirectory || call.kind == .list || call.kind == .lookup
-    return loadDirectory(isInside ? key : file.parent, by: &node)
+    return loadDirectory(isInside ? key : file.parent, by: &node) + loadEntries(of: call, by: &node)
   }
 
   private mutating func recordMetadataUse(of key: Call.FileKey?, in call: Call, by node: Int32) {
@@ -199,7 +209,8 @@ struct LoadModel {
     sharedMetadata += firstUse.add(isRepeated ? .zero : load, by: node)
     files.update(key) {
       $0.firstUse = firstUse
-      $0.firstUsedAt = since
+      // The pages of a long listing are one use.
+      $0.firstUsedAt = call.kind == .list && !isRepeated ? call.seconds : since
     }
   }
 
@@ -209,6 +220,16 @@ struct LoadModel {
     guard let key else { return .zero }
     let object = ClusterCache.Key(file: key, version: 0, index: -1)
     return cache.read(1, of: object, by: &node, load: .zero, loading: 1) { _ in Price.directory }
+  }
+
+  /// Returns what a page of a large directory's listing adds to the directory's object.
+  private mutating func loadEntries(of call: Call, by node: inout ClusterCache.Reader) -> Load {
+    let bytes = call.load.bytes * call.compressedShare - Price.directory.bytes
+    guard call.kind == .list, bytes > 0, let first = call.entries.first else { return .zero }
+    let page = ClusterCache.Key(file: first.file, version: 0, index: -2)
+    return cache.read(1, of: page, by: &node, load: .zero, loading: 1) { _ in
+      Load(bytes: bytes, requests: 0)
+    }
   }
 
   private mutating func read(_ call: Call, of key: Call.FileKey, by node: inout ClusterCache.Reader)
