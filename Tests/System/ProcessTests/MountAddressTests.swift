@@ -270,6 +270,31 @@ extension ProcessTests {
       #expect(access(mark, F_OK) == 0)
     }
 
+    @Test("a peer forgets a mount that ends after the MDS has forgotten it")
+    func expiredUnmount() async throws {
+      let (cluster, _, _) = try await Self.startMounted()
+      let address = cluster.peerNode.address
+      let old = try await cluster.peerNode.inside {
+        Mount(raw: try RawClient(to: address, owner: "virtual machine"))
+      }
+      try await cluster.mds.stop()
+      try await cluster.mds.start()
+      for isRoot in [false, true] {
+        try await eventually("the MDS refuses the client ID") {
+          let status = try? await cluster.peerNode.inside {
+            let connection = try RawConnection(to: address, fromReservedPort: isRoot)
+            let client = RawClient(connection, sharing: old.raw)
+            return try nfsStatus {
+              try client.alone(DESTROY_CLIENTID.self, .init(clientid: client.clientid))
+            }
+          }
+          return status == .NFS4ERR_STALE_CLIENTID
+        }
+        #expect(
+          try await cluster.peer.daemon.status().detail["has_remote_mounts"] == .bool(!isRoot))
+      }
+    }
+
     @Test("a wrong 'mds' neither blocks mounts nor becomes the fallback, even of a drained peer")
     func wrongMDS() async throws {
       let (cluster, address, client) = try await Self.startMounted()

@@ -211,6 +211,15 @@ package final class MountServer: Sendable {
     store.withTable { if $0.clients[clientid] != nil { $0.apply(.client(clientid, nil)) } }
   }
 
+  /// Forgets a client that unmounts after the MDS has forgotten it. The MDS can then no longer
+  /// check that the caller is that client.
+  func endExpiredClient(_ clientid: Clientid4, for caller: Caller) {
+    guard let creator = store.withTable({ $0.clients[clientid]?.caller }),
+      caller.address == creator.address, caller.isPrivileged || !creator.isPrivileged
+    else { return }
+    endClient(clientid)
+  }
+
   func session(_ id: Sessionid4) -> MountSession? { state.withLock { $0.sessions[id] } }
 
   /// Returns the session of a call, and makes the call's relay the one for its renewals.

@@ -142,6 +142,11 @@ struct ReplyRecorder {
     if position == 0, let id = compound.sessionid { mounts.session(id)?.doubt() }
     // The client will look the name up again, and must not get the same file.
     if status == .NFS4ERR_STALE { mounts.lease.recordConsistencyPoint() }
+    if status == .NFS4ERR_STALE_CLIENTID,
+      let id = compound.operations[position].arguments(DESTROY_CLIENTID.self)?.clientid
+    {
+      mounts.endExpiredClient(id, for: caller)
+    }
     // A client does not repeat a CLOSE after these errors.
     if [.NFS4ERR_STALE, .NFS4ERR_BAD_STATEID, .NFS4ERR_EXPIRED, .NFS4ERR_ACCESS].contains(status) {
       for close in compound.operations[position...] where close.opnum == .OP_CLOSE {
