@@ -181,8 +181,9 @@ placement:
   # Use the same placement section on all nodes; each role reads the keys that apply to it. See
   # docs/guides/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
   #
-  # Clients read files smaller than this from the metadata server. For a small file, authorizing a
-  # peer costs about as much as serving the file. Used by the metadata server. Bytes. Default 0.
+  # Clients that mount the metadata server get no layout for a file smaller than this, and read it
+  # from that server. For a small file, authorizing a peer costs about as much as serving the file.
+  # It does not affect mounts of a peer. Used by the metadata server. Bytes. Default 0.
   min_file_bytes: 0
   # Files up to this size are read from the metadata server on their first open, and from peers
   # after that. Most small files are read only once, so this lowers latency, but it costs one extra
