@@ -130,9 +130,21 @@ final class CoherenceClient: CoherenceParty {
           // The cached blocks stay valid, because the delegation was reclaimed.
           self.delegations[file] = Delegation(
             stateid: read.stateid, blocks: cached[file]?.blocks ?? [:])
+          self.world.note("\(self.host.name) reclaims file \(file), recalled: \(read.recall)")
+          if read.recall { self.returnSoon(object) }
         }
       }
       self.reclaim(cached)
+    }
+  }
+
+  /// Obeys the recall flag of a reclaim. Linux does that in the background, and uses its cache
+  /// until then.
+  private func returnSoon(_ file: CoherenceTree.Object) {
+    world.post(after: .milliseconds(1500), on: host) { [weak self] in
+      guard let self, let held = self.delegations.removeValue(forKey: file.id) else { return }
+      self.session.perform(
+        DELEGRETURN.self, DELEGRETURN4args(delegStateid: held.stateid), on: file.handle)
     }
   }
 
