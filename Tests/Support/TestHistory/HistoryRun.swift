@@ -16,6 +16,8 @@ public protocol HistoryFiler {
   /// The export's `revalidate_seconds`. A change must be seen one second after that time, and with
   /// 0 by the next open.
   var revalidateSeconds: Int { get }
+  /// Whether a file that the login node removes lasts while another client has it open.
+  var keepsOpenFiles: Bool { get }
   /// Copies the initial tree from a local directory.
   /// - Throws: if the copy fails.
   func populate(from path: String) async throws
@@ -274,10 +276,7 @@ public final class HistoryRun {
         }
       case .restartFiler:
         // The filer frees a file that another of its clients has removed, also for a direct mount.
-        try await closeFiles { _, directory, file in
-          changedOnServer.contains(directory)
-            && !MountHistory.names.contains { mirrored($0, in: directory) == file.inode }
-        }
+        try await closeFiles { _, directory, file in isRemovedOnServer(file, in: directory) }
       default: break
       }
     }
@@ -294,6 +293,11 @@ public final class HistoryRun {
         openFiles[client][directory] = nil
       }
     }
+  }
+
+  private func isRemovedOnServer(_ file: OpenFile, in directory: Int) -> Bool {
+    changedOnServer.contains(directory)
+      && !MountHistory.names.contains { mirrored($0, in: directory) == file.inode }
   }
 
   private func mirrored(_ name: String, in directory: Int) -> ino_t {
@@ -319,6 +323,13 @@ public final class HistoryRun {
       let isRefused = seen.contains("ACCES")
       if request == .readAsAnother, isRefused || seen.contains("STALE") { return }
       if request == .toggleLock, isRefused { return }
+    }
+    // NFSv3 has no opens, so only a lock keeps a file that another of the filer's clients removes.
+    if bed.filer?.keepsOpenFiles == false, request == .toggleLock, seen == "ESTALE",
+      let file = openFiles[client][directory], !file.isLocked,
+      isRemovedOnServer(file, in: directory)
+    {
+      return try await compare(.close, in: directory, client: client, user: user)
     }
     // The kernel's server checks the current permissions for each call, also of an open file.
     if bed.filer != nil, seen == "EACCES" || seen.hasPrefix("SIGBUS"),

@@ -336,6 +336,7 @@ private struct Site: HistoryFiler {
   let bed: FilerTestBed
   var share: FilerTestBed.Share { bed.shares[0] }
   var revalidateSeconds: Int { share.revalidateSeconds ?? 3 }
+  var keepsOpenFiles: Bool { share.version != .v3 }
 
   func populate(from path: String) async throws {
     try await bed.filer.guest.mount(hostDirectory: path, at: "/tmp/initial")
