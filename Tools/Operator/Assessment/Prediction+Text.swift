@@ -98,13 +98,13 @@ extension Prediction {
           "\(Self.percent(savedOnPrivateFiles.bytes)) of the bytes are saved only with "
             + "serve.private, because not every user may read those files.")
       }
-      sentences.append("An idle peer adds a request every few seconds, which is not included.")
+      sentences.append("An idle peer adds up to two requests a second, which are not included.")
       sentences.append("Jobs get faster only if the server is busy at such peaks, or is far away.")
     }
     if projection == nil {
       sentences.append(
-        "If more than these \(nodeCount) nodes use the server, they may share more: capture on the "
-          + "server, or pass their number with --nodes.")
+        "If more than these \(nodeCount) nodes use the server, they may share more: capture all of "
+          + "them, or pass their number with --nodes.")
     }
     if servers.count > 1 {
       let names = servers.sorted { $0.value.bytes > $1.value.bytes }.prefix(8)
