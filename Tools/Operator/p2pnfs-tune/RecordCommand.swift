@@ -23,7 +23,9 @@ struct RecordCommand: AsyncParsableCommand {
 
   @OptionGroup var live: LiveOptions
 
-  @Option(help: ArgumentHelp("How long to record, such as 90s or 1h.", valueName: "TIME"))
+  @Option(
+    name: [.customLong("for"), .long],
+    help: ArgumentHelp("How long to record, such as 90s or 1h.", valueName: "TIME"))
   var duration = Duration.seconds(600)
 
   @Flag(help: "Identify files by path instead of by number.")
@@ -36,7 +38,7 @@ struct RecordCommand: AsyncParsableCommand {
 
   func validate() throws {
     guard (.seconds(1)...(.seconds(86_400))).contains(duration) else {
-      throw ValidationError("--duration takes a time from 1s to 24h.")
+      throw ValidationError("--for takes a time from 1s to 24h.")
     }
   }
 
