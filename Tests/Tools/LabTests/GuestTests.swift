@@ -31,7 +31,8 @@ extension Laboratory {
       #expect(one.address != two.address)
       let before = try await two.node.counters()
       let guestBefore = try await two.counters()
-      try await one.check("ping -c 3 -s 1000 -w 20 \(two.address)")
+      // Once it has a reply, BusyBox's ping waits about a second for the last one, despite -w.
+      for _ in 1...3 { try await one.check("ping -c 1 -s 1000 -W 20 \(two.address)") }
       let passed = try await two.node.counters() - before
       let guestPassed = try await two.counters() - guestBefore
       #expect(passed.receivedBytes >= 3000 && passed.sentBytes >= 3000)
