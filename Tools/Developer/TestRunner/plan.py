@@ -19,7 +19,7 @@ STAGES = {
 }
 # Tests that run only with --long, or if --filter selects them.
 LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|(Long|Other)FilerTests/|LongDistanceTests/"
-        r"|StockClients/(FilerLockTests/|MountHistoryTests/filer|FilerRightsTests/exportOptions"
+        r"|FilerDifferentialTests/Long/|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions"
         r"|FilerFailoverTests/version3))")
 # The main read, write and failure tests.
 MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTests/|MetadataServerRestartTests/)"
@@ -42,7 +42,7 @@ JOB = re.compile(
     r"|\w+\.")
 # Jobs that take minutes start first, so that none of them ends long after all others.
 SLOWEST = (r"Packages|LocalDiskTests|SimulationTests"
-           r"|.*\.(Differential|Failover|FilerRights|KerberosMount|SharedCache|SharedFiler)Tests")
+           r"|.*\.((Filer)?Differential|Failover|FilerRights|KerberosMount|SharedCache|SharedFiler)Tests")
 
 LEFT_OUT_WITHOUT_LONG = {
     "a larger tree and repository, and an upgrade of the peers alone":
@@ -53,6 +53,8 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter 'MountHistoryTests|LongWritingTests'",
     "the load on a filer, and a reboot of the MDS's host":
         "Tools/test --all --long --filter LongFilerTests",
+    "outages, slow links, many locks and layouts, compared with a direct mount of a filer":
+        "Tools/test --all --long --filter FilerDifferentialTests",
     "long outages of a far filer, and 16 nodes behind one link":
         "Tools/test --all --long --filter LongDistanceTests",
     "nfs-ganesha and rclone as filers, and TLS to a filer":

@@ -69,10 +69,11 @@ public struct Filer: Sendable {
   ///   - delegates: false switches delegations off.
   ///   - managesGroups: whether it ignores the supplementary groups that clients send
   ///     (`manage-gids`), and uses those of ``setAccounts(_:)``.
+  ///   - leaseSeconds: the lease of its NFSv4 clients.
   /// - Throws: ``LabError`` if the guest or a daemon does not start.
   public init(
     _ name: String = "filer", on node: Node, delegates: Bool = true, managesGroups: Bool = false,
-    modules: [String] = []
+    leaseSeconds: Int = 90, modules: [String] = []
   ) async throws {
     guard Command.locate("rpc.mountd") != nil else {
       throw LabError("rpc.mountd is not installed: apt-get install nfs-kernel-server")
@@ -93,22 +94,39 @@ public struct Filer: Sendable {
       exportfs -i -o rw,fsid=0,no_subtree_check,no_root_squash '*:/mnt'
       nfsdcld
       rpc.mountd \(managesGroups ? "--manage-gids" : "")
-      rpc.nfsd --grace-time 10 8
+      rpc.nfsd --grace-time 10 --lease-time \(leaseSeconds) 8
       echo Y > /proc/fs/lockd/nlm_end_grace
       """)
   }
 
   /// Mounts a new ext4 disk at /mnt/`name`. No timer commits its journal during a measurement.
-  /// - Parameter isCoarse: whether it has 128-byte inodes, whose timestamps are whole seconds.
+  /// - Parameters:
+  ///   - isCoarse: whether it has 128-byte inodes, whose timestamps are whole seconds.
+  ///   - hasQuotas: whether it enforces users' quotas, which needs the module `quota_v2`.
   /// - Throws: ``LabError`` if a command fails.
-  public func addDisk(_ name: String, isCoarse: Bool = false) async throws {
+  public func addDisk(_ name: String, isCoarse: Bool = false, hasQuotas: Bool = false) async throws
+  {
     try await guest.check(
       """
       set -e
       mkfs.ext4 -q -I \(isCoarse ? 128 : 256) -E lazy_itable_init,lazy_journal_init,nodiscard \
-        /run/lab/\(name).disk 8G
+        \(hasQuotas ? "-O quota" : "") /run/lab/\(name).disk 8G
       mkdir /mnt/\(name)
-      busybox mount -t ext4 -o loop,noinit_itable,commit=3600 /run/lab/\(name).disk /mnt/\(name)
+      busybox mount -t ext4 -o loop,noinit_itable,commit=3600\(hasQuotas ? ",usrquota" : "") \
+        /run/lab/\(name).disk /mnt/\(name)
+      """)
+  }
+
+  /// Mounts a new btrfs disk at /mnt/`name`.
+  /// - Throws: ``LabError`` if a command fails.
+  public func addBtrfsDisk(_ name: String) async throws {
+    try await guest.check(
+      """
+      set -e
+      truncate -s 2G /run/lab/\(name).disk
+      mkfs.btrfs -q --nodiscard /run/lab/\(name).disk
+      mkdir /mnt/\(name)
+      busybox mount -t btrfs -o loop /run/lab/\(name).disk /mnt/\(name)
       """)
   }
 
@@ -167,9 +185,13 @@ public struct Filer: Sendable {
   }
 
   /// Restarts the server with a grace period of ten seconds. It forgets all state and all replies.
-  /// - Parameter crashed: a disk that loses what has not been flushed. No file on it may be open.
-  /// - Throws: ``LabError`` if a command fails.
-  public func restart(crashed disk: String? = nil) async throws {
+  /// - Parameters:
+  ///   - disk: a disk that loses what has not been flushed. No file on it may be open.
+  ///   - meanwhile: runs after the crash, before the server starts again.
+  /// - Throws: ``LabError`` if a command fails, or the error of `meanwhile`.
+  public func restart(crashed disk: String? = nil, meanwhile: () async throws -> Void = {})
+    async throws
+  {
     // The number is that of EXT4_IOC_SHUTDOWN, and 2 keeps it from flushing.
     let crash = disk.map {
       """
@@ -180,8 +202,9 @@ public struct Filer: Sendable {
       exec 3< $device; busybox umount /mnt/\($0); busybox mount -t ext4 $device /mnt/\($0)
       """
     }
-    try await guest.check(
-      "set -e; rpc.nfsd 0\n\(crash ?? "")\nrpc.nfsd --grace-time 10 8; sm-notify -f")
+    try await guest.check("set -e; rpc.nfsd 0\n\(crash ?? "")")
+    try await meanwhile()
+    try await guest.check("set -e; rpc.nfsd --grace-time 10 8; sm-notify -f")
   }
 
   /// The port of ``startLossyRelay(oneIn:)``.

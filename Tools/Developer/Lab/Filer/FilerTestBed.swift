@@ -1,6 +1,7 @@
 import AdminAPI
 import Foundation
 import Synchronization
+import Yams
 
 /// A cluster in front of a ``Filer`` that a login node also mounts.
 ///
@@ -55,8 +56,9 @@ public final class FilerTestBed: Sendable {
   public let login: Guest
   public let clients: [Guest]
   public let shares: [Share]
+  /// The link to the filer and the login node, if they are far.
+  public let line: Wiretap?
   private let host: Mutex<Guest>
-  private let line: Wiretap?
 
   /// The guest that runs the MDS. The programs of this package are in its /run/programs.
   public var mds: Guest { host.withLock { $0 } }
@@ -66,17 +68,20 @@ public final class FilerTestBed: Sendable {
   ///   - delegates: false switches the filer's delegations off.
   ///   - managesGroups: whether the filer looks up groups itself. It knows only ``user`` at first.
   ///   - isFar: whether a round trip to the filer and the login node takes 4 ms more.
+  ///   - filerLeaseSeconds: the lease that the filer gives its NFSv4 clients.
   /// - Throws: ``LabError`` if a guest does not come up.
   public init(
     on network: Network, shares: [Share], nodeCount: Int = 1, delegates: Bool = true,
-    managesGroups: Bool = false, isFar: Bool = false
+    managesGroups: Bool = false, isFar: Bool = false, filerLeaseSeconds: Int = 90
   ) async throws {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
     let site = try await network.node("site")
     line = isFar ? try await Wiretap(on: site) : nil
     line?.conditions = Wiretap.Conditions(roundTripMilliseconds: 4)
     let address = try network.reserveAddress()
-    async let filer = Filer(on: site, delegates: delegates, managesGroups: managesGroups)
+    async let filer = Filer(
+      on: site, delegates: delegates, managesGroups: managesGroups, leaseSeconds: filerLeaseSeconds,
+      modules: ["quota_v2"])
     async let login = Guest.boot("login", on: site, userland: .whole, memoryMiB: 512)
     async let mds = Self.bootHost(on: cluster.mds.node, address: address)
     clients = try await cluster.bootGuests(
@@ -137,6 +142,28 @@ public final class FilerTestBed: Sendable {
     }
   }
 
+  /// Runs `p2pnfs init` on the MDS's host, and adds the export that it writes to the configuration.
+  /// Only the pseudo path differs. The files of `init` are discarded.
+  /// - Parameter arguments: the directory and the options, without `--clients`.
+  /// - Throws: ``LabError`` if the command fails.
+  public func addExport(_ pseudo: String, fromInit arguments: String) async throws {
+    let text = try await mds.check(
+      """
+      unshare --mount sh -ec 'busybox mount -t tmpfs none /etc
+        /run/programs/p2pnfs init \(arguments) --clients \(cluster.network.subnet).0.0/16 \
+          --no-start >&2
+        cat /etc/p2pnfs/mds.yml'
+      """)
+    guard var file = try compose(yaml: text)?.mapping, let entry = file["exports"]?.sequence?.first
+    else { throw LabError("init has written no export", logTail: text) }
+    let overrides = ["{path: null, access: null, squash: null}", try serialize(node: entry)]
+    cluster.mds.configuration.exports.append(
+      Export(path: "/", pseudo: pseudo, overrides: overrides))
+    // The test bed has its own state directory and secrets.
+    for key in ["exports", "state_dir", "gossip", "admin"] { file[key] = nil }
+    cluster.mds.configuration.merge(try serialize(node: .mapping(file)))
+  }
+
   /// Makes the MDS lose one in `count` of the filer's replies. Call it before ``start()``.
   /// - Throws: ``LabError`` if the relay does not start.
   public func loseReplies(oneIn count: Int) async throws {
@@ -166,6 +193,20 @@ public final class FilerTestBed: Sendable {
   private func startMDS() async throws {
     try await mds.check(Filer.startLockDaemons)
     try await startDaemon()
+  }
+
+  /// Changes the MDS's configuration, and waits until the MDS has reloaded it.
+  /// - Throws: ``LabError`` if it does not.
+  public func reloadMDS(_ change: (inout MDSConfiguration) -> Void) async throws {
+    let log = cluster.network.directory + "/mds.log"
+    func reloads() -> Int {
+      Log.lines(of: log, from: 0).count { $0.contains("configuration reloaded") }
+    }
+    let before = reloads()
+    change(&cluster.mds.configuration)
+    try cluster.mds.writeConfiguration()
+    try await mds.check("kill -HUP $(busybox pidof p2pnfsd)")
+    try await eventually("the MDS has reloaded", within: .seconds(120)) { reloads() > before }
   }
 
   /// Ends the MDS with a signal, and starts it again after `meanwhile`. Its host keeps running.
