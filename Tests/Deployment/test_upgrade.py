@@ -97,9 +97,6 @@ class Cluster:
         self.versions = {}
         # The files that both nodes have read.
         self.cached = []
-        # A peer fetches the start of a filer's file in pages if its client has been idle, and whole
-        # blocks again when it later reads ahead. That can happen to the first file of each check.
-        self.refetched_share = 0.5 if storage else 0
         for host in *servers, *nodes:
             self.install(host, self.old)
         for host in servers:
@@ -235,7 +232,7 @@ class Cluster:
 
         before, served = traffic(), counter(node, "read_bytes")
         self.read(node, self.cached)
-        assert traffic() - before < (self.refetched_share * len(self.cached) + 0.5) * FILE_BYTES
+        assert traffic() - before < FILE_BYTES / 2
         assert counter(node, "read_bytes") - served >= len(self.cached) * FILE_BYTES
         assert counter(node, "fetch_errors") == 0 == status(node)["detail"]["cache"]["corrupt"]
 

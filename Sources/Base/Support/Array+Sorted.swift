@@ -3,10 +3,12 @@ extension [UInt64] {
   public func hasSorted(_ element: UInt64) -> Bool {
     dropFirst(partitionPoint { $0 >= element }).first == element
   }
+}
 
+extension Array {
   /// Returns the first index whose element matches, or `count`, in logarithmic time.
   /// - Parameter matches: must be false for a prefix of the array, and true for the rest.
-  public func partitionPoint(where matches: (UInt64) -> Bool) -> Int {
+  public func partitionPoint(where matches: (Element) -> Bool) -> Int {
     var (low, high) = (0, count)
     while low < high {
       let middle = (low + high) / 2

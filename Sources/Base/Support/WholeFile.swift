@@ -47,6 +47,15 @@ public enum WholeFile {
     try write(bytes, to: file)
   }
 
+  /// Flushes a file's contents to stable storage.
+  /// - Throws: the error of a system call.
+  public static func synchronize(_ path: String) throws(IOError) {
+    let file = open(path, O_WRONLY | O_CLOEXEC)
+    try require(file >= 0)
+    defer { close(file) }
+    try require(fdatasync(file) == 0)
+  }
+
   /// Flushes the directory that contains a file to stable storage.
   /// - Throws: the error of a system call; EINVAL if the file system cannot flush directories.
   public static func synchronizeDirectory(of path: String) throws(IOError) {

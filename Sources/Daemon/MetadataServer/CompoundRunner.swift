@@ -29,6 +29,7 @@ final class CompoundRunner: Sendable {
 
   let sharing: SharingMonitor
   private let waiting = DelayedRequests<Job>()
+  private let shares = TableLock(FilerShares<Job>())
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
   private let jobCount = Atomic<Int>(0)
   private let isDraining = Atomic<Bool>(false)
@@ -159,7 +160,33 @@ final class CompoundRunner: Sendable {
   /// Continues a COMPOUND on the threads of the export that its next operation accesses.
   private func submit(_ job: Job) {
     let queue = operations.queue(for: job.work)
-    threads.submit(queue, for: job.work.clientid) { self.advance(job, on: queue, $0) }
+    let export = UInt32(truncatingIfNeeded: queue)
+    guard let filer = threads.filer(of: export) else {
+      return threads.submit(queue, for: job.work.clientid) { self.advance(job, on: queue, $0) }
+    }
+    let caller = job.work.run.caller
+    // A peer's own session has half the slots of a client's.
+    let ticket = FilerShares<Job>.Ticket(
+      .init(client: job.work.clientid, filer: filer), export: export, user: caller.principal,
+      limit: Int(sessions.limits.maxSlots) / (caller.member == nil ? 2 : 4))
+    switch shares.withLock({ $0.enter(job, ticket, now: clock.now) }) {
+    case .run(let ticket): submit(job, with: ticket)
+    case .rejected: advance(job, on: queue, .silent)
+    case .queued(let ticket):
+      loop.scheduleTask(in: TimeAmount(FilerShares<Job>.timeLimit)) { [self] in
+        if let job = shares.withLock({ $0.cancel(ticket) }) { advance(job, on: queue, .silent) }
+      }
+    }
+  }
+
+  private func submit(_ job: Job, with ticket: FilerShares<Job>.Ticket) {
+    let queue = operations.queue(for: job.work)
+    threads.submit(queue, for: job.work.clientid) { [self] turn in
+      advance(job, on: queue, turn)
+      if let next = shares.withLock({ $0.finish(ticket, now: clock.now) }) {
+        submit(next.call, with: next.ticket)
+      }
+    }
   }
 
   /// Runs a COMPOUND until it is done, must wait for a recall, or reaches another export.

@@ -126,7 +126,7 @@ final class MetadataMaintenance: Sendable {
     if !isExpiring.exchange(true, ordering: .acquiringAndReleasing) {
       clients.async {
         if !self.isStopping.load(ordering: .relaxed) { self.operations.advanceTime() }
-        self.checkLocalLockWaiters()
+        self.checkLocksOfSilentClients()
         self.checkStateLimits()
         self.isExpiring.store(false, ordering: .releasing)
       }
@@ -135,10 +135,12 @@ final class MetadataMaintenance: Sendable {
     prober.tick()
     diagnostics.tick()
     WriterWatch.remind()
-    threads.setHasFilers(operations.fileSystem.definitions.contains { $0.filer != nil })
-    threads.setOutages(
-      operations.fileSystem.exports.filter { $0.filerTraffic?.meter.isOutOfReach == true }.map(\.id)
-    )
+    threads.setFilers(
+      operations.fileSystem.exports.reduce(into: [:]) { filers, export in
+        guard let host = export.definition.filer?.host else { return }
+        filers[export.id] = .init(
+          host: host, isOutOfReach: export.filerTraffic?.meter.isOutOfReach == true)
+      })
     threads.tick()
     checkExports()
     reviewNamedClients()
@@ -232,12 +234,17 @@ final class MetadataMaintenance: Sendable {
     walks.async { self.operations.revoker.endWithdrawn(stalled: self.stalled) }
   }
 
-  private func checkLocalLockWaiters() {
+  private func checkLocksOfSilentClients() {
     guard sessions.withTable({ $0.courtesyCount }) > 0,
-      operations.withState({ $0.locks.count }) > 0,
-      let waiters = LocalLockWaiters()
+      operations.withState({ $0.locks.count }) > 0
     else { return }
-    operations.courtesy.yieldLocks(where: waiters.wait(for:))
+    for (file, holder) in operations.courtesy.expireLocks(where: { $0.hasOverdueLocks(after: $1) })
+    {
+      file.reportLostLock(because: "its holder, \(holder), has not renewed its lease")
+    }
+    if let waiters = LocalLockWaiters() {
+      operations.courtesy.yieldLocks(where: waiters.wait(for:))
+    }
   }
 
   /// Refreshes the count of descriptors and reports the limits on client state that were reached.

@@ -402,7 +402,8 @@ extension ExportDefinition {
       return max(widest(peerRanges), widest(serve.peers))
     }
     managesGroups = export.managesGroups
-    updatesAccessTimes = export.accessTimes == .relatime
+    updatesAccessTimes = export.accessTimes != .noatime
+    requiresAccessTimes = export.accessTimes == .relatime
     hasServeRules = !serve.include.isEmpty || !serve.exclude.isEmpty || serve.maxBytes != nil
   }
 }

@@ -54,7 +54,8 @@ final class RecoveryMaintenance: Sendable {
     operations.recovery.advance()
     operations.admission.forgetIdleClients()
     endGrace()
-    operations.fileSystem.maintain(mayReclaim: operations.admission.mayReclaimLocks)
+    operations.fileSystem.maintain(
+      mayReclaim: operations.admission.mayReclaimLocks, isInGrace: operations.admission.isInGrace)
     rounds.begin()
     checkDelegatedFiles()
     operations.recovery.flush()

@@ -3,16 +3,13 @@ import Dispatch
 import NIOPosix
 import Support
 
-/// Worker threads for blocking I/O, with a separate pool for each busy export. A
-/// slow or hung file system therefore does not delay the others.
+/// Worker threads for blocking I/O, of which each export may use a limited number. A slow or hung
+/// file system therefore does not delay the others.
 ///
-/// An export keeps its pool while it has work and then releases it for reuse. A pool that stays
-/// unused ends, and pools are small once there are many threads.
-///
-/// Each client or peer may use three quarters of a
-/// pool, and those with queued work take turns. Work is rejected instead of queued if the export
-/// makes no progress for `timeLimit`, or is slow and has a long queue, because it would tie up
-/// client slots and memory that all exports share.
+/// Threads start when work needs them, and end when they stay unused. Each client or peer may use
+/// three quarters of an export's threads, and those with queued work take turns. Work is rejected
+/// instead of queued if the export makes no progress for `timeLimit`, or is slow and has a long
+/// queue, because it would tie up client slots and memory that all exports share.
 package final class ExportThreads: Sendable {
   /// Tells a work item whether to run.
   package enum Turn: Sendable {
@@ -26,18 +23,31 @@ package final class ExportThreads: Sendable {
 
   package typealias Work = @Sendable (Turn) -> Void
 
+  /// The filer of an export.
+  package struct Filer: Hashable, Sendable {
+    let host: String
+    /// Whether cached state is served in its place. The export's new work then gets other threads,
+    /// because changes that began earlier keep theirs until the end.
+    let isOutOfReach: Bool
+
+    package init(host: String, isOutOfReach: Bool) {
+      self.host = host
+      self.isOutOfReach = isOutOfReach
+    }
+  }
+
   /// How long an export may make no progress before its queued work is rejected.
   static let timeLimit = Duration.seconds(5)
 
-  /// The number of threads beyond which a new pool has only `smallPoolThreads`. Refusing it would
+  /// The number of threads in use beyond which an export gets only `smallPoolThreads`. None would
   /// let hung exports block the others.
   package static let threadBudget = 1024
   private static let smallPoolThreads = 4
-  /// The size of the pools while the MDS exports a filer. Each call in flight there takes a thread.
-  private static let filerPoolThreads = 64
+  /// The threads of a filer's export, where each call in flight takes one, and those of one owner.
+  private static let filerThreads = (export: 512, owner: 48)
   /// The upper half of the queue of an export during an outage.
   private static let outageQueue = UInt64(UInt32.max) << 32
-  /// How long an unused pool keeps its threads.
+  /// How long an unused thread is kept.
   private static let idleTime = Duration.seconds(60)
 
   /// A call to a file system counts as slow if it takes longer than this.
@@ -64,10 +74,10 @@ package final class ExportThreads: Sendable {
     let time: Instant
   }
 
-  /// The thread pool and queues of a busy export.
+  /// The running and queued work of a busy export.
   private struct ExportPool {
-    let pool: NIOThreadPool
-    let threadCount: Int
+    /// The most threads that it may use, and that one owner may.
+    var threadCount = 0, ownerLimit = 0
     /// When a work item last finished, or when the first one started.
     var progress: Instant
     var busyCount = 0, waitingCount = 0
@@ -75,24 +85,24 @@ package final class ExportThreads: Sendable {
     /// Owners whose requests are waiting, in round-robin order.
     var turns = Deque<Owner>()
 
-    /// Whether an owner may use no further thread. A peer's session has 32 slots.
+    /// Whether an owner may use no further thread.
     private func isAtLimit(_ owner: Owner) -> Bool {
-      owner != nil && shares[owner]?.running.count ?? 0 >= min(24, max(1, threadCount * 3 / 4))
+      owner != nil && shares[owner]?.running.count ?? 0 >= ownerLimit
     }
 
     /// Whether an owner's work would wait for threads that make no progress.
     func isStuck(_ owner: Owner, now: Instant) -> Bool {
-      busyCount == threadCount && now - progress > timeLimit
+      busyCount >= threadCount && now - progress > timeLimit
         || isAtLimit(owner) && now - (shares[owner]?.progress ?? now) > timeLimit
     }
 
     mutating func enter(_ work: @escaping Work, _ owner: Owner, isSlow: Bool, now: Instant)
       -> Destination
     {
-      guard busyCount == threadCount || isAtLimit(owner) else {
+      guard busyCount >= threadCount || isAtLimit(owner) else {
         shares[owner, default: Share(progress: now)].running.append(now)
         busyCount += 1
-        return .thread(pool)
+        return .thread
       }
       let isFull = isSlow && owner != nil && waitingCount >= slowQueueLimit
       guard !isFull, !isStuck(owner, now: now) else { return .nowhere(.silent) }
@@ -110,7 +120,7 @@ package final class ExportThreads: Sendable {
         shares[ended.owner]?.running.remove(at: index)
       }
       defer { releaseIfUnused(ended.owner) }
-      guard let turn = turns.firstIndex(where: { !isAtLimit($0) }),
+      guard busyCount <= threadCount, let turn = turns.firstIndex(where: { !isAtLimit($0) }),
         case let owner = turns.remove(at: turn), let work = shares[owner]?.waiting.popFirst()
       else {
         busyCount -= 1
@@ -148,45 +158,29 @@ package final class ExportThreads: Sendable {
     /// long, so it counts only if it occupies all threads.
     var blockedSince: Instant? {
       let oldest = shares.lazy.compactMap { $0.key == nil ? nil : $0.value.running.first }.min()
-      return oldest ?? (busyCount == threadCount ? progress : nil)
+      return oldest ?? (busyCount >= threadCount ? progress : nil)
     }
   }
 
   /// The destination of a work item.
   private enum Destination {
-    case thread(NIOThreadPool)
+    case thread
     case queue
     case nowhere(Turn)
-    /// A new pool must be started first.
-    case newThreads
   }
 
   private struct Table {
     var pools: [UInt64: ExportPool] = [:]
-    var idle: [ExportPool] = []
-    /// The size of a new pool.
-    var threadCount: Int
-    var threadTotal = 0
+    /// Each has one thread. The most recently used comes last.
+    var idle: [(thread: NIOThreadPool, since: Instant)] = []
+    /// The threads in use, with their queues.
+    var busy: [ObjectIdentifier: (thread: NIOThreadPool, export: UInt64)] = [:]
     var isStopped = false
     /// For each export, the requests that have finished in this period and how many were slow.
     var finished: [UInt64: (count: Int, slowCount: Int)] = [:]
     var periodStart = Instant.zero
     var slow: Set<UInt64> = []
-    /// See `setOutages`.
-    var outages: Set<UInt64> = []
-
-    mutating func enter(
-      _ work: @escaping Work, _ export: UInt64, _ owner: Owner, budget: Int, now: Instant
-    ) -> Destination {
-      guard !isStopped else { return .nowhere(.never) }
-      let fits = idle.last?.threadCount ?? 0 >= threadCount || threadTotal >= budget
-      if pools[export] == nil, fits, var pool = idle.popLast() {
-        pool.progress = now
-        pools[export] = pool
-      }
-      let isSlow = slow.contains(export)
-      return pools[export]?.enter(work, owner, isSlow: isSlow, now: now) ?? .newThreads
-    }
+    var filers: [UInt32: Filer] = [:]
 
     mutating func next(_ export: UInt64, after ended: Started, now: Instant) -> Started? {
       if ended.owner != nil {
@@ -194,10 +188,7 @@ package final class ExportThreads: Sendable {
         finished[export] = (count + 1, slowCount + (now - ended.time > slowTime ? 1 : 0))
       }
       let next = pools[export]?.next(after: ended, now: now)
-      if pools[export]?.busyCount == 0, let unused = pools.removeValue(forKey: export) {
-        // Small pools are reused last.
-        idle.insert(unused, at: unused.threadCount < idle.last?.threadCount ?? 0 ? 0 : idle.count)
-      }
+      if pools[export]?.busyCount == 0 { pools[export] = nil }
       return next
     }
 
@@ -221,66 +212,58 @@ package final class ExportThreads: Sendable {
     self.budget = budget
     self.threadCount = threadCount
     self.now = now
-    table = TableLock(Table(threadCount: threadCount))
+    table = TableLock(Table())
   }
 
-  /// Sets whether any export is of a filer. An export gets its new pool when it is next idle.
-  package func setHasFilers(_ hasFilers: Bool) {
-    table.withLock { $0.threadCount = max(threadCount, hasFilers ? Self.filerPoolThreads : 0) }
-  }
+  /// Sets the exports that are of filers.
+  package func setFilers(_ filers: [UInt32: Filer]) { table.withLock { $0.filers = filers } }
 
-  /// Sets the exports whose cached state is served while their filers are out of reach. Their new
-  /// work gets other threads, because changes that began earlier keep theirs until the end.
-  package func setOutages(_ exports: [UInt32]) {
-    table.withLock { $0.outages = Set(exports.map { UInt64($0) }) }
-  }
+  package func filer(of export: UInt32) -> Filer? { table.withLock { $0.filers[export] } }
 
   /// Queues work on the threads of an export. If the work is rejected, the closure is called on the
   /// calling thread, with an argument that indicates the rejection.
   /// - Parameter export: the ID of an export, or a result of `MetadataOperations.queue(for:)`.
   package func submit(_ export: UInt64, for owner: Owner = nil, _ work: @escaping Work) {
     let now = now()
-    while true {
-      let (export, destination) = table.withLock { table in
-        let queue = table.outages.contains(export) ? export | Self.outageQueue : export
-        return (queue, table.enter(work, queue, owner, budget: budget, now: now))
-      }
-      switch destination {
-      case .thread(let pool):
-        return start(Started(work: work, owner: owner, time: now), export, on: pool)
-      case .queue: return
-      case .nowhere(let turn): return work(turn)
-      case .newThreads: addThreads()
-      }
+    let (export, destination, thread) = table.withLock {
+      table -> (UInt64, Destination, NIOThreadPool?) in
+      guard !table.isStopped else { return (export, .nowhere(.never), nil) }
+      let filer = table.filers[UInt32(truncatingIfNeeded: export)]
+      let queue = filer?.isOutOfReach == true ? export | Self.outageQueue : export
+      var pool = table.pools.removeValue(forKey: queue) ?? ExportPool(progress: now)
+      let full = filer == nil ? threadCount : Self.filerThreads.export
+      pool.threadCount =
+        table.busy.count < budget ? full : min(full, max(Self.smallPoolThreads, pool.busyCount))
+      // A peer's session has 32 slots.
+      pool.ownerLimit = min(filer == nil ? 24 : Self.filerThreads.owner, max(1, full * 3 / 4))
+      let destination = pool.enter(work, owner, isSlow: table.slow.contains(queue), now: now)
+      table.pools[queue] = pool
+      guard case .thread = destination else { return (queue, destination, nil) }
+      let thread = table.idle.popLast()?.thread ?? NIOThreadPool(numberOfThreads: 1)
+      table.busy[ObjectIdentifier(thread)] = (thread, queue)
+      return (queue, destination, thread)
     }
+    if case .nowhere(let turn) = destination { return work(turn) }
+    if let thread { start(Started(work: work, owner: owner, time: now), export, on: thread) }
   }
 
-  private func start(_ first: Started, _ export: UInt64, on pool: NIOThreadPool) {
-    pool.submit { state in
+  private func start(_ first: Started, _ export: UInt64, on thread: NIOThreadPool) {
+    // This does nothing to a thread that is running.
+    thread.start()
+    thread.submit { state in
       guard case .active = state else { return first.work(.never) }
       var next: Started? = first
       while let started = next {
         started.work(.now)
         let now = self.now()
-        next = self.table.withLock { $0.next(export, after: started, now: now) }
+        next = self.table.withLock { table in
+          if let next = table.next(export, after: started, now: now) { return next }
+          table.busy[ObjectIdentifier(thread)] = nil
+          table.idle.append((thread, now))
+          return nil
+        }
       }
     }
-  }
-
-  private func addThreads() {
-    let count = table.withLock { table in
-      let count = min(table.threadCount, table.threadTotal < budget ? .max : Self.smallPoolThreads)
-      table.threadTotal += count
-      return count
-    }
-    let pool = NIOThreadPool(numberOfThreads: count)
-    let unused = ExportPool(pool: pool, threadCount: count, progress: now())
-    pool.start()
-    let isStopped = table.withLock { table in
-      if !table.isStopped { table.idle.append(unused) }
-      return table.isStopped
-    }
-    if isStopped { pool.shutdownGracefully(queue: .global()) { _ in } }
   }
 
   /// Rejects queued work that is stuck, and updates `slowExports`. Call it about once a second.
@@ -296,16 +279,15 @@ package final class ExportThreads: Sendable {
     }
     for work in stuck { work(.silent) }
     let ended = table.withLock { table in
-      let ended = table.idle.filter { now - $0.progress > Self.idleTime }
-      table.idle.removeAll { now - $0.progress > Self.idleTime }
-      for unused in ended { table.threadTotal -= unused.threadCount }
-      return ended.map(\.pool)
+      let ended = table.idle.prefix { now - $0.since > Self.idleTime }.map(\.thread)
+      table.idle.removeFirst(ended.count)
+      return ended
     }
-    for pool in ended { pool.shutdownGracefully(queue: .global()) { _ in } }
+    for thread in ended { thread.shutdownGracefully(queue: .global()) { _ in } }
   }
 
-  /// The number of threads in all pools.
-  var threadTotal: Int { table.withLock { $0.threadTotal } }
+  /// The number of threads, in use or not.
+  var threadTotal: Int { table.withLock { $0.idle.count + $0.busy.count } }
 
   /// The exports on which most of the recent requests took more than half a second.
   package var slowExports: Set<UInt64> { table.withLock { $0.slow } }
@@ -327,12 +309,12 @@ package final class ExportThreads: Sendable {
     let now = now()
     let (responsive, others, waiting) = table.withLock { table in
       table.isStopped = true
-      let pools = Dictionary(grouping: table.pools) {
-        now - ($0.value.blockedSince ?? $0.value.progress) > Self.timeLimit
+      let busy = Dictionary(grouping: table.busy.values) { [pools = table.pools] in
+        pools[$0.export].map { now - ($0.blockedSince ?? $0.progress) > Self.timeLimit } ?? false
       }
-      .mapValues { $0.map(\.value.pool) }
+      .mapValues { $0.map(\.thread) }
       return (
-        table.idle.map(\.pool) + (pools[false] ?? []), pools[true] ?? [],
+        table.idle.map(\.thread) + (busy[false] ?? []), busy[true] ?? [],
         table.takeWaiting(stuckAt: nil)
       )
     }

@@ -4,9 +4,11 @@ import Support
 public struct ExportSettings: Hashable, Sendable {
   /// Whether reading a file updates its access time.
   public enum AccessTimes: String, CaseIterable, Hashable, Sendable {
-    /// The access time is never updated.
+    /// The disk's mount options or the filer decide, and update it at most once a day.
+    case storage
+    /// The MDS does nothing to update the access time.
     case noatime
-    /// The access time is updated if it is older than the last change or more than a day old.
+    /// Like `storage`, and it is a problem if a disk's mount options rule that out.
     case relatime
   }
 
@@ -69,7 +71,7 @@ public struct ExportSettings: Hashable, Sendable {
   /// Removes every option that lets the server change the directory.
   mutating func makeReadOnly() {
     defaults.access = .readOnly
-    accessTimes = .noatime
+    accessTimes = .storage
     for index in clients.indices { clients[index].options.access = .readOnly }
   }
 
@@ -93,7 +95,7 @@ public struct ExportSettings: Hashable, Sendable {
     defaults = ClientOptions(section, defaults: ClientOptions())
     clients = ClientEntry.list(section, defaults: defaults)
     managesGroups = section.optional("manage_gids", .boolean) ?? false
-    accessTimes = section.optional("atime", .word()) ?? .noatime
+    accessTimes = section.optional("atime", .word()) ?? .storage
     revalidateSeconds =
       section.optional("revalidate_seconds", .number("a number of seconds", 0...86_400)) ?? 3
     serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))

@@ -49,6 +49,9 @@ public final class ClientSession: Sendable {
   /// The operations that follow SEQUENCE in one COMPOUND.
   public struct Request: SessionRequest, Sendable {
     public let isRepeatable: Bool
+    /// A further connection of the session on which to send it, for as long as that is open. If it
+    /// fails during the call, the attached connection is closed too.
+    public var carrier: RPCConnection?
     let credential: OpaqueAuth?
     let timeout: TimeAmount?
     let build: @Sendable (inout CompoundBuilder) -> Void
@@ -252,11 +255,15 @@ public final class ClientSession: Sendable {
     let arguments = call.encode { call.request?.build(&$0) }
     let sequence = call.sequence
     let sentAt = now()
-    connection.call(
+    let carrier = call.request?.carrier.flatMap { $0.channel.isActive ? $0 : nil } ?? connection
+    carrier.call(
       program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
       credential: call.request?.credential ?? configuration.credential, arguments: arguments,
       timeout: call.request?.timeout ?? configuration.requestTimeout
-    ).whenComplete { self.received($0, to: sequence, sentAt: sentAt, on: connection) }
+    ).whenComplete { reply in
+      if carrier !== connection, case .failure(RPCCallError.closed) = reply { connection.close() }
+      self.received(reply, to: sequence, sentAt: sentAt, on: connection)
+    }
   }
 
   private func received(

@@ -47,6 +47,10 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var registeredServer: UInt64?
   /// Whether the running operation is PROXY_REOPEN.
   var isReopening = false
+  /// The current filehandle, if its export waits and the COMPOUND reclaims state on it.
+  var waiting: (file: NfsFh4, export: UInt32)?
+  /// Set while a deferred reclaim is carried out: the stateid that its client already has.
+  var promised: StateidOther?
   /// Set when a relayed client has been granted a lock.
   var lockPoint: RelayStatement1.LockPoint?
   /// Set while the current filehandle is the root of an export with `serve.metadata` that LOOKUP

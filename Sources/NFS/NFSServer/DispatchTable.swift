@@ -40,6 +40,11 @@ extension MetadataOperations {
     }
     context.position = run.resultCount
     if context.ticket.isInherited, try replay(opnum, &run, &context, &encoder) { return }
+    if opnum == .OP_PUTFH || context.waiting != nil,
+      try deferReclaim(opnum, &run, &context, &encoder)
+    {
+      return
+    }
     switch opnum {
     // RFC 8881: filehandles and names
     case .OP_PUTFH: try row(PUTFH.self, putfh, [.inline, .allowedIfExcluded])

@@ -288,6 +288,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// Expires leases and runs other periodic checks. Call it about once a second.
   public func advanceTime() {
     courtesy.expire()
+    completeReclaims()
     if withState({ $0.index.clients.isShortOfDescriptors }) {
       serverState.scheduler.runOnExportThread(0) { [self] in fileSystem.releaseCachedDescriptors() }
     }
@@ -312,6 +313,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public var tableSizes: [TableSize] {
     let local: [TableSize] = [
       TableSize("courtesy_clients", sessions.withTable { $0.courtesyCount }),
+      TableSize("deferred_reclaims", admission.deferred.count),
       TableSize("intents", intents?.count ?? 0),
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),

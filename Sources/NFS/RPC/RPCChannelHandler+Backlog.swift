@@ -37,7 +37,7 @@ extension RPCChannelHandler {
   ///
   /// Under TLS this is a lower bound until everything is acknowledged. Ciphertext is longer than
   /// its plaintext, and the acknowledged start of an incomplete record is not readable yet.
-  private func confirmedBytes(_ context: ChannelHandlerContext) -> Int {
+  func confirmedBytes(_ context: ChannelHandlerContext) -> Int {
     let unconfirmed = try? context.pipeline.syncOperations
       .withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { clinux_unconfirmed($0) }
     let pending = unsentBytes(context) + Int(max(0, unconfirmed ?? 0))

@@ -437,6 +437,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     context.write(wrapOutboundOut(buffer), promise: promise)
   }
 
+  var awaitsReplies: Bool { !outstanding.isEmpty }
+
   /// - Parameter promises: one for each expected reply, in the order of their XIDs.
   func sendCall(
     _ call: RPCCall, keepsXid: Bool = false, payload: [ByteBuffer] = [], timeout: TimeAmount,

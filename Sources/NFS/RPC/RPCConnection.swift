@@ -145,6 +145,12 @@ public final class RPCConnection: Sendable {
   /// makes no system call while the connection is idle.
   public var unconfirmedBytes: Int { handler.value.unconfirmedBytes() }
 
+  /// All bytes that the remote TCP has acknowledged. Read it on the event loop.
+  public var confirmedBytes: Int { handler.value.context.map(handler.value.confirmedBytes) ?? 0 }
+
+  /// Whether a call of this side has no reply yet. Read it on the event loop.
+  public var awaitsReplies: Bool { handler.value.awaitsReplies }
+
   /// From now on, sends ``ZeroCopyPages`` without copying them, unless the connection is encrypted.
   /// Call it on the event loop, before anything is written.
   public func enableZeroCopy() { handler.value.enableZeroCopy() }

@@ -305,7 +305,7 @@ extension ChangeRouter: ByteRangeLocking {
   func separatesOwners(of file: OpenFile) -> Bool {
     switch file.kind {
     case .disk(let file): disk.locking.separatesOwners(of: file)
-    case .filer(let file): file.export.locker.separatesOwners
+    case .filer(let file): file.export.locker.separatesOwners(of: file)
     }
   }
 

@@ -47,7 +47,12 @@ package struct DirectoryInspector {
   package var isWritable: Bool { directory.definition?.isWritable == true }
 
   /// Whether the MDS must hear of reads in order to update access times.
-  package var updatesAccessTimes: Bool { directory.disk?.definition?.updatesAccessTimes == true }
+  package var updatesAccessTimes: Bool {
+    guard case .disk(let inspector) = kind, !inspector.recordsAccessTimes else {
+      return directory.definition?.updatesAccessTimes == true
+    }
+    return false
+  }
 
   package var fileid: UInt64 {
     switch kind {
@@ -125,6 +130,15 @@ package struct DirectoryInspector {
       defer { kind = .filer(inspector) }
       return try inspector.details(of: object)
     default: return nil
+    }
+  }
+
+  /// Makes `details` exact about which of these entries are public. At a filer, it otherwise leaves
+  /// that to the first read.
+  /// - Throws: I/O errors.
+  package func confirmPublic(_ objects: [ExportedObject]) throws(Nfsstat4) {
+    if case .filer(let inspector) = kind {
+      try inspector.confirmPublic(objects.compactMap(\.filer))
     }
   }
 

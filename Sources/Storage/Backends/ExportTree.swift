@@ -137,10 +137,12 @@ public final class ExportTree: VirtualFileSystem, Sendable {
 
   /// Releases what is unused, and stores what the next run needs, in the background. Call it about
   /// once a second.
-  /// - Parameter mayReclaim: whether a client may still reclaim state of the previous run.
-  public func maintain(mayReclaim: Bool) {
+  /// - Parameters:
+  ///   - mayReclaim: whether a client may still reclaim locks of the previous run.
+  ///   - isInGrace: whether an export's opens may be reclaimed although its locks may not.
+  public func maintain(mayReclaim: Bool, isInGrace: (_ export: UInt32) -> Bool = { _ in false }) {
     disk.remoteLocks.save(mayReclaim: mayReclaim)
-    filers.expire(mayReclaim: mayReclaim)
+    filers.expire { mayReclaim || isInGrace($0) }
   }
 
   /// Forgets what the name service and the filers have said about users.
@@ -203,6 +205,16 @@ extension ExportTree: NamespaceReading {
   public func exportID(of handle: NfsFh4) -> UInt32 {
     let id = disk.exportID(of: handle)
     return id != 0 ? id : (try? filer(of: handle))?.id ?? 0
+  }
+
+  public func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32? {
+    if let export = try? filer(of: handle) {
+      do { _ = try object(handle, for: caller) } catch .NFS4ERR_STALE { return export.id } catch {}
+      return nil
+    }
+    let id = Filehandle.exportID(claimedBy: handle)
+    let export = filers.waiting.first { $0.definition.exportID == id }
+    return export.flatMap { !$0.isMissing && $0.definition.admits(caller) ? id : nil }
   }
 
   public func lookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
@@ -464,10 +476,15 @@ extension ExportTree: FileReading {
     }
   }
 
-  /// A filer updates access times itself, when the MDS reads.
+  /// A filer's export notes the read, and updates the access time in the background.
   /// - Throws: an I/O error if the file's times cannot be read.
   public func needsAccessTimeUpdate(_ file: ExportedFile) throws(Nfsstat4) -> Bool {
-    try file.disk.map(disk.needsAccessTimeUpdate) ?? false
+    switch file.kind {
+    case .disk(let file): return try disk.needsAccessTimeUpdate(file)
+    case .filer(let file):
+      file.export.accessTimes.recordUse(of: file.object)
+      return false
+    }
   }
 
   public func updateAccessTime(of file: ExportedFile) { file.disk.map(disk.updateAccessTime) }

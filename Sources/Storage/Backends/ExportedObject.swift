@@ -94,6 +94,7 @@ public struct ExportedObject: FileObject {
   public func isExported(to address: HostAddress) -> Bool { !clientOptions(at: address).isEmpty }
 
   var disk: PosixObject? { if case .disk(let object) = kind { object } else { nil } }
+  var filer: FilerObject? { if case .filer(let object) = kind { object } else { nil } }
 }
 
 /// An open regular file of any export.

@@ -122,17 +122,22 @@ package struct SharedFiles: Sendable {
   }
 
   /// Returns a caller's ACCESS bits for an object, with its permission class.
-  /// - Parameter directory: the one that lists the object, or the object itself if it is one.
+  /// - Parameters:
+  ///   - pack: at a filer, the files that share the object's class in a directory object. The
+  ///     result then holds for them all.
+  ///   - directory: the one that lists the object, or the object itself if it is one.
   /// - Returns: also whether the caller may read the object and search all directories above it.
   /// - Throws: the errors of ACCESS; NFS4ERR_DELAY if the permissions have changed meanwhile.
-  package func rights(to object: ExportedObject, in directory: ExportedObject, for caller: Caller)
-    throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool)
-  {
+  package func rights(
+    to object: ExportedObject, with pack: [NfsFh4] = [], in directory: ExportedObject,
+    for caller: Caller
+  ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool) {
     switch (object.kind, directory.kind) {
     case (.disk(let object), .disk(let directory)):
-      try disk.rights(to: object, in: directory, for: caller)
+      return try disk.rights(to: object, in: directory, for: caller)
     case (.filer(let object), .filer(let directory)):
-      try object.export.visibility.rights(to: object, in: directory, for: caller)
+      let others = try pack.filter { $0 != object.handle }.map(object.export.object)
+      return try object.export.visibility.rights(to: [object] + others, in: directory, for: caller)
     default: throw .NFS4ERR_ACCESS
     }
   }
@@ -188,11 +193,12 @@ package struct SharedFiles: Sendable {
   /// later change of their contents gives them new ones.
   /// - Parameters:
   ///   - parts: the ranges of one file must follow each other.
+  ///   - isPublic: whether a directory object lists the files as public, which a filer must confirm.
   ///   - buffer: returns an empty buffer with at least a capacity.
   /// - Returns: the bytes of each part up to the first that fails. NFS4ERR_STALE means that the
   ///   file has changed, NFS4ERR_DELAY that it has a writer, and NFS4ERR_ACCESS that it cannot be
   ///   shared.
-  package func read(_ parts: [Part], buffer: (Int) -> ByteBuffer) -> (
+  package func read(_ parts: [Part], isPublic: Bool = false, buffer: (Int) -> ByteBuffer) -> (
     contents: [ByteBuffer], failure: Nfsstat4?
   ) {
     var contents: [ByteBuffer] = []
@@ -204,7 +210,7 @@ package struct SharedFiles: Sendable {
           nil
         }
       }
-      for result in remote.first?.0.export.contents.read(remote) ?? [] {
+      for result in remote.first?.0.export.contents.read(remote, mustBePublic: isPublic) ?? [] {
         contents.append(try result.get())
       }
       while contents.count < parts.count, case let next = parts[contents.count],
@@ -255,6 +261,18 @@ extension InodeWatch {
   package func add(_ directory: ExportedObject, token: UInt64) throws(Refusal) -> Watch? {
     guard let directory = directory.disk else { return nil }
     return try add(directory, token: token)
+  }
+}
+
+extension ExportedFile {
+  /// Whether it is of a filer, and a client that has been silent for this long must lose its locks.
+  package func hasOverdueLocks(after silence: Duration) -> Bool {
+    filer.map { $0.export.locker.isOverdue($0, after: silence) } ?? false
+  }
+
+  /// Reports that a client has lost its locks on a file of a filer.
+  package func reportLostLock(because detail: String) {
+    filer.map { $0.export.locker.reportLoss(on: $0, because: detail) }
   }
 }
 

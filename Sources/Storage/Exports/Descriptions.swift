@@ -1,6 +1,9 @@
 import NFSv4
+import NIOCore
+import Support
 
-/// The objects to which each user has the same rights, and that the same users can reach.
+/// The objects for which a peer uses one verdict of the MDS. On a disk, those are all objects with
+/// equal permissions. At a filer, it is one object or a fixed set, and the filer is asked about each.
 public struct PermissionClass: Hashable, Sendable {
   /// A keyed digest of the objects' permissions and of those of the directories above them. It is
   /// never 0, and stays the same across restarts.
@@ -11,6 +14,14 @@ public struct PermissionClass: Hashable, Sendable {
   package init(id: UInt64, isPublic: Bool) {
     self.id = id
     self.isPublic = isPublic
+  }
+
+  /// Returns the class that stands for exactly the objects of several classes.
+  package init(uniting classes: [PermissionClass]) {
+    let ids = Set(classes.map(\.id)).sorted()
+    let bytes = ids.reduce(into: ByteBuffer()) { $0.writeInteger($1) }
+    id = ids.count == 1 ? ids[0] : max(1, xxh3Hash64(bytes, seed: 0))
+    isPublic = classes.allSatisfy(\.isPublic)
   }
 }
 
@@ -84,9 +95,13 @@ package struct EntryClass {
   package let value: PermissionClass
   /// The ACCESS bits for reading and executing if they are the same for every user, or else 0.
   package let commonAccess: UInt32
+  /// It is empty if the ACL is not known.
   package let acl: Fattr4
+  /// Equal for the classes of a directory whose files may form one pack.
+  package let likeness: UInt64
 
-  package init(value: PermissionClass, commonAccess: UInt32, acl: Fattr4) {
+  package init(value: PermissionClass, commonAccess: UInt32, acl: Fattr4, likeness: UInt64? = nil) {
+    self.likeness = likeness ?? value.id
     self.value = value
     self.commonAccess = commonAccess
     self.acl = acl

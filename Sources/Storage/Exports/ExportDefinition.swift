@@ -45,6 +45,8 @@ public struct ExportDefinition: Sendable {
   public var managesGroups = false
   /// Whether reads by clients update the atime as the `relatime` mount option does.
   public var updatesAccessTimes = false
+  /// Whether it is a problem if the file system is mounted so that it keeps no access times.
+  public var requiresAccessTimes = false
   /// For how long peers answer from what the server has last seen on a remote file system.
   public var revalidateTime = Duration.seconds(3)
   /// Whether peers may cache and serve a file, given its path relative to the export ("a/b.so") and

@@ -22,7 +22,7 @@ public struct FilerAddress: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// A name or an IP address. A name is resolved again for each connection.
+  /// A name or an IP address. A name is resolved again when its address stops replying.
   public var host: String
   /// An absolute path.
   public var path: String

@@ -23,6 +23,7 @@ public final class FilerMeter: Sendable {
     var stalledAt: Instant?
     /// When the last stall ended.
     var resumedAt: Instant?
+    var movedAt: Instant?
     /// The threads that wait for a reply, and those among them for which a job waits.
     var threadCount = 0
     var demandCount = 0
@@ -98,6 +99,14 @@ public final class FilerMeter: Sendable {
 
   /// Whether the filer does not reply, and cached state answers in its place.
   public var isOutOfReach: Bool { servesOutages.load(ordering: .relaxed) && stalledAt != nil }
+
+  /// Whether data has moved on a connection within `stallTime`. On a slow link, one call can take
+  /// longer than that.
+  package var isMoving: Bool {
+    state.withLock { $0.movedAt }.map { MonotonicClock.now() - $0 < Self.stallTime } ?? false
+  }
+
+  package func recordMovement() { state.withLock { $0.movedAt = MonotonicClock.now() } }
 
   /// Records the reply to a call.
   /// - Parameter byteCount: all bytes that have arrived on its connection since it was sent.

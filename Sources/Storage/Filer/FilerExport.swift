@@ -19,7 +19,7 @@ import VFS
 package final class FilerExport: Sendable {
   package let id: UInt32
   package let traffic: FilerTraffic
-  let address: FilerAddress
+  package let accessTimes = AccessTimes()
   let client: any FilerClient
   let hmac: HMAC<SHA256>
   let objects: ObjectTable
@@ -27,10 +27,15 @@ package final class FilerExport: Sendable {
   let verdicts = Verdicts()
   let readers: KnownReaders
   let versions: Versions
-  let hiddenFiles: HiddenFiles
+  let lockedNames: LockedNames
+  /// The number of files that clients have open.
+  let openCount = Atomic(0)
   /// Keeps the readers' opens at the filer for 30 seconds, so that the next node needs none.
   let recentOpens = Mutex(BoundedCache<NfsFh4, any FilerOpen>(capacity: 4096))
+  private let leftovers: LeftoverNames
+  private let options: FilerOptions
   private let context: FilerContext
+  private let reloadCount = Atomic(0)
   private let rules: Mutex<ExportDefinition>
   private let rootFSID: Fsid4
   /// It is kept, so that an outage does not block clients that list the exports.
@@ -48,6 +53,11 @@ package final class FilerExport: Sendable {
   /// Whether the filer has answered its last calls in time.
   package var isResponsive: Bool { meter.stalledAt == nil }
   var meter: FilerMeter { traffic.meter }
+  var address: FilerAddress { options.address }
+  /// Changes with the export's rules.
+  var rulesNumber: Int { reloadCount.load(ordering: .acquiring) }
+  /// The name of the filer at the start, by which exports tell that they share its files.
+  let host: String
 
   package var names: FilerNames { FilerNames(export: self) }
   package var mutator: FilerMutator { FilerMutator(export: self) }
@@ -55,6 +65,7 @@ package final class FilerExport: Sendable {
   package var contents: FilerContents { FilerContents(export: self) }
   package var locker: FilerLocker { FilerLocker(export: self) }
   package var visibility: FilerVisibility { FilerVisibility(export: self, since: recently) }
+  var commonRights: CommonRights { CommonRights(export: self) }
 
   /// Whether clients may still reclaim state of the previous run.
   var isInGrace: Bool { mayReclaim.load(ordering: .acquiring) }
@@ -74,6 +85,8 @@ package final class FilerExport: Sendable {
       address: address, clientName: "p2pnfs \(context.serverName) \(suffix)", store: store,
       documentSuffix: suffix, group: context.group, problems: problems)
     options.environment = context.environment
+    let lockedNames = LockedNames(LockJournal("filer-locked-names-\(suffix)", in: store))
+    options.describe = { lockedNames[$0] }
     let rule = definition.clients.first ?? ClientOptions()
     let anonymous = AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID)
     let client = try options.connect()
@@ -81,19 +94,16 @@ package final class FilerExport: Sendable {
     do throws(StorageError) {
       let (root, limits) = try Self.describeRoot(of: client, as: anonymous)
       if definition.filerMayDelegate { watcher = options.delegatingClient(beside: client) }
-      // The host's name and address may change, and the handles then remain.
-      let directory = Array(client.facts.root.bytes.readableBytesView) + address.path.utf8
       objects = ObjectTable(
         exportID: definition.exportID, key: context.key,
-        generation: UInt32(truncatingIfNeeded: stableHash(directory + "\(root.fileid)".utf8)),
+        generation: Self.generation(of: root, at: address, client),
         longHandles: try LongHandles(
           store: store, document: "filer-handles-\(suffix)", problems: problems))
       versions = try Versions(
         delegations: watcher.map { ReadDelegations(client: $0, meter: options.meter) },
         store: store,
         document: "filer-versions-\(suffix)", problems: problems)
-      hiddenFiles = try HiddenFiles(
-        store: store, document: "filer-hidden-\(suffix)", problems: problems)
+      leftovers = try LeftoverNames(store: store, document: "filer-hidden-\(suffix)")
       rootFSID = root.fsid
       fileSystems.withLock { $0[root.fsid] = limits }
     } catch {
@@ -106,12 +116,23 @@ package final class FilerExport: Sendable {
     hmac = HMAC(key: context.key)
     readers = KnownReaders(anonymous: anonymous)
     traffic = FilerTraffic(source: "\(address)", meter: options.meter)
-    self.address = address
+    host = address.host
+    self.options = options
+    self.lockedNames = lockedNames
     self.client = client
     self.context = context
     let root = try? root()
     rootObject.withLock { $0 = root }
     adopt(definition)
+  }
+
+  /// Identifies the exported directory. The host's name and address may change, and the handles
+  /// then remain.
+  private static func generation(
+    of root: FilerStatus, at address: FilerAddress, _ client: any FilerClient
+  ) -> UInt32 {
+    let directory = Array(client.facts.root.bytes.readableBytesView) + address.path.utf8
+    return UInt32(truncatingIfNeeded: stableHash(directory + "\(root.fileid)".utf8))
   }
 
   private static func describeRoot(of client: any FilerClient, as user: AuthsysParms)
@@ -216,13 +237,44 @@ package final class FilerExport: Sendable {
 
   // MARK: Maintenance
 
-  /// Applies new rules, and ends all that the filer has decided under the old ones.
+  /// Applies new rules, and ends all that the filer has decided under the old ones. Opens and locks
+  /// remain. It may block.
   func adopt(_ definition: ExportDefinition) {
-    rules.withLock { $0 = definition }
+    let old = rules.withLock { exchange(&$0, with: definition) }
+    reloadCount.add(1, ordering: .releasing)
     // With a shorter time, all state is too old before an outage is noticed.
-    let outlastsStall = definition.revalidateTime > FilerMeter.stallTime + FilerObject.cacheTime
-    meter.servesOutages.store(outlastsStall, ordering: .relaxed)
+    meter.servesOutages.store(acceptsLateChanges, ordering: .relaxed)
     invalidateRights()
+    if old.crossesMounts != definition.crossesMounts { entries.removeAll() }
+    guard old.filerMayDelegate != definition.filerMayDelegate || old.filer != definition.filer
+    else { return }
+    let watcher = definition.filerMayDelegate ? options.delegatingClient(beside: client) : nil
+    guard watcher !== versions.delegations?.client else { return }
+    let former = versions.watch(with: watcher.map { ReadDelegations(client: $0, meter: meter) })
+    if let former, former.client !== client { former.client.shutDown(keepsLocks: false) }
+  }
+
+  /// Follows the exported directory to new settings for the connection. It may block.
+  /// - Returns: false if they lead to another directory, or to other filehandles.
+  /// - Throws: why the filer cannot be reached with them. The present ones then remain.
+  func follow(_ new: FilerAddress) throws(StorageError) -> Bool {
+    guard new != address else { return true }
+    let isVersion3 = client.facts.version == .v3
+    guard new.path == address.path, new.version.map({ $0 == .v3 }) ?? isVersion3 == isVersion3
+    else { return false }
+    var settings = new
+    settings.version = client.facts.version
+    var trial = FilerOptions(
+      address: settings, clientName: options.clientName + " trial", group: context.group,
+      problems: problems)
+    trial.environment = context.environment
+    let other = try trial.connect()
+    defer { other.shutDown(keepsLocks: false) }
+    let root = try Self.describeRoot(of: other, as: readers.likeliest(for: nil)).0
+    guard Self.generation(of: root, at: new, other) == objects.generation else { return false }
+    options.route.adopt(new)
+    client.reconnect()
+    return true
   }
 
   /// Asks the filer again for each user's rights.
@@ -235,13 +287,15 @@ package final class FilerExport: Sendable {
   }
 
   /// Ends all calls with NFS4ERR_DELAY.
-  /// - Parameter keepsLocks: whether the next run of the MDS may resume the locks.
+  /// - Parameter keepsLocks: whether the next run of the MDS may resume the opens and locks.
   func stop(keepsLocks: Bool) {
-    client.shutDown(keepsLocks: keepsLocks)
+    let keepsState = keepsLocks && (isInGrace || openCount.load(ordering: .relaxed) > 0)
+    client.shutDown(keepsLocks: keepsState)
+    if !keepsState { options.route.forget() }
     if let watcher = versions.delegations?.client, watcher !== client {
       watcher.shutDown(keepsLocks: false)
     }
-    queue.sync { hiddenFiles.save() }
+    queue.sync { accessTimes.removeAll() }
     withExtendedLifetime(rootObject.withLock { $0.take() }) {}
     entries.removeAll()
     recentOpens.withLock { $0.removeAll() }
@@ -261,13 +315,15 @@ package final class FilerExport: Sendable {
   }
 
   /// Starts the work that needs the filer, unless it is queued already.
-  func sweepSoon() {
+  private func sweepSoon() {
     guard !isSweepQueued.exchange(true, ordering: .acquiringAndReleasing) else { return }
     queue.async { [self] in
       isSweepQueued.store(false, ordering: .releasing)
       guard !isWithdrawn else { return }
-      FilerMeter.$isPrefetching.withValue(true) { hiddenFiles.sweep(in: self) }
-      hiddenFiles.save()
+      FilerMeter.$isPrefetching.withValue(true) {
+        leftovers.sweep(in: self)
+        if isResponsive { accessTimes.flush() }
+      }
     }
   }
 
@@ -298,7 +354,9 @@ package final class FilerExport: Sendable {
       TableSize("filer_objects", objects.count), TableSize("filer_names", entries.count),
       TableSize("filer_long_handles", objects.longHandleCount),
       TableSize("filer_verdicts", verdicts.count), TableSize("known_readers", readers.count),
-      TableSize("filer_hidden_files", hiddenFiles.count),
+      TableSize("filer_hidden_files", leftovers.count),
+      TableSize("filer_locked_names", lockedNames.count),
+      TableSize("filer_used_files", accessTimes.count),
       TableSize("filer_recent_opens", recentOpens.withLock { $0.count }),
     ]
   }

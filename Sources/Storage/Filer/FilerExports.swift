@@ -80,7 +80,7 @@ package final class FilerExports: Sendable {
   }
 
   /// Switches to the exports of filers among new definitions. One of the same directory keeps its
-  /// connection and its caches. It waits for up to three seconds for new ones to start.
+  /// opens, locks and caches, whatever its settings. It waits for up to three seconds for new ones to start.
   /// - Returns: the numbers of exports added and removed.
   package func reload(_ definitions: [ExportDefinition]) -> (added: Int, withdrawn: Int) {
     let previous = served
@@ -88,7 +88,9 @@ package final class FilerExports: Sendable {
     publish(definitions)
     var next: [UInt32: Entry] = [:]
     for definition in definitions where definition.filer != nil {
-      if let same = previous.first(where: { $0.serves(definition) }) {
+      if let same = previous.first(where: { $0.id == definition.exportID }),
+        follows(same, to: definition)
+      {
         same.adopt(definition)
         next[definition.exportID] = .served(same)
       } else {
@@ -100,7 +102,7 @@ package final class FilerExports: Sendable {
       problems.resolve(.exportWaiting, subject: former.definition.pseudo)
       problems.resolve(.exportUnavailable, subject: former.definition.pseudo)
     }
-    let withdrawn = previous.filter { export in !definitions.contains(where: export.serves) }
+    let withdrawn = previous.filter { if case .served = next[$0.id] { false } else { true } }
     entries.withLock { [next] entries in
       entries = next
       for export in withdrawn {
@@ -117,6 +119,20 @@ package final class FilerExports: Sendable {
     _ = attempts.wait(timeout: .now() + .seconds(3))
     for export in waiting { problems.report(export.problem, for: Problem.recurrence) }
     return (new.count, withdrawn.count)
+  }
+
+  /// Whether a running export can serve a definition.
+  private func follows(_ export: FilerExport, to definition: ExportDefinition) -> Bool {
+    guard let address = definition.filer else { return false }
+    do {
+      let isSame = try export.follow(address)
+      context.problems.resolve(.filerSettingsUnused, subject: definition.pseudo)
+      return isSame
+    } catch {
+      context.problems.report(
+        Problem(.filerSettingsUnused, subject: definition.pseudo, detail: "\(error)"))
+      return true
+    }
   }
 
   /// Reports the exports that cannot be served yet, and tries to start them in the background. Call
@@ -186,10 +202,10 @@ package final class FilerExports: Sendable {
   }
 
   /// Releases what is unused. Call it about once a second. Never blocks.
-  /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run.
-  package func expire(mayReclaim: Bool) {
+  /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run in an export.
+  package func expire(mayReclaim: (_ export: UInt32) -> Bool) {
     for export in served {
-      if !mayReclaim { export.endGrace() }
+      if !mayReclaim(export.id) { export.endGrace() }
       export.expire(now: MonotonicClock.now())
     }
   }
@@ -214,7 +230,8 @@ package final class FilerExports: Sendable {
     // The gauges exist even while no filer is served.
     let names = [
       "filer_delegations", "filer_hidden_files", "filer_long_handles", "filer_names",
-      "filer_objects", "filer_recent_opens", "filer_verdicts",
+      "filer_objects", "filer_recent_opens", "filer_verdicts", "filer_locked_names",
+      "filer_used_files",
     ]
     return names.map { TableSize($0, 0) } + served.flatMap(\.tableSizes)
       + [TableSize("filer_inodes", context.inodes.count)]
@@ -262,11 +279,15 @@ extension FilerExports {
 }
 
 extension FilerExport {
-  /// Whether a definition can be served with this export's connection.
+  /// Whether it is connected as a definition says.
   package func serves(_ other: ExportDefinition) -> Bool {
-    let own = definition
-    return other.exportID == id && other.filer == address
-      && other.filerMayDelegate == own.filerMayDelegate && other.hasLocalLocks == own.hasLocalLocks
-      && other.crossesMounts == own.crossesMounts
+    other.exportID == id && other.filer == address
   }
+}
+
+extension Problem.Kind {
+  static let filerSettingsUnused = Problem.Kind(
+    "filer_settings_unused",
+    summary: "a filer does not work with an export's new settings, so the previous ones remain",
+    remedy: "correct the export's 'filer' keys, and reload")
 }

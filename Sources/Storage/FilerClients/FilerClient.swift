@@ -23,8 +23,11 @@ package protocol FilerClient: AnyObject, Sendable {
   var facts: FilerFacts { get }
 
   /// Ends all calls with NFS4ERR_DELAY and closes the connections.
-  /// - Parameter keepsLocks: whether the next run of the MDS may resume the locks.
+  /// - Parameter keepsLocks: whether the next run of the MDS may resume the opens and locks.
   func shutDown(keepsLocks: Bool)
+
+  /// Replaces the connections, because the `FilerRoute` has changed. Opens and locks remain.
+  func reconnect()
 
   // MARK: Attributes and permissions
 
@@ -41,9 +44,9 @@ package protocol FilerClient: AnyObject, Sendable {
   /// `linkSupport`, `symlinkSupport`, `xattrSupport` and `aclsupport` that the filer reports.
   func fileSystem(of object: NfsFh4, as user: User) throws(Nfsstat4) -> FileAttributes
 
-  /// Returns all rights of a user to an object, and the attributes if they came with the reply.
-  /// A filer without extended attributes grants none of their rights.
-  func access(to object: NfsFh4, as user: User) throws(Nfsstat4) -> (Access4, FileAttributes?)
+  /// Returns all rights of a user to many objects in one round trip, each with the attributes if
+  /// they came with the reply. A filer without extended attributes grants none of their rights.
+  func access(to objects: [NfsFh4], as user: User) -> [Result<(Access4, FileAttributes?), Nfsstat4>]
 
   /// Sets `size`, `mode`, `owner`, `ownerGroup`, `acl`, `timeAccessSet` and `timeModifySet`.
   /// - Returns: also the new attributes, if they came with the reply.
@@ -55,9 +58,10 @@ package protocol FilerClient: AnyObject, Sendable {
 
   /// Returns the attributes of an entry with its `filehandle`, and on NFSv4 with its `acl` as
   /// `acls` does. The name ".." stands for the parent.
+  /// - Returns: also the user's rights to the entry, if they cost no further call.
   /// - Throws: also NFS4ERR_MOVED for a referral.
   func lookup(_ name: [UInt8], in directory: NfsFh4, as user: User) throws(Nfsstat4)
-    -> FileAttributes
+    -> (attributes: FileAttributes, rights: Access4?)
 
   func readLink(_ link: NfsFh4, as user: User) throws(Nfsstat4) -> [UInt8]
 
@@ -132,8 +136,8 @@ package protocol FilerClient: AnyObject, Sendable {
   func conflict(with range: LockRange, isExclusive: Bool, on file: NfsFh4, as user: User)
     throws(Nfsstat4) -> RangeConflict?
 
-  /// Releases the locks of the previous run that no owner has taken over. Call it when the MDS's
-  /// grace period has ended.
+  /// Releases the opens of earlier runs, and their locks that no owner has taken over. Call it when
+  /// the MDS's grace period has ended.
   func releaseInheritedLocks()
 }
 
@@ -237,6 +241,8 @@ package struct FilerCreation: Sendable {
   /// The requested attributes that were set, and those that store the verifier.
   package var set: Bitmap4
   package var directory: FilerDirectoryChange
+  /// The creator's rights in the state that `attributes` describes, if they cost no further call.
+  package var rights: Access4?
 }
 
 /// A range to read.

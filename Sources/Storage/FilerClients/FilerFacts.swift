@@ -14,6 +14,8 @@ package struct FilerFacts: Sendable {
   /// Whether a client that holds a write delegation can change a file and none of its attributes
   /// (RFC 9754 §5).
   package var delegatesTimestamps = false
+  /// For how long the filer keeps the locks of a silent client; nil with NFSv3.
+  package var leaseTime: Duration?
 
   package var hasLocks: Bool { obstacleToLocks == nil }
 }
@@ -23,6 +25,6 @@ extension Problem.Kind {
     "filer_misbehaves", summary: "a filer has sent an invalid reply, so a call has failed",
     remedy: "set another 'filer_version' for the export, and report the detail to its vendor")
   package static let filerLockLost = Problem.Kind(
-    "filer_lock_lost", summary: "a filer has dropped a client's lock, so its I/O fails",
-    remedy: "restart the program that held the lock, and check the link to the filer")
+    "filer_lock_lost", summary: "a client has lost its lock at a filer, so its I/O fails",
+    remedy: "restart the program that held the lock, and check the links of its node and the filer")
 }

@@ -1,6 +1,7 @@
 import Exports
 import Glibc
 import Logging
+import NFSv4
 import NIOCore
 import NIOPosix
 import Support
@@ -8,7 +9,8 @@ import Telemetry
 
 /// What a ``FilerClient`` needs from the MDS.
 package struct FilerOptions: Sendable {
-  package var address: FilerAddress
+  package var route: FilerRoute
+  package var address: FilerAddress { route.settings }
   /// Names this export of this MDS to the filer. It is the same after a restart or a failover.
   package var clientName: String
   /// Holds what is needed to resume locks, in documents whose names contain `documentSuffix`. It is
@@ -22,6 +24,12 @@ package struct FilerOptions: Sendable {
   package var problems: ProblemTracker
   package var meter = FilerMeter()
   package var environment = NFSv3Environment.standard
+  /// Returns the name of a locked file, for the operator.
+  package var describe: @Sendable (NfsFh4) -> String? = { _ in nil }
+
+  /// The size from which a READ or WRITE uses a second connection, so that small calls do not queue
+  /// behind it.
+  static let bulkBytes = 128 << 10
 
   /// The remedy for a filer that refuses the MDS although it exports the directory to it.
   package static let securityAdvice =
@@ -35,13 +43,19 @@ package struct FilerOptions: Sendable {
     documentSuffix: String = "", group: any EventLoopGroup, readTimeout: Duration = .seconds(20),
     problems: ProblemTracker
   ) {
-    self.address = address
+    route = FilerRoute(address, store: store, suffix: documentSuffix)
     self.clientName = clientName
     self.store = store
     self.documentSuffix = documentSuffix
     self.group = group
     self.readTimeout = readTimeout
     self.problems = problems
+  }
+
+  /// Reports that the locks of an owner on a file have ended.
+  func reportLostLock(on file: NfsFh4?, because detail: String) {
+    let subject = file.flatMap(describe) ?? "\(address)"
+    problems.report(Problem(.filerLockLost, subject: subject, detail: detail))
   }
 
   /// Connects with the configured version of NFS, or else with the newest that works.
@@ -68,8 +82,10 @@ package struct FilerOptions: Sendable {
       return client.facts.delegatesTimestamps ? client : nil
     }
     var options = self
-    options.address = FilerAddress(host: address.host, path: "/", version: .v42)
-    options.address.tls = address.tls
+    var root = FilerAddress(host: address.host, path: "/", version: .v42)
+    root.tls = address.tls
+    options.route = FilerRoute(root)
+    if let chosen = route.chosen { options.route.confirm(chosen) }
     options.clientName += " delegations"
     options.store = nil
     guard let other = try? NFSv4Client(options) else { return nil }

@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 import VFS
 import XDR
 
@@ -29,6 +30,14 @@ extension LockedRange {
     self.isExclusive = isExclusive
   }
 
+  /// The offset of the last byte; `.max` for a range without an end.
+  var last: UInt64 { length == 0 ? .max : bytes.upperBound - 1 }
+
+  init(first: UInt64, last: UInt64, isExclusive: Bool) {
+    bytes = min(first, last, Self.limit - 1)..<min(last, Self.limit - 1) + 1
+    self.isExclusive = isExclusive
+  }
+
   /// Decodes an offset and a length in the form of NLM.
   init(isExclusive: Bool, from decoder: inout XDRDecoder) throws {
     let (offset, length) = (min(try decoder.uint64(), Self.limit - 1), try decoder.uint64())
@@ -38,23 +47,32 @@ extension LockedRange {
 }
 
 extension [LockedRange] {
+  /// Returns the positions of the sorted ranges that overlap or adjoin some bytes.
+  func indices(touching bytes: Range<UInt64>) -> Range<Int> {
+    partitionPoint {
+      $0.bytes.upperBound >= bytes.lowerBound
+    }..<partitionPoint {
+      $0.bytes.lowerBound > bytes.upperBound
+    }
+  }
+
   /// Applies a LOCK or an UNLOCK as fcntl(2) does, and keeps the ranges sorted.
   package mutating func apply(_ new: LockedRange, isUnlock: Bool) {
-    var pieces = isUnlock ? [] : [new]
-    for old in self {
-      for side in [0..<new.bytes.lowerBound, new.bytes.upperBound..<UInt64.max] {
-        let rest = old.bytes.clamped(to: side)
-        if !rest.isEmpty { pieces.append(LockedRange(bytes: rest, isExclusive: old.isExclusive)) }
-      }
+    let touched = indices(touching: new.bytes)
+    func rest(of old: LockedRange?, in side: Range<UInt64>) -> LockedRange? {
+      old.map { LockedRange(bytes: $0.bytes.clamped(to: side), isExclusive: $0.isExclusive) }
     }
-    self = []
-    for var piece in pieces.sorted(by: { $0.bytes.lowerBound < $1.bytes.lowerBound }) {
-      if let last, last.isExclusive == piece.isExclusive,
-        last.bytes.upperBound == piece.bytes.lowerBound
-      {
-        piece.bytes = removeLast().bytes.lowerBound..<piece.bytes.upperBound
+    let pieces = [
+      rest(of: self[touched].first, in: 0..<new.bytes.lowerBound), isUnlock ? nil : new,
+      rest(of: self[touched].last, in: new.bytes.upperBound..<UInt64.max),
+    ]
+    var merged: [LockedRange] = []
+    for case var piece? in pieces where !piece.bytes.isEmpty {
+      if !isUnlock, merged.last?.isExclusive == piece.isExclusive {
+        piece.bytes = merged.removeLast().bytes.lowerBound..<piece.bytes.upperBound
       }
-      append(piece)
+      merged.append(piece)
     }
+    replaceSubrange(touched, with: merged)
   }
 }

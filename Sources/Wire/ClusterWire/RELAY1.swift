@@ -101,7 +101,7 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
   public var admitted: UInt32 = 0
   /// The session that the COMPOUND names, if it does not exist for any caller.
   public var ended: Sessionid4?
-  /// Set if the COMPOUND has been granted a lock.
+  /// Set if the COMPOUND has been granted a lock, or has made a name that programs lock with.
   public var lock: LockPoint?
   /// Whether the peer should relay further READs of the file that was opened or read.
   public var isDirect = false

@@ -28,9 +28,9 @@ import Testing
   func budget() async {
     let threads = ExportThreads(threadCount: 8, budget: 16) { [clock] in clock.now }
     let answer = DispatchSemaphore(value: 0)
-    for export: UInt64 in 1...4 { threads.submit(export) { _ in answer.wait() } }
+    for export: UInt64 in 1...4 { for _ in 1...8 { threads.submit(export) { _ in answer.wait() } } }
     #expect(threads.threadTotal == 24)
-    for _ in 1...4 { answer.signal() }
+    for _ in 1...32 { answer.signal() }
     while threads.threadTotal > 0, !Task.isCancelled {
       clock.seconds.add(61, ordering: .relaxed)
       threads.tick()

@@ -255,7 +255,8 @@ import VFS
   }
 
   @Test(
-    "an open file outlasts its name, and leaves nothing behind", arguments: Backend.allCases,
+    "an open file outlasts its name, except with NFSv3, and leaves nothing behind",
+    arguments: Backend.allCases,
     [false, true])
   func removedFile(backend: Backend, isReplaced: Bool) async throws {
     try await backend.run { mds in
@@ -265,9 +266,14 @@ import VFS
         let (handle, file) = try (mds.walk("f").handle, mds.open("f"))
         if isReplaced { try mds.rename("g", to: "f") } else { try mds.remove("f") }
         try mds.maintain()
-        try mds.write("+", to: file, at: 1)
-        #expect(try mds.read(file) == "f+" && !mds.tree.version(of: file).hasName)
-        #expect(try mds.tree.object(handle, for: rootCaller).handle == handle)
+        if mds.v3 != nil {
+          #expect(status { try mds.write("+", to: file, at: 1) } == .NFS4ERR_STALE)
+          #expect(status { try mds.read(file) } == .NFS4ERR_STALE)
+        } else {
+          try mds.write("+", to: file, at: 1)
+          #expect(try mds.read(file) == "f+" && !mds.tree.version(of: file).hasName)
+          #expect(try mds.tree.object(handle, for: rootCaller).handle == handle)
+        }
         #expect(mds.stored("f") == (isReplaced ? "g" : nil))
         withExtendedLifetime(file) {}
       }

@@ -71,13 +71,18 @@ import Testing
       defer { client.shutDown(keepsLocks: false) }
       let found = client.attributes(of: [client.facts.root], as: AuthsysParms(uid: 1, gid: 1))
       #expect(try found[0].get().type == .NF4DIR && options.problems.active.isEmpty)
-      var weak = options
-      weak.address.tls?.certificate = nil
-      #expect(refusal(weak).contains("'filer_cert_file'"))
-      weak.address.tls = nil
-      #expect(refusal(weak).contains("'filer_ca_file'"))
-      weak.address.tls = FilerAddress.TLSFiles(ca: "/missing", certificate: nil, key: nil)
-      #expect(refusal(weak).contains("/missing"))
+      func weakened(_ change: (inout FilerAddress.TLSFiles?) -> Void) -> FilerOptions {
+        var (weak, address) = (options, options.address)
+        change(&address.tls)
+        weak.route = FilerRoute(address)
+        return weak
+      }
+      let missing = FilerAddress.TLSFiles(ca: "/missing", certificate: nil, key: nil)
+      let (anonymous, plain) = (weakened { $0?.certificate = nil }, weakened { $0 = nil })
+      let broken = weakened { $0 = missing }
+      #expect(refusal(anonymous).contains("'filer_cert_file'"))
+      #expect(refusal(plain).contains("'filer_ca_file'"))
+      #expect(refusal(broken).contains("/missing"))
     }
   }
 

@@ -107,7 +107,7 @@ extension NFSv3Client {
       let before = try client.attributes(of: [root], as: user)[0].get().change
       let made = try client.makeNode(
         .dir, named: [100], in: root, attributes: mode(0o750), as: user)
-      #expect(made.attributes == (try client.lookup([100], in: root, as: user)))
+      #expect(made.attributes == (try client.lookup([100], in: root, as: user).attributes))
       #expect(made.directory.atomic?.before == (isPlain ? nil : before))
       let open = try client.newFile()
       let written = try client.write(sample, at: 0, stability: .UNSTABLE4, through: open)
@@ -127,7 +127,7 @@ extension NFSv3Client {
       #expect(entries[2].attributes.filehandle == (isPlain ? nil : open.file))
       let space = try client.fileSystem(of: open.file, as: user)
       #expect(space.maxname == 143 && space.spaceAvail == 4 && space.filesAvail == 1)
-      #expect(try client.access(to: root, as: user).0.rawValue == 0x3f)
+      #expect(try client.access(to: [root], as: user)[0].get().0.rawValue == 0x3f)
 
       var new = FileAttributes()
       let entry = Nfsace4(type: 0, flag: 3, accessMask: ACE4.READ_DATA, who: Array("55".utf8))

@@ -102,7 +102,7 @@ extension NFSv4Client {
       }
       let directory = try client.make("d").attributes.filehandle ?? root
       _ = try client.rename(name("f"), in: root, to: name("g"), in: directory, as: ann)
-      let file = try client.lookup(name("g"), in: directory, as: ann).filehandle ?? root
+      let file = try client.lookup(name("g"), in: directory, as: ann).attributes.filehandle ?? root
       try check(client.contents(of: file), data)
       new.size = 5
       try check(client.setAttributes(new, of: file, through: nil, as: ann).1?.size, 5)
@@ -156,7 +156,7 @@ extension NFSv4Client {
       filer.with { $0.sessions = [:] }
       try check(client.make("expired").attributes.fileid, 6)
       filer.with { $0.losesReplyTo = .OP_ACCESS }
-      _ = try client.access(to: client.facts.root, as: ann)
+      _ = try client.access(to: [client.facts.root], as: ann)[0].get()
       try check(filer.problems.active, [])
       for dropsSession in [false, true] {
         filer.with {
@@ -177,7 +177,8 @@ extension NFSv4Client {
       let client = try filer.client(readTimeout: .milliseconds(50))
       let delays = [Nfsstat4](repeating: .NFS4ERR_DELAY, count: 1000)
       filer.with { $0.errors = [.OP_ACCESS: delays, .OP_CREATE: delays] }
-      try check(status { try client.access(to: client.facts.root, as: ann) }, .NFS4ERR_DELAY)
+      try check(
+        status { try client.access(to: [client.facts.root], as: ann)[0].get() }, .NFS4ERR_DELAY)
       client.table.queue.async {
         _ = filer.reaches { $0.errors[.OP_CREATE]?.count ?? 0 < 995 }
         client.shutDown(keepsLocks: false)
@@ -297,7 +298,7 @@ extension NFSv4Client {
         { _ = try client.open(file, access: .write, as: ann) },
         {
           filer.restart(hasGrace: false)
-          _ = try client.access(to: file, as: ann)
+          _ = try client.access(to: [file], as: ann)[0].get()
         },
       ]
       for end in endings {

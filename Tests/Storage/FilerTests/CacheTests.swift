@@ -124,18 +124,15 @@ import VFS
     }
   }
 
-  @Test("a directory can be removed as soon as its removed file is closed", arguments: filers)
-  func hiddenAtRemoval(backend: Backend) async throws {
+  @Test("a removed file leaves no name behind, although it is still open", arguments: filers)
+  func openAtRemoval(backend: Backend) async throws {
     try await backend.run { mds in
-      try mds.maintain()
-      for _ in 0..<20 {
-        try mds.make("d")
-        var file = try mds.create("d/f").file
-        try mds.remove("d/f")
-        #expect(status { try mds.remove("d") } == .NFS4ERR_NOTEMPTY)
-        withExtendedLifetime(file.take()) {}
-        try mds.remove("d")
-      }
+      try mds.make("d")
+      let file = try mds.create("d/f").file
+      try mds.remove("d/f")
+      try mds.remove("d")
+      #expect(mds.storedNames.isEmpty)
+      withExtendedLifetime(file) {}
     }
   }
 

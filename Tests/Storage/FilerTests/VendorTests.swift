@@ -97,7 +97,7 @@ import VFS
   }
 
   @Test(
-    "an object whose ACL denies a user is never public, and shares no verdict",
+    "an ACL that denies a user holds, and makes an object private if the filer shows ACLs",
     arguments: Presentation.allCases)
   func denial(presentation: Presentation) async throws {
     try await presentation.backend.run { mds in
@@ -115,7 +115,13 @@ import VFS
       }
       #expect(try mds.names(as: bob) == ["closed", "d", "open"])
       let classes = try ["open", "closed", "d/f"].map(mds.permissionClass)
-      #expect(classes.map(\.isPublic) == [[.nfsv4, .posix].contains(presentation), false, false])
+      let expected: [Bool] =
+        switch presentation {
+        case .nfsv4, .posix: [true, false, false]
+        case .unreadable, .tooLong: [false, false, false]
+        case .emptyLists, .noneInNFSv4, .noneInNFSv3: [true, true, true]
+        }
+      #expect(classes.map(\.isPublic) == expected)
       #expect(Set(classes.map(\.id)).count == 3)
       #expect(try mds.read("open", as: bob) == "one" && mds.read("closed", as: alice) == "one")
       #expect(status { try mds.open("closed", .read, as: bob) } == .NFS4ERR_ACCESS)

@@ -12,6 +12,7 @@ import Testing
   private func tree(_ fixture: TreeFixture, relatime: Bool) throws -> PosixTree {
     var export = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none)
     export.updatesAccessTimes = relatime
+    export.requiresAccessTimes = relatime
     return try fixture.tree([export])
   }
 

@@ -27,7 +27,10 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
       guard !isFull.load(ordering: .relaxed) else { throw StateStoreError("no space") }
       documents.withLock { $0[name] = bytes }
     }
-    func append(_ bytes: [UInt8], to name: String) { documents.withLock { $0[name]? += bytes } }
+    func append(_ bytes: [UInt8], to name: String) throws(StateStoreError) {
+      guard !isFull.load(ordering: .relaxed) else { throw StateStoreError("no space") }
+      documents.withLock { $0[name]? += bytes }
+    }
     func remove(_ name: String) { documents.withLock { $0[name] = nil } }
   }
 

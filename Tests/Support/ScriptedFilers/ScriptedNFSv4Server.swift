@@ -359,7 +359,10 @@ struct ScriptedNFSv4Server {
       _ = try input.bool()
       awaited = awaited.filter { clients[$0]?.id != current.client }
     case .OP_PUTROOTFH: current.node = 0
-    case .OP_PUTFH: current.node = try tree.index(of: NfsFh4(from: &input))
+    case .OP_PUTFH:
+      current.node = try tree.index(of: NfsFh4(from: &input)) { node in
+        states.values.contains { $0.node == node }
+      }
     case .OP_SAVEFH: current.saved = current.node
     case .OP_GETFH:
       _ = try attributes(of: current.node, Bitmap4())

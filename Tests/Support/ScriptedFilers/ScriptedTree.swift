@@ -117,9 +117,11 @@ struct ScriptedTree {
     return NfsFh4(bytes)
   }
 
-  func index(of handle: NfsFh4) throws(Nfsstat4) -> Int {
+  func index(of handle: NfsFh4, isOpen: (Int) -> Bool = { _ in false }) throws(Nfsstat4) -> Int {
     let index: Int = handle.bytes.getInteger(at: handle.bytes.writerIndex - 8) ?? -1
-    guard nodes.indices.contains(index), nodes[index].linkCount > 0 else { throw .NFS4ERR_STALE }
+    guard nodes.indices.contains(index), nodes[index].linkCount > 0 || isOpen(index) else {
+      throw .NFS4ERR_STALE
+    }
     return index
   }
 

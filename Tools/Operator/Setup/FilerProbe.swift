@@ -101,7 +101,7 @@ final class FilerProbe {
     }
     guard let mode = found.mode, found.type != .NF4LNK, !isAnonymous else { return }
     func may(_ right: Access4) -> Bool? {
-      (try? client.access(to: handle, as: Self.root))?.0.contains(right)
+      (try? client.access(to: [handle], as: Self.root)[0].get())?.0.contains(right)
     }
     if mayRootRead == nil, mode & 0o004 == 0 { mayRootRead = may(.READ) }
     if mayRootWrite == nil, mode & 0o002 == 0 { mayRootWrite = may(.MODIFY) }

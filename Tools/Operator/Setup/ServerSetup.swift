@@ -267,7 +267,7 @@ public struct ServerSetup {
 
   static func dropIn(_ server: MetadataServerSettings) -> String {
     let local = server.exports.filter { $0.filer == nil }
-    let written = local.filter { $0.hasWriters || $0.accessTimes == .relatime }
+    let written = local.filter { $0.hasWriters || $0.accessTimes != .noatime }
     let state = server.stateDirectory.isWithin("/var/lib/p2pnfs") ? [] : [server.stateDirectory]
     // Without the prefix, one missing directory would keep systemd from starting the MDS.
     let writable = written.map { "-" + ($0.mountPoint ?? $0.path) }

@@ -45,7 +45,7 @@ public struct Pages: Sendable {
   private let blockBytes: Int
   private let versions: [(size: Int, version: FileVersion)]
 
-  /// Describes the pages of a file for which ``ReadAhead`` has advised pages.
+  /// Describes the pages of a file.
   /// - Parameter version: returns the file's name in the cache for a page size.
   public init(fileBytes: Int, blockBytes: Int, version: (Int) -> FileVersion) {
     self.fileBytes = fileBytes
@@ -58,15 +58,21 @@ public struct Pages: Sendable {
   public func size(
     for bytes: Range<Int>, advised: Int, holdings: Holdings, availability: AvailabilityView
   ) -> Int {
-    let held = versions.first { size, version in
+    heldSize(for: bytes, holdings: holdings, availability: availability)
+      ?? (isCrowded(at: bytes.lowerBound, holdings, availability) ? blockBytes : advised)
+  }
+
+  /// Returns the size of pages in which peers have all of these bytes, if there is one.
+  public func heldSize(for bytes: Range<Int>, holdings: Holdings, availability: AvailabilityView)
+    -> Int?
+  {
+    versions.first { size, version in
       let pages = Self.run(of: bytes, in: size)
       return (pages.first...pages.last).allSatisfy { index in
         let key = BlockKey(version: version, index: index)
         return holdings.contains(key) || !availability.holders(of: key).isEmpty
       }
-    }
-    return held?.size
-      ?? (isCrowded(at: bytes.lowerBound, holdings, availability) ? blockBytes : advised)
+    }?.size
   }
 
   /// Pages that this node has too do not count, because runs of one program share all of theirs.

@@ -46,6 +46,8 @@ public struct ReadAhead: Sendable {
   /// A remote file gets whole blocks and a window only for runs of this length. A lower value
   /// needs fewer requests for a mapped library, but makes a filer send more unused bytes.
   static let remoteRunBytes = 2 << 20
+  /// The start of a filer's file, which a first reader may load in pages even if it reads on.
+  public static let pagedStartBytes = 2 * remoteRunBytes
 
   /// The round trip from which a READ also loads the `aroundBytes` that it lies in, because the
   /// unused bytes take less time than further requests. A filer cannot compress them.

@@ -77,9 +77,18 @@ package final class BlockAccess: Sendable {
       let object = try? tree.object(arguments.object, for: caller),
       tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
       let holder = serveRules.holder(peer.member, at: peer.address, in: object.exportID),
-      let directory = try? tree.object(arguments.directory, for: caller),
-      let rights = try? tree.shared.rights(to: object, in: directory, for: caller)
+      let directory = try? tree.object(arguments.directory, for: caller)
     else { return ADMIT1res(.undecided) }
+    let pack = directories?.packs(of: object).first {
+      $0.permissionClass == arguments.permissionClass
+    }
+    guard
+      let rights = try? tree.shared.rights(
+        to: object, with: pack?.files ?? [], in: directory, for: caller)
+    else {
+      if pack != nil { directories?.suspect(file: arguments.object) }
+      return ADMIT1res(.undecided)
+    }
     let id = rights.class.id
     var result = ADMIT1res(.granted, permissionClass: id, access: rights.access)
     if ![0, id].contains(arguments.permissionClass) {
@@ -91,10 +100,16 @@ package final class BlockAccess: Sendable {
       return result
     }
     guard knowsPrivateExport(peer.member, object.exportID) else { return ADMIT1res(.undecided) }
-    distributed.recordAdmission(of: holder, to: id, in: object.exportID)
     let end = operations.currentTime + ADMIT1args.lifetime * 2
-    state.withLock { $0.admissions[Admission(holder: holder, permissionClass: id)] = end }
+    record(holder, asAdmittedTo: id, in: object.exportID, until: end)
     return result
+  }
+
+  private func record(
+    _ holder: MemberID, asAdmittedTo id: UInt64, in export: UInt32, until end: Instant
+  ) {
+    distributed.recordAdmission(of: holder, to: id, in: export)
+    state.withLock { $0.admissions[Admission(holder: holder, permissionClass: id)] = end }
   }
 
   private func isAdmitted(_ holder: MemberID?, to id: UInt64) -> Bool {
@@ -152,6 +167,16 @@ package final class BlockAccess: Sendable {
     }
     let listed = distributed.permissionClass(of: wanted)
     let classes = object.requiresKerberos ? [] : try serveRules.classes(of: object)
+    // At a filer, the class of a pack stands for those of its files.
+    if let own = classes.first?.id, !isAdmitted(holder, to: own),
+      let pack = directories?.packs(of: object, in: version.change)
+        .first(where: { isAdmitted(holder, to: $0.permissionClass) })
+    {
+      let end = state.withLock {
+        $0.admissions[Admission(holder: holder, permissionClass: pack.permissionClass)]
+      }
+      record(holder, asAdmittedTo: own, in: object.exportID, until: end ?? .zero)
+    }
     let admitted = classes.map(\.id).filter { isAdmitted(holder, to: $0) }
     // A file with hard links can be in several classes. It stays listed under the first.
     if let id = admitted.first(where: { $0 == listed ?? $0 }) {

@@ -180,14 +180,16 @@ package final class BlockExport: Sendable {
       tree.metadataExports(forPeerAt: caller.address).contains(key.version.file.export)
     else { throw .refused }
     var directory: ByteBuffer?
+    var isPublic = false
     switch name.kind {
     case .directory: directory = try directories.object(name).0
-    case .bundle: _ = try directories.pack(of: name)
+    case .bundle: isPublic = try directories.pack(of: name).0.permissionClass.isPublic
     }
     if !needsData, let known = described(key) { return known }
     return try prepared.block(key, through: key.index) { _ throws(Failure) in
       let members = directory == nil ? try directories.members(of: name) : []
-      let object = if let directory { directory } else { try read(members, for: caller) }
+      let object =
+        if let directory { directory } else { try read(members, isPublic: isPublic, for: caller) }
       let offset = Int(key.index) * blockBytes
       guard offset < object.readableBytes,
         let plain = object.getSlice(
@@ -202,7 +204,7 @@ package final class BlockExport: Sendable {
 
   /// Returns the concatenated contents of a bundle's files.
   private func read(
-    _ members: [DirectoryScanner.Member], for caller: Caller
+    _ members: [DirectoryScanner.Member], isPublic: Bool, for caller: Caller
   ) throws(Failure) -> ByteBuffer {
     var parts: [SharedFiles.Part] = []
     func refuse(_ member: DirectoryScanner.Member, _ failure: Failure) -> Failure {
@@ -221,7 +223,9 @@ package final class BlockExport: Sendable {
         throw refuse(member, error)
       }
     }
-    let (contents, failure) = tree.shared.read(parts) { ByteBufferAllocator().buffer(capacity: $0) }
+    let (contents, failure) = tree.shared.read(parts, isPublic: isPublic) {
+      ByteBufferAllocator().buffer(capacity: $0)
+    }
     if let failure {
       // A local file with a writer must leave its bundle.
       let isWritten = failure == .NFS4ERR_DELAY && !parts[contents.count].object.isRemote

@@ -267,6 +267,22 @@ package final class DirectoryExport: Sendable {
     return (pack, snapshot)
   }
 
+  /// Returns the packs of a filer's file in the distributed objects, with the handles of their files.
+  /// - Parameter change: the version that they must have; nil for any.
+  func packs(of file: ExportedObject, in change: Changeid4? = nil)
+    -> [(permissionClass: UInt64, files: [NfsFh4])]
+  {
+    guard file.filerTraffic != nil, let fileid = file.inode else { return [] }
+    let keys = operations.directories.withLog { $0.keys(describing: fileid) }
+    return table.withLock { table in keys.compactMap { table.distributed[$0] } }
+      .flatMap(\.snapshot.packs).compactMap { pack in
+        guard let members = pack.members,
+          members.contains(where: { $0.handle == file.handle && $0.change == change ?? $0.change })
+        else { return nil }
+        return (pack.permissionClass.id, members.map(\.handle))
+      }
+  }
+
   /// Returns the files of a bundle. May block.
   func members(of name: ObjectName) throws(OriginFailure) -> [DirectoryScanner.Member] {
     let (pack, snapshot) = try pack(of: name)
@@ -345,8 +361,8 @@ package final class DirectoryExport: Sendable {
     }
     do throws(DirectoryScanner.Failure) {
       var scanner = try DirectoryScanner(directory, operations: operations, serveRules: serveRules)
-      let present = try scanner.packableFiles(from: part == 0 ? nil : start, in: audience)
-      return sequence(state: bytes) { $0.readInteger(as: UInt32.self) }.allSatisfy(present.contains)
+      let tags = Set(sequence(state: bytes) { $0.readInteger(as: UInt32.self) })
+      return try scanner.hasFiles(tags, from: part == 0 ? nil : start, in: audience)
     } catch {
       // After an I/O error, the pack stays until the next pass.
       return OriginFailure(error) == .busy

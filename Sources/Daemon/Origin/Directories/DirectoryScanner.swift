@@ -326,18 +326,26 @@ package struct DirectoryScanner {
       && serveRules.isSelected(object)
   }
 
-  /// Returns the tags of the files in a page, or in a small directory, that qualify for a pack.
+  /// Whether a page, or a small directory, still has the files of a pack for the same readers.
   /// - Parameter id: the permission class of the pack, or 0 if it is public.
-  mutating func packableFiles(from start: UInt64?, in id: UInt64) throws(Failure) -> Set<UInt32> {
-    var tags: Set<UInt32> = []
-    for name in try names(from: start) {
-      guard let object = try? inspector.object(named: name.bytes), object.type == .NF4REG,
-        let details = try? inspector.details(of: object), isCacheable(object, details)
-      else { continue }
-      let known = inspector.classes[details.classIndex].value
-      if known.isPublic || known.id == id { tags.insert(Self.tag(of: object.handle)) }
+  mutating func hasFiles(_ tags: Set<UInt32>, from start: UInt64?, in id: UInt64) throws(Failure)
+    -> Bool
+  {
+    let objects = try names(from: start).compactMap { try? inspector.object(named: $0.bytes) }
+      .filter { $0.type == .NF4REG && tags.contains(Self.tag(of: $0.handle)) }
+    if id == 0 {
+      try Self.attempt { [inspector] () throws(Nfsstat4) in try inspector.confirmPublic(objects) }
     }
-    return tags
+    var classes: [UInt32: PermissionClass] = [:]
+    for object in objects {
+      guard let details = try? inspector.details(of: object), isCacheable(object, details) else {
+        continue
+      }
+      classes[Self.tag(of: object.handle)] = inspector.classes[details.classIndex].value
+    }
+    let all = Array(classes.values)
+    return classes.count == tags.count
+      && (all.allSatisfy { $0.isPublic || $0.id == id } || PermissionClass(uniting: all).id == id)
   }
 
   private static func tag(of file: NfsFh4) -> UInt32 {
@@ -422,8 +430,6 @@ package struct DirectoryScanner {
   }
 
   private mutating func add(_ names: [Name], to result: inout Result) throws(Failure) {
-    // The inspector of a page has not seen the directory, whose class comes first.
-    let offset = result.object.classes.count - inspector.classes.count
     var entries: [Described] = []
     for name in names {
       if result.snapshot.listed == nil {
@@ -434,13 +440,35 @@ package struct DirectoryScanner {
         result.snapshot.listed?.append((name.bytes, described.seen.fileid))
       }
     }
-    result.object.classes += inspector.classes.dropFirst(1 - offset).map(wire)
+    // An element of `classes` names one pack, so each further pack needs one of its own.
+    var indices: [UInt64: UInt32] = [:]
+    for (pack, members) in pack(entries) {
+      let positions = pack.entries.map(Int.init)
+      var value = wire(entryClass(of: entries[positions[0]]))
+      value.id = pack.permissionClass.id
+      value.pack = pack.id
+      let index = UInt32(result.object.classes.count)
+      indices[value.id] = indices[value.id] ?? index
+      result.object.classes.append(value)
+      result.snapshot.packs.append(pack)
+      for (position, member) in zip(positions, members) {
+        entries[position].entry.classIndex = index
+        entries[position].entry.member = member
+      }
+    }
     for described in entries {
       var entry = described.entry
       let version = entry.flags.contains(.stable) ? described.seen.version : nil
       if version == nil, described.seen.version != nil { result.snapshot.hasUnstableEntries = true }
       if version != nil {
-        entry.classIndex += UInt32(offset)
+        if entry.member == nil {
+          let known = entryClass(of: described)
+          if indices[known.value.id] == nil {
+            indices[known.value.id] = UInt32(result.object.classes.count)
+            result.object.classes.append(wire(known))
+          }
+          entry.classIndex = indices[known.value.id] ?? 0
+        }
         result.described.insert(described.seen.fileid)
         result.snapshot.stableNames.append(DirectoryObject.fingerprint(of: entry.name))
         if let watch = described.watch { result.snapshot.watches.append(watch) }
@@ -448,29 +476,18 @@ package struct DirectoryScanner {
       result.object.entries.append(entry)
       result.snapshot.marks.append(version ?? described.seen.identity)
     }
-    var packed: Set<Int> = []
-    for (known, pack, members) in pack(entries) {
-      // An element of `classes` names one pack, so each further pack needs a copy.
-      var classIndex = known + offset
-      if !packed.insert(known).inserted {
-        result.object.classes.append(result.object.classes[classIndex])
-        classIndex = result.object.classes.count - 1
-      }
-      result.object.classes[classIndex].pack = pack.id
-      result.snapshot.packs.append(pack)
-      for (index, member) in zip(pack.entries, members) {
-        result.object.entries[Int(index)].classIndex = UInt32(classIndex)
-        result.object.entries[Int(index)].member = member
-      }
-    }
   }
 
-  /// Groups the small files that have the same class and were written together. A file that comes
+  private func entryClass(of described: Described) -> EntryClass {
+    inspector.classes[Int(described.entry.classIndex)]
+  }
+
+  /// Groups the small files that have like permissions and were written together. A file that comes
   /// later then renames no pack that peers have.
   /// - Returns: positions in `entries`.
   private func groups(of entries: [Described]) -> [[Int]] {
-    func rank(_ index: Int) -> (UInt32, Int64) {
-      (entries[index].entry.classIndex, entries[index].changedAt)
+    func rank(_ index: Int) -> (UInt64, Int64) {
+      (entryClass(of: entries[index]).likeness, entries[index].changedAt)
     }
     let small = entries.indices.filter {
       entries[$0].entry.flags.contains(.cacheable)
@@ -491,14 +508,14 @@ package struct DirectoryScanner {
 
   /// Packs each group in the order of its names, which keeps related files together.
   private func pack(_ entries: [Described])
-    -> [(classIndex: Int, pack: DirectorySnapshot.Pack, members: [DirectoryObject.Member])]
+    -> [(pack: DirectorySnapshot.Pack, members: [DirectoryObject.Member])]
   {
     groups(of: entries).map { group in
       let files = group.sorted {
         entries[$0].entry.name.lexicographicallyPrecedes(entries[$1].entry.name)
       }
-      let index = Int(entries[files[0]].entry.classIndex)
-      let permissionClass = inspector.classes[index].value
+      let permissionClass = PermissionClass(
+        uniting: files.map { entryClass(of: entries[$0]).value })
       var text = ByteBuffer(integer: permissionClass.isPublic ? 0 : permissionClass.id)
       var bundles: [(start: UInt16, offsets: [UInt32], byteCount: UInt32)] = []
       for (position, file) in zip(UInt16(0)..., files.map { entries[$0].member }) {
@@ -523,7 +540,7 @@ package struct DirectoryScanner {
         id: id, permissionClass: permissionClass, entries: files.map { UInt16($0) },
         tags: files.map { Self.tag(of: entries[$0].member.handle) }, bundles: ranges,
         members: revalidateTime == nil ? nil : files.map { entries[$0].member })
-      return (index, pack, members)
+      return (pack, members)
     }
   }
 

@@ -224,16 +224,19 @@ package final class ObjectReader: Sendable {
     guard let read = start(in: object) else { return nil }
     guard let client, case .file = object.objectID else { return read }
     let advice = recordAccess(range, of: object, by: client)
-    guard !read.isComplete, let pageBytes = advice.pageBytes else { return read }
+    guard !read.isComplete, advice.pageBytes != nil || object.isRemote else { return read }
     let missing = read.missingKeys.filter { !blocks.isHeldOrComing($0) }
+    guard let pageBytes = advice.pageBytes else {
+      return pageBytes(holding: range, of: object, for: missing).map {
+        start(in: object.divided(into: $0))
+      } ?? read
+    }
     let needsPages = missing.contains { key in
       !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
     }
     guard needsPages, let advised = start(in: object.divided(into: pageBytes)) else { return read }
     if advised.missingKeys.allSatisfy(blocks.isHeldOrComing) { return advised }
-    let pages = Pages(fileBytes: Int(clamping: object.size), blockBytes: object.blockBytes) {
-      object.divided(into: $0).version
-    }
+    let pages = pages(of: object)
     let size = exchange.state.withLock {
       pages.size(
         for: Int(range.lowerBound)..<Int(range.upperBound), advised: pageBytes,
@@ -242,14 +245,44 @@ package final class ObjectReader: Sendable {
     return size == object.blockBytes ? read : start(in: object.divided(into: size))
   }
 
+  private func pages(of file: BlockFile) -> Pages {
+    Pages(fileBytes: Int(clamping: file.size), blockBytes: file.blockBytes) {
+      file.divided(into: $0).version
+    }
+  }
+
+  /// Returns the size of the pages in which peers have some bytes at the start of a filer's file, if
+  /// no peer has one of their blocks. The filer would have to send those bytes again.
+  private func pageBytes(holding bytes: Range<UInt64>, of file: BlockFile, for keys: [BlockKey])
+    -> Int?
+  {
+    guard file.isRemote, !keys.isEmpty, bytes.lowerBound < ReadAhead.pagedStartBytes else {
+      return nil
+    }
+    let pages = pages(of: file)
+    return exchange.state.withLock { state in
+      let availability = state.exchange.availability
+      guard keys.contains(where: { availability.holders(of: $0).isEmpty }) else { return nil }
+      return pages.heldSize(
+        for: Int(bytes.lowerBound)..<Int(bytes.upperBound), holdings: state.holdings,
+        availability: availability)
+    }
+  }
+
   /// Records an access and prefetches the blocks that the reader is likely to need next.
   private func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64)
     -> ReadAhead.Advice
   {
-    let advice = blocks.advise(bytes, of: file, client: client)
+    var advice = blocks.advise(bytes, of: file, client: client)
+    advice.prefetch.removeAll { index in
+      let start = UInt64(index) * UInt64(file.blockBytes)
+      let block = start..<min(file.size, start + UInt64(file.blockBytes))
+      let key = BlockKey(version: file.version, index: index)
+      return pageBytes(holding: block, of: file, for: [key]) != nil
+    }
     if !advice.prefetch.isEmpty {
       // Defer the prefetch, so that the current reply or request is sent first.
-      MultiThreadedEventLoopGroup.currentEventLoop?.execute { [blocks] in
+      MultiThreadedEventLoopGroup.currentEventLoop?.execute { [blocks, advice] in
         blocks.prefetch(advice.prefetch, of: file)
       }
     }

@@ -124,16 +124,18 @@ package final class DirectoryLease: Sendable {
   }
 
   /// Keeps calls from seeing anything that is older than a lock which the MDS has granted.
-  /// - Parameter point: nil if the MDS has not stated it.
-  func reach(_ point: RelayStatement1.LockPoint?) {
+  /// - Parameters:
+  ///   - point: nil if the MDS has not stated it.
+  ///   - export: the only one that is concerned, because the lock is a new name there.
+  func reach(_ point: RelayStatement1.LockPoint?, in export: UInt32? = nil) {
     let now = MonotonicClock.now()
-    recordConsistencyPoint()
+    recordConsistencyPoint(in: export)
     state.withLock { $0.view.follower.require(point.map { ($0.epoch, $0.position) }, now: now) }
   }
 
   /// Stops trusting the earlier checks of remote directories.
-  func recordConsistencyPoint() {
-    state.withLock { $0.view.consistencyPoint = MonotonicClock.now() }
+  func recordConsistencyPoint(in export: UInt32? = nil) {
+    state.withLock { $0.view.points.record(in: export, now: MonotonicClock.now()) }
   }
 
   /// Records the result of loading a directory object; nil if it was not available.

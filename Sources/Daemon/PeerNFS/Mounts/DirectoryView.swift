@@ -20,8 +20,7 @@ struct DirectoryView: Sendable {
   var isSyncDue = false
   /// Calls do not wait for a lease before this time.
   var nextWait = Instant.zero
-  /// When the node was last granted a lock or told that a file is stale.
-  var consistencyPoint: Instant?
+  var points = NodePoints()
 
   // MARK: Objects
 
@@ -30,7 +29,7 @@ struct DirectoryView: Sendable {
     throws(Detour) -> Directory
   {
     let query = DirectoryQuery(
-      handle, part: part, for: context.use, arrival: context.began, after: consistencyPoint)
+      handle, part: part, for: context.use, arrival: context.began, after: points[handle.exportID])
     let result = query.decide(&cache, &follower, now: context.now, margin: DirectoryLease.margin)
     if result.isSyncDue { isSyncDue = true }
     switch result.decision {

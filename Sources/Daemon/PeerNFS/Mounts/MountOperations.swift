@@ -72,7 +72,9 @@ final class MountOperations: Sendable {
     case .OP_GETATTR:
       let mask = try run.arguments(GETATTR.self).attrRequest
       if mask == Bitmap4(attributes: [FATTR4.ACL]) {
-        return try file(&context).permissions.value.acl.encode(to: &encoder)
+        let permissions = try file(&context).permissions
+        if permissions.isRemote, permissions.value.acl.attrmask.isEmpty { throw .relay(.operation) }
+        return permissions.value.acl.encode(to: &encoder)
       }
       guard mask.isSubset(of: ListedFile.attributeMask) else {
         guard mask.isSubset(of: RelayedCompound.properties),
@@ -462,7 +464,9 @@ final class MountOperations: Sendable {
   /// has permission to.
   func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
     guard let (open, pin) = try pinned(&context) else { return nil }
-    let isPublic = open.verdict == .gone && pin.file.permissions.value.isPublic
+    // A filer may deny one user a public file.
+    let permissions = pin.file.permissions
+    let isPublic = open.verdict == .gone && permissions.value.isPublic && !permissions.isRemote
     if isPublic || open.opener == context.caller { return pin.data }
     // This user puts the current bytes into the page cache that the opener uses too.
     store.withTable { $0.show(nil, of: open.key.handle, to: open.key.clientid) }

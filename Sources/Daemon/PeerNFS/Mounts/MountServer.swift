@@ -365,18 +365,26 @@ package final class MountServer: Sendable {
   /// event loop.
   /// - Parameter completion: called with false if the MDS is not reachable.
   func ask(_ question: ADMIT1args, for call: Call, completion: @escaping @Sendable (Bool) -> Void) {
-    guard let relay = call.relay, relay.isConnected else { return completion(false) }
-    let caller = call.context.caller
+    ask(question, for: call.context.caller, as: call.request.cred, on: call.relay) {
+      completion($0 != nil)
+    }
+  }
+
+  private func ask(
+    _ question: ADMIT1args, for caller: Caller, as credential: OpaqueAuth, on relay: Relay?,
+    completion: @escaping @Sendable (ADMIT1res?) -> Void
+  ) {
+    guard let relay, relay.isConnected else { return completion(nil) }
     let epoch = lease.withCache { $0.epoch }
-    _ = relay.send([question.xdr], to: .ADMIT, as: call.request.cred) { [lease] result in
+    _ = relay.send([question.xdr], to: .ADMIT, as: credential) { [lease] result in
       guard let response = try? result.get(), let verdict = try? ADMIT1res(xdr: response.results)
-      else { return completion(false) }
+      else { return completion(nil) }
       let sentAt = response.sentAt
       let now = MonotonicClock.now()
       lease.withCache {
         $0.record(verdict, to: question, for: caller, epoch: epoch, sentAt: sentAt, now: now)
       }
-      completion(true)
+      completion(verdict)
     }
   }
 
@@ -402,12 +410,23 @@ package final class MountServer: Sendable {
   /// Sends the requests that calls are likely to need soon. Call it on the relay's event loop.
   func lookAhead(on relay: Relay, after loaded: ObjectName? = nil) {
     guard reader.distance.isAnyFar || loaded != nil else { return }
+    @Sendable func proceed(after name: ObjectName) {
+      relay.connection.eventLoop.execute { self.lookAhead(on: relay, after: name) }
+    }
     for request in lease.withView({ $0.takeLookahead(after: loaded) }) {
       switch request {
       case .check(let name, let since): revalidate(name, since: since, on: relay) { _ in }
-      case .load(let name):
-        load(name, isDemand: false) { [self] in
-          relay.connection.eventLoop.execute { self.lookAhead(on: relay, after: name) }
+      case .load(let name): load(name, isDemand: false) { proceed(after: name) }
+      case .admit(let name, let id, let caller):
+        var credential = OpaqueAuth.none
+        if case .sys(let uid, let gid, let gids) = caller.principal {
+          credential = AuthsysParms(uid: uid, gid: gid, gids: gids).credential
+        }
+        let question = ADMIT1args(
+          object: name.directory, directory: name.directory, permissionClass: id)
+        ask(question, for: caller, as: credential, on: relay) { [self] verdict in
+          guard verdict?.admission == .granted else { return proceed(after: name) }
+          load(name, isDemand: false) { proceed(after: name) }
         }
       }
     }

@@ -30,6 +30,21 @@ final class Reopener: Sendable {
     var reads: [UInt32: Set<NfsFh4>] = [:]
     /// The versions that have recently been added to `reads`.
     var reported = BoundedCache<FileID, Changeid4>(capacity: 65_536)
+    /// When reads were last reported, and the pause that follows.
+    var report = (at: Instant.zero, pause: Duration.zero)
+
+    /// Whether to report reads now. The pauses double while a job keeps reading, so that a long one
+    /// costs the MDS few requests.
+    mutating func beginReport(now: Instant) -> Bool {
+      let count = reads.values.map(\.count).max() ?? 0
+      let age = now - report.at
+      guard count >= PROXY_REOPEN.entryLimit || count > 0 && age >= report.pause else {
+        return false
+      }
+      let limit = Reopener.longestPause
+      report = (now, age > limit * 2 ? .milliseconds(500) : min(report.pause * 2, limit))
+      return true
+    }
   }
 
   /// How often the unsettled calls are checked while there are any.
@@ -47,6 +62,8 @@ final class Reopener: Sendable {
   /// How long further reads of a file are not reported. A longer time saves the MDS work, and lets
   /// an access time fall further behind.
   private static let readMemory = Duration.seconds(3600)
+
+  private static let longestPause = Duration.seconds(16)
 
   private let store: MountStore
   private let session: ClientSession
@@ -104,7 +121,9 @@ final class Reopener: Sendable {
     guard !state.withLock({ exchange(&$0.isScheduled, with: true) }) else { return }
     loop.scheduleTask(in: Self.interval) { [weak self] in
       self?.state.withLock { $0.isScheduled = false }
-      self?.sendReads()
+      if self?.state.withLock({ $0.beginReport(now: MonotonicClock.now()) }) == true {
+        self?.sendReads()
+      }
       self?.send()
     }
   }

@@ -78,6 +78,7 @@ struct ReplyRecorder {
     if [.OP_REMOVE, .OP_RENAME].contains(operation.opnum) { postpone(handle) }
     // An incomplete object outlasts new names, so it is worth asking for in an old directory.
     if operation.addsName { postpone(handle, onlyFurther: true) }
+    if operation.mayTakeLock { mounts.lease.reach(statement.lock, in: handle?.exportID) }
     switch operation.opnum {
     case .OP_SEQUENCE:
       session = operation.arguments(SEQUENCE.self).flatMap { mounts.session($0.sessionid) }
@@ -282,6 +283,17 @@ struct ReplyRecorder {
 extension RelayedCompound.Operation {
   fileprivate var opensOrReads: Bool {
     opnum == .OP_OPEN || opnum == .OP_READ || opnum == .OP_READ_PLUS
+  }
+
+  /// Whether it adds a name in one of the ways with which programs lock.
+  fileprivate var mayTakeLock: Bool {
+    switch arguments(CREATE.self)?.objtype {
+    case .dir, .lnk: return true
+    default: break
+    }
+    guard case .create(let how) = arguments(OPEN.self)?.openhow else { return opnum == .OP_LINK }
+    if case .unchecked = how { return false }
+    return true
   }
 
   /// Whether it can add a name to the current directory without removing one.

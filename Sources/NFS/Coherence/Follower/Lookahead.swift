@@ -9,12 +9,14 @@ import VFS
 /// A program that lists a directory often enters its subdirectories next. Each listing allows a few
 /// of them to be prefetched. A program that lists most of what was loaded for it is a walker, and
 /// soon has the rest of its tree in flight. The peer loads only what the listing user may read,
-/// according to the verdicts that it has.
+/// according to the MDS's verdicts. At a filer, each directory needs one of its own.
 package struct Lookahead: Sendable {
   /// What to ask for in the background.
   package enum Request: Hashable, Sendable {
     /// `finish` must follow.
     case load(ObjectName)
+    /// The same, but only if the MDS admits the user to the directory's class.
+    case admit(ObjectName, permissionClass: UInt64, Caller)
     case check(ObjectName, since: Instant)
   }
 
@@ -22,6 +24,8 @@ package struct Lookahead: Sendable {
     let directory: NfsFh4
     let part: UInt32
     let caller: Caller
+    /// Its class, if that is private and the user has no verdict on it yet.
+    var undecidedClass: UInt64?
     /// Whether its parent has only been loaded, and not listed.
     var isDeep = false
   }
@@ -78,15 +82,17 @@ package struct Lookahead: Sendable {
         Candidate(directory: directory.handle, part: $0, caller: caller)
       }
     }
-    let readable = directory.entries.filter { entry in
-      let known = entry.permissions.value
-      return entry.type == .NF4DIR && entry.flags.contains(.stable)
-        && (known.isPublic
-          || cache.verdict(on: known.id, for: caller, now: now)?.admission == .granted)
-    }
+    let below = directory.entries.filter { $0.type == .NF4DIR && $0.flags.contains(.stable) }
     return pages
-      + readable.sorted { $0.name.lexicographicallyPrecedes($1.name) }.map {
-        Candidate(directory: $0.handle, part: 0, caller: caller)
+      + below.sorted { $0.name.lexicographicallyPrecedes($1.name) }.compactMap { entry in
+        var candidate = Candidate(directory: entry.handle, part: 0, caller: caller)
+        let known = entry.permissions.value
+        if known.isPublic { return candidate }
+        if let verdict = cache.verdict(on: known.id, for: caller, now: now) {
+          return verdict.admission == .granted ? candidate : nil
+        }
+        candidate.undecidedClass = known.id
+        return entry.permissions.isRemote ? candidate : nil
       }
   }
 
@@ -138,7 +144,9 @@ package struct Lookahead: Sendable {
     let room = Self.candidateLimit - candidates.count
     let below = successors(of: directory, for: caller, &cache, now: now).prefix(room).reversed().map
     {
-      Candidate(directory: $0.directory, part: $0.part, caller: caller, isDeep: true)
+      Candidate(
+        directory: $0.directory, part: $0.part, caller: caller, undecidedClass: $0.undecidedClass,
+        isDeep: true)
     }
     candidates.insert(contentsOf: below, at: 0)
   }
@@ -155,7 +163,8 @@ package struct Lookahead: Sendable {
       else { continue }
       credit -= 1
       counts.loaded += 1
-      requests.append(.load(name))
+      requests.append(
+        next.undecidedClass.map { .admit(name, permissionClass: $0, next.caller) } ?? .load(name))
     }
     return requests
   }

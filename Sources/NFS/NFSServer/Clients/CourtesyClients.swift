@@ -37,6 +37,22 @@ public final class CourtesyClients<FileSystem: VirtualFileSystem>: StateAccess {
     sessions.endCourtesy(of: withState { $0.locks.holders(opens: $0.opens, where: isAwaited) })
   }
 
+  /// Drops the courtesy clients that have been silent for too long to keep one of their locks.
+  /// - Returns: the files on which they had locks, each with the address of the client.
+  public func expireLocks(
+    where isOverdue: (FileSystem.OpenFile, _ silence: Duration) -> Bool
+  ) -> [(file: FileSystem.OpenFile, holder: HostAddress)] {
+    let held = Dictionary(grouping: withState { $0.locks.held(opens: $0.opens) }, by: \.clientid)
+    let now = now()
+    return held.flatMap { clientid, locks -> [(file: FileSystem.OpenFile, holder: HostAddress)] in
+      guard let client = sessions.withTable({ $0.client(clientid) }),
+        locks.contains(where: { isOverdue($0.file, now - client.renewed) }),
+        sessions.endCourtesy(of: [clientid])
+      else { return [] }
+      return locks.map { ($0.file, client.address) }
+    }
+  }
+
   /// Drops the courtesy clients whose locks conflict with a request.
   /// - Parameter owner: returns the requester's `LockTable.holder`.
   /// - Throws: NFS4ERR_DELAY if their locks are not released yet.

@@ -37,6 +37,9 @@ extension MetadataOperations {
         arguments.objtype, named: arguments.objname, in: directory, attributes: attributes,
         for: caller)
     }
+    if [.NF4DIR, .NF4LNK].contains(made.object.type) {
+      recordConsistencyPoint(in: directory, created: made.object, &context)
+    }
     context.set(made.object)
     return CREATE4resok(cinfo: made.directoryChange, attrset: made.attributesSet)
   }

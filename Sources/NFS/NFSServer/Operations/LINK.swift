@@ -19,6 +19,7 @@ extension MetadataOperations {
       () throws(Nfsstat4) in
       try capabilities.namespace.link(object, as: name, in: directory, for: caller)
     }
+    recordConsistencyPoint(in: directory, &context)
     return LINK4resok(cinfo: change)
   }
 }

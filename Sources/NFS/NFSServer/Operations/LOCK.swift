@@ -70,7 +70,7 @@ extension MetadataOperations {
       func attempt() throws(Nfsstat4) -> LockOutcome {
         try take(
           request, locker, &locks, clientid: clientid, file: file, isReclaim: arguments.reclaim,
-          now: now
+          promised: context.promised, now: now
         ) {
           recordConsistencyPoint(context)
           isCurrent = (try? revalidate(object, context)) != nil
@@ -147,9 +147,12 @@ extension MetadataOperations {
   /// - Parameter mayGrant: called once the kernel's lock excludes programs on the server.
   private func take(
     _ request: LockRequest, _ locker: Locker4, _ locks: inout HostLocks,
-    clientid: Clientid4, file: NfsFh4, isReclaim: Bool, now: Instant, mayGrant: () -> Bool
+    clientid: Clientid4, file: NfsFh4, isReclaim: Bool, promised: StateidOther?, now: Instant,
+    mayGrant: () -> Bool
   ) throws(Nfsstat4) -> LockOutcome {
     let (state, conflict) = try withState { table throws(Nfsstat4) in
+      table.index.promised = promised
+      defer { table.index.promised = nil }
       let state = try table.locks.lockState(
         for: locker, clientid: clientid, file: file, isReclaim: isReclaim, opens: table.opens,
         delegations: table.delegations, in: &table.index)

@@ -269,6 +269,9 @@ extension MetadataOperations {
     } else {
       made = try make()
     }
+    if creation.mode != .unchecked {
+      recordConsistencyPoint(in: directory, created: made.object, &context)
+    }
     var found = Found(object: made.object, file: made.file)
     found.attributesSet = made.attributesSet
     found.directoryChange = made.directoryChange
@@ -487,7 +490,9 @@ extension MetadataOperations {
       }
       let previous = state.opens.existing(file, owner: owner, in: &state.index)
       func open(_ state: inout State) throws(Nfsstat4) -> Stateid4 {
-        try state.open(
+        state.index.promised = context.promised
+        defer { state.index.promised = nil }
+        return try state.open(
           file, owner: owner, access: request.access, deny: request.deny, openFile: opened.file,
           covers: opened.covers, isIdle: opened.isIdle, opener: context.caller.principal,
           capacity: request.capacity)

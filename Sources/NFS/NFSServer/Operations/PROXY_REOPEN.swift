@@ -16,8 +16,8 @@ extension MetadataOperations {
       throw .NFS4ERR_PERM
     }
     for handle in arguments.reads {
-      guard let object = try? fileSystem.objectUnchecked(handle), object.type == .NF4REG,
-        servePolicy.mayBeServed(object, byPeerAt: context.caller.address),
+      guard let object = try? fileSystem.object(handle, for: .server(for: context.caller.address)),
+        object.type == .NF4REG,
         let file = try? fileSystem.openUnchecked(object)
       else { continue }
       try? updateAccessTime(of: file, context)

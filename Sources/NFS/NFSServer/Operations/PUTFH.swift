@@ -5,6 +5,7 @@ import VFS
 extension MetadataOperations {
   /// PUTFH (RFC 8881 §18.19).
   func putfh(_ arguments: PUTFH4args, _ context: inout Context) throws(Nfsstat4) -> Void4 {
+    try completeReclaims(on: arguments.object, mayBlock: context.mayBlock)
     do throws(Nfsstat4) {
       context.set(try object(arguments.object, for: context.caller, context))
     } catch .NFS4ERR_WRONGSEC {

@@ -16,6 +16,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// The second by which all unverified delegations have been returned or revoked, or 0. It spares
   /// GETATTR the lock.
   private let unverifiedUntil = Atomic<Int>(0)
+  let deferred = DeferredReclaims()
 
   init(
     serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery,
@@ -86,6 +87,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     if case .create = arguments.openhow { changes = true }
     var mayDelegate = true
     switch arguments.claim {
+    case .previous where context.promised != nil: break
     case .previous where denies: try recovery.admit(.reclaimDenial, by: key)
     case .previous: try recovery.admit(excludes ? .reclaimExclusion : .reclaim, by: key)
     case .delegatePrev, .delegPrevFh: throw .NFS4ERR_NO_GRACE
@@ -274,7 +276,9 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     let isCovered =
       !writes && withState { $0.delegations.hasDelegation(file, clientid: context.clientid) }
     if arguments.reclaim {
-      try recovery.admit(isCovered ? .reclaim : .reclaimExclusion, by: client.key)
+      if context.promised == nil {
+        try recovery.admit(isCovered ? .reclaim : .reclaimExclusion, by: client.key)
+      }
     } else if !isCovered || recovery.isGraceOver {
       try admitNew(.exclude, by: client)
     }
@@ -283,6 +287,11 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
 
   /// Whether a client may still reclaim a lock.
   public var mayReclaimLocks: Bool { (try? recovery.admit(.share, by: nil)) == nil }
+
+  /// Whether an export has state of the previous run that has yet to be restored.
+  public func isInGrace(_ export: UInt32) -> Bool {
+    !recovery.isGraceOver || deferred.hasClaims(in: export)
+  }
 
   /// Checks that LOCKT can give a reliable result.
   /// - Throws: NFS4ERR_GRACE while locks may be reclaimed.
@@ -353,6 +362,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// state tables by now or its request is still running, and a later request marks the client as
   /// active in the ledger.
   public func forgetIdleClients() {
+    // The state tables lack the reclaims that wait for their exports.
+    guard deferred.count == 0 else { return recovery.forgetPredecessors(fenced) }
     let quiet = recovery.takeQuiet()
     // Work in batches, because there may be thousands of clients and each batch holds a lock.
     for start in stride(from: 0, to: quiet.count, by: 256) {

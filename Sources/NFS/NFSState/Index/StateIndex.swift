@@ -22,6 +22,9 @@ public struct StateIndex<OpenFile: Sendable>: Sendable {
     clients = ClientTable(limits: limits)
   }
 
+  /// A result of `promiseStateid`, which the next new state gets.
+  public var promised: StateidOther?
+
   /// Returns and clears the events recorded since the last call.
   public mutating func takeEvents() -> StateEvents<OpenFile>? {
     guard !events.isEmpty else { return nil }
@@ -29,7 +32,13 @@ public struct StateIndex<OpenFile: Sendable>: Sendable {
     return events
   }
 
+  /// Returns the identifier of a stateid whose open or lock will be created later.
+  public mutating func promiseStateid(isLock: Bool) -> StateidOther {
+    newStateid(isLock ? .lock : .open).other
+  }
+
   mutating func newStateid(_ kind: StateidKind) -> Stateid4 {
+    if let other = promised.take() { return Stateid4(seqid: 1, other: other) }
     defer { nextState += 1 }
     return Stateid4(
       seqid: 1, other: StateidOther(high: kind.rawValue << 56 | nextState, low: instance))

@@ -63,10 +63,15 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   /// Returns the clients that hold a lock on one of the selected files.
   public func holders(opens: OpenTable<OpenFile>, where selects: (OpenFile) -> Bool) -> [Clientid4]
   {
-    locks.values.filter { lock in
-      opens[lock.open].map { selects($0.openFile) } == true
-        && fileLocks[lock.file]?.holds(lock.holder) == true
-    }.map(\.clientid)
+    held(opens: opens).filter { selects($0.file) }.map(\.clientid)
+  }
+
+  /// The files on which clients hold locks.
+  public func held(opens: OpenTable<OpenFile>) -> [(clientid: Clientid4, file: OpenFile)] {
+    locks.values.compactMap { lock in
+      guard fileLocks[lock.file]?.holds(lock.holder) == true else { return nil }
+      return opens[lock.open].map { (lock.clientid, $0.openFile) }
+    }
   }
 
   /// For each waiter, a client whose lock blocks it.

@@ -27,6 +27,10 @@ public protocol NamespaceReading<Object, OpenFile>: FileSystemTypes {
   /// such export is served. Never blocks.
   func exportID(of handle: NfsFh4) -> UInt32
 
+  /// The ID of the export that a filehandle names, if it admits the caller, is of a remote server,
+  /// and cannot provide the file: it waits for that server, or the file is gone.
+  func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32?
+
   /// LOOKUP (RFC 8881 §18.13). Crosses into exports. The implementation validates the name.
   /// - Throws: NFS4ERR_NOENT, NFS4ERR_NOTDIR or NFS4ERR_SYMLINK, NFS4ERR_ACCESS, NFS4ERR_WRONGSEC
   ///   for an export that refuses the transport, the status for an invalid name, …
@@ -80,6 +84,8 @@ extension NamespaceReading {
   public func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Object? { nil }
 
   public func exportID(of handle: NfsFh4) -> UInt32 { 0 }
+
+  public func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32? { nil }
 
   public func cachedLookup(
     _ name: [UInt8], in directory: Object, for caller: Caller

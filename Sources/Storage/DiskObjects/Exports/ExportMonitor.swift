@@ -40,7 +40,7 @@ public final class ExportMonitor: Sendable {
       for mount in export.knownMounts {
         let subject = mount.id == 0 ? definition.path : mount.mountPoint ?? definition.path
         var kinds = mount.overlayProblems
-        if definition.updatesAccessTimes, !mount.recordsAccessTimes {
+        if definition.requiresAccessTimes, !mount.recordsAccessTimes {
           kinds.append(.atimeNotRecorded)
         }
         problems += kinds.map { Problem($0, subject: subject) }

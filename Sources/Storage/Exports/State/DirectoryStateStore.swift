@@ -32,6 +32,10 @@ public struct DirectoryStateStore: StateStore {
     }
   }
 
+  public func flush(_ name: String) throws(StateStoreError) {
+    do { try WholeFile.synchronize(path(name)) } catch { throw failure(name, "written", error) }
+  }
+
   public func remove(_ name: String) throws(StateStoreError) {
     do throws(IOError) {
       guard unlink(path(name)) == 0 else { throw IOError(errnoCode: errno, reason: "unlink") }

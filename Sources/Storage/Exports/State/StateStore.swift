@@ -23,9 +23,18 @@ public protocol StateStore: Sendable {
   /// - Throws: ``StateStoreError`` if the store is full or unavailable.
   func append(_ bytes: [UInt8], to name: String) throws(StateStoreError)
 
+  /// Makes the bytes durable that have been appended to a document.
+  /// - Throws: ``StateStoreError`` if the store is full or unavailable.
+  func flush(_ name: String) throws(StateStoreError)
+
   /// Removes a document if it exists.
   /// - Throws: ``StateStoreError`` if the store cannot be changed.
   func remove(_ name: String) throws(StateStoreError)
+}
+
+extension StateStore {
+  /// Does nothing, which suits a store in which `append` is durable.
+  public func flush(_ name: String) throws(StateStoreError) {}
 }
 
 /// A failure of a ``StateStore``. The description names the document and the cause.

@@ -83,7 +83,7 @@ package struct FilerAttributes {
     let seen = try object.snapshot()
     return ContentVersion(
       change: object.change(seen), size: seen.status.size, isSettled: seen.isSettled,
-      hasName: seen.status.linkCount > 0 && !export.hiddenFiles.contains(object),
+      hasName: seen.status.linkCount > 0,
       changedAt: seen.status.packedChangeTime)
   }
 
@@ -93,9 +93,15 @@ package struct FilerAttributes {
     return object.summary
   }
 
-  /// Fetches the expired attributes of objects in one batch.
+  /// Fetches the expired attributes of files that peers ask for, in one round trip.
   package func refresh(_ objects: [FilerObject]) {
-    FilerObject.refresh(objects, since: export.recently)
+    // Without `serve.private`, each is checked for being public before it is read.
+    let checked = export.definition.servesPrivateFiles ? [] : objects
+    let since = export.recently
+    concurrently([
+      { FilerObject.refresh(objects, since: since) },
+      { [export] in export.commonRights.prepare(checked) },
+    ])
   }
 
   /// See `LocalWriterDetection.revalidate`.
@@ -308,7 +314,7 @@ extension FilerObject {
     let status = lastSeen.status
     return ObjectStatus(
       inode: fileid, type: type,
-      linkCount: export.hiddenFiles.contains(self) ? 0 : status.linkCount,
+      linkCount: isRemoved ? 0 : status.linkCount,
       size: status.size, changed: Int64(bitPattern: status.fingerprint))
   }
 }

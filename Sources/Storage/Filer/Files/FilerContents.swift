@@ -194,6 +194,7 @@ package struct FilerContents {
         file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
       let data = try export.client.read([range], as: user)[0].get()
       if let found = data.attributes { try object.absorb(found, ticket) }
+      export.accessTimes.recordRead(of: object)
       return data.bytes
     }
     if let user = file.user { return try read(as: user) }
@@ -204,8 +205,11 @@ package struct FilerContents {
   package typealias Part = (object: FilerObject, change: Changeid4, range: Range<UInt64>)
 
   /// Reads ranges of files for peers, all together, and confirms their versions.
-  /// - Returns: for each part its bytes, or NFS4ERR_STALE if the file no longer has that version.
-  package func read(_ parts: [Part]) -> [Result<ByteBuffer, Nfsstat4>] {
+  /// - Parameter mustBePublic: whether every node will get the bytes, although the filer has not
+  ///   been asked yet whether they are public.
+  /// - Returns: for each part its bytes, or NFS4ERR_STALE if the file no longer has that version or
+  ///   has turned out to be private.
+  package func read(_ parts: [Part], mustBePublic: Bool = false) -> [Result<ByteBuffer, Nfsstat4>] {
     guard let first = parts.first?.object, export.versions.save() else {
       return parts.map { _ in .failure(.NFS4ERR_ACCESS) }
     }
@@ -222,23 +226,35 @@ package struct FilerContents {
       }
     }
     for run in runs { run.whole.object.awaitTick() }
-    let protections = runs.map { run in
-      Result { () throws(Nfsstat4) in
-        try export.readers.attempt(on: run.whole.object) { user throws(Nfsstat4) in
-          try protect(run.whole.object, as: user, isOpen: false)
-        }
-      }
-    }
+    let objects = runs.map(\.whole.object)
+    let protections = protect(objects)
     let ranges = runs.map(\.whole).map {
       FilerRange(
         file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
     }
     let ticket = Ticket()
-    let replies = export.client.read(ranges, as: export.readers.likeliest(for: first))
+    // A READ as the anonymous user saves asking for that user's rights.
+    let anonymous = mustBePublic ? export.commonRights.anonymousUsers : []
+    let reader = anonymous.first ?? export.readers.likeliest(for: first)
+    let received = TableLock<[Result<FilerData, Nfsstat4>]>([])
+    let reads: @Sendable () -> Void = { [export] in
+      let replies = export.client.read(ranges, as: reader)
+      received.withLock { $0 = replies }
+    }
+    let checks: @Sendable () -> Void = { [export] in
+      if anonymous.count > 1 { export.commonRights.prepare(objects) }
+      FilerObject.fetchACLs(of: objects)
+    }
+    concurrently(mustBePublic ? [reads, checks] : [reads])
+    let replies = received.withLock { $0 }
     return runs.indices.flatMap { index in
       let bytes = Result { () throws(Nfsstat4) in
         try protections[index].get()
         let part = runs[index].whole
+        if mustBePublic {
+          try requirePublic(
+            part.object, wasReadByAll: anonymous.count == 1 && (try? replies[index].get()) != nil)
+        }
         guard case .failure(.NFS4ERR_ACCESS) = replies[index] else {
           return try confirm(replies[index].get(), ticket, of: part)
         }
@@ -253,6 +269,15 @@ package struct FilerContents {
     }
   }
 
+  private func requirePublic(_ object: FilerObject, wasReadByAll: Bool) throws(Nfsstat4) {
+    let (common, seen) = (export.commonRights, object.lastSeen)
+    _ = try object.acl(seen)
+    if wasReadByAll, common.presumed(object, seen) & CommonRights.read != 0 { return }
+    guard try common.confirm(object, seen) & CommonRights.read == 0 else { return }
+    object.ancestors.first?.state.withLock { $0.hasExceptions = true }
+    throw .NFS4ERR_STALE
+  }
+
   /// Returns the bytes in a reply if they are of the expected version.
   ///
   /// Linux takes the attributes just before it sends the file's pages. A write in between ends the
@@ -265,10 +290,29 @@ package struct FilerContents {
       if let found = data.attributes { try object.absorb(found, ticket) } else {
         try object.snapshot(since: MonotonicClock.now())
       }
+    export.accessTimes.recordRead(of: object)
     guard data.bytes.readableBytes == part.range.count, seen.isSettled,
       object.change(seen) == part.change, !export.locker.hasLostLocks(on: object)
     else { throw .NFS4ERR_STALE }
     return data.bytes
+  }
+
+  /// Protects several files in one round trip.
+  private func protect(_ objects: [FilerObject]) -> [Result<Void, Nfsstat4>] {
+    let results = TableLock(objects.map { _ in Result<Void, Nfsstat4>.success(()) })
+    guard export.versions.delegations != nil else { return results.withLock { $0 } }
+    concurrently(
+      objects.enumerated().map { index, object in
+        { @Sendable [export] in
+          let result = Result { () throws(Nfsstat4) in
+            try export.readers.attempt(on: object) { user throws(Nfsstat4) in
+              try export.contents.protect(object, as: user, isOpen: false)
+            }
+          }
+          results.withLock { $0[index] = result }
+        }
+      })
+    return results.withLock { $0 }
   }
 
   /// Ensures that any later change of a file gives it another version.

@@ -5,13 +5,13 @@ import Support
 import Synchronization
 import VFS
 
-/// An open regular file of a filer. While it exists, a removal through the MDS keeps the file.
+/// An open regular file of a filer.
 package final class FilerFile: Sendable {
   package let object: FilerObject
   let access: FileAccess
   /// The user who has opened it; nil for the MDS itself.
   let user: AuthsysParms?
-  /// The open at the filer, which keeps the file if another machine removes it. A reader may share
+  /// The open at the filer, which with NFSv4 keeps the file if it is removed. A reader may share
   /// that of another user.
   let open: (any FilerOpen)?
   let hasUnstableData = Atomic(false)
@@ -27,16 +27,18 @@ package final class FilerFile: Sendable {
     self.user = user
     self.open = open
     self.holder = holder
-    object.state.withLock { $0.openCount += 1 }
+    count(1)
   }
 
   deinit {
-    let isLast = object.state.withLock { state in
-      state.openCount -= 1
-      return state.openCount == 0
-    }
-    if isLast, object.export.hiddenFiles.contains(object) { object.export.sweepSoon() }
+    count(-1)
     if access.contains(.write), holder == nil { object.export.recordWritten(object) }
+  }
+
+  private func count(_ sign: Int) {
+    guard user != nil else { return }
+    object.state.withLock { $0.openCount += sign }
+    object.export.openCount.add(sign, ordering: .relaxed)
   }
 
   package var export: FilerExport { object.export }
@@ -44,8 +46,8 @@ package final class FilerFile: Sendable {
   /// See `FileWriting.isUncommitted`.
   package var isUncommitted: Bool { hasUnstableData.load(ordering: .acquiring) }
 
-  /// Whether its last name was removed through the MDS. Never blocks.
-  package var isRemoved: Bool { object.export.hiddenFiles.contains(object) }
+  /// Whether it is known to have no name. Never blocks.
+  package var isRemoved: Bool { object.isRemoved }
 
   /// Returns the open through which it is written.
   /// - Throws: NFS4ERR_OPENMODE if it is not open for writing; NFS4ERR_IO if its locks are lost.

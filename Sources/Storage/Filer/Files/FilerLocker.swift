@@ -11,13 +11,40 @@ import VFS
 package struct FilerLocker {
   let export: FilerExport
 
-  package var separatesOwners: Bool { !export.definition.hasLocalLocks }
+  /// Whether a file's locks are taken at the filer. A reload that changes `local_locks` applies to a
+  /// file when it next has no locks.
+  package func separatesOwners(of file: FilerFile) -> Bool {
+    if file.object.state.withLock({ !$0.holders.isEmpty }) { return true }
+    return !export.definition.hasLocalLocks && file.object.inode.localLocks.withLock { $0.isEmpty }
+  }
+
+  /// Whether the locks of a silent client on a file must be released. The filer does not say when
+  /// its other clients want them, so they end when the filer would have let those have them.
+  package func isOverdue(_ file: FilerFile, after silence: Duration) -> Bool {
+    separatesOwners(of: file) && silence >= export.client.facts.leaseTime ?? .zero
+  }
+
+  /// Reports that a client has lost its locks on a file.
+  package func reportLoss(on file: FilerFile, because detail: String) {
+    let object = file.object
+    let subject =
+      path(of: object) ?? export.lockedNames[object.remote]
+      ?? "\(export.definition.pseudo), inode \(object.fileid)"
+    export.problems.report(Problem(.filerLockLost, subject: subject, detail: detail))
+  }
+
+  private func path(of object: FilerObject) -> String? {
+    let root = export.definition.pseudo
+    return export.visibility.lastPath(of: object).map {
+      (root == "/" ? "" : root) + "/" + String(decoding: $0, as: UTF8.self)
+    }
+  }
 
   /// - Throws: NFS4ERR_LOCK_NOTSUPP if the filer offers no locks, which is reported; I/O errors.
   package func makeLockHolder(on file: FilerFile, owner: UInt64) throws(Nfsstat4)
     -> any RangeLockHolder
   {
-    guard separatesOwners else { return LocalLockHolder(file.object.inode) }
+    guard separatesOwners(of: file) else { return LocalLockHolder(file.object.inode) }
     try requireLocks()
     let object = file.object
     var known = object.state.withLock { $0.holders[owner] }?.value
@@ -27,6 +54,7 @@ package struct FilerLocker {
     if let known, known.locks.access.contains(.write) || !file.access.contains(.write) {
       return known
     }
+    if let path = path(of: object) { export.lockedNames.record(path, of: object.remote) }
     let user = file.user ?? export.readers.likeliest(for: object)
     var open = file.open.flatMap { $0.user == user && !($0 is AnonymousOpen) ? $0 : nil }
     // The owner may take a shared lock later, through another of its opens.
@@ -34,12 +62,13 @@ package struct FilerLocker {
       do throws(Nfsstat4) {
         open = try export.client.open(object.remote, access: file.access.union(.read), as: user)
       } catch {
-        guard open != nil else { throw error }
+        guard open != nil || error == .NFS4ERR_ACCESS else { throw error }
       }
     }
-    guard let open else { throw .NFS4ERR_ACCESS }
+    // An earlier run may have left the owner's locks on a file whose mode allows no open now.
+    let through = open ?? AnonymousOpen(object.remote, access: file.access, user: user)
     // The new holder shares the locks of a read-only one, unless they turn out to be lost.
-    let locks = try export.client.locks(of: owner, through: open)
+    let locks = try export.client.locks(of: owner, through: through)
     guard known?.isLost != true else { throw .NFS4ERR_IO }
     let holder = FilerLockHolder(locks, on: object, id: owner)
     holder.hasLapsed.store(hasLapsed, ordering: .releasing)
@@ -59,7 +88,7 @@ package struct FilerLocker {
   package func conflict(with range: LockRange, isExclusive: Bool, on file: FilerFile)
     throws(Nfsstat4) -> RangeConflict?
   {
-    guard separatesOwners else {
+    guard separatesOwners(of: file) else {
       return try LocalLockHolder(file.object.inode).conflict(with: range, isExclusive: isExclusive)
     }
     try requireLocks()
@@ -71,12 +100,10 @@ package struct FilerLocker {
   /// The filer's other clients do not wait for the MDS's grace period, so a lock has survived only
   /// if the filer has kept it.
   package func confirmReclaim(on file: FilerFile, isLocked: Bool) -> Bool {
-    guard separatesOwners else { return isLocked }
+    guard separatesOwners(of: file) else { return isLocked }
     let holder = file.object.state.withLock { $0.lastHolder }.value
     if isLocked, holder?.locks.isInherited == true { return true }
-    let subject = "\(export.definition.pseudo), inode \(file.object.fileid)"
-    let detail = "the filer has not kept it during the restart of the MDS"
-    export.problems.report(Problem(.filerLockLost, subject: subject, detail: detail))
+    reportLoss(on: file, because: "the filer has not kept it during the restart of the MDS")
     // An empty file is usually a lock file. Its holder does no I/O on it, and so would not notice a
     // refusal. Granting the lock at least keeps the next client out while that holder continues.
     guard isLocked, let holder, (try? file.object.snapshot().status.size) == 0 else { return false }

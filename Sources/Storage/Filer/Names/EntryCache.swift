@@ -26,10 +26,19 @@ final class EntryCache: Sendable {
     var state: Changeid4
   }
 
+  private struct Name: Sendable {
+    /// The filer's handle of the last object that has had the name.
+    var handle: NfsFh4?
+    var exists: Bool
+    /// The directory's epoch in which the filer has said so, and when it was asked.
+    var epoch: UInt64
+    var checkedAt: Instant
+  }
+
   private struct Names: Sendable {
     var epoch: UInt64
-    /// The filer's handles; nil for a name that does not exist.
-    var handles: [[UInt8]: NfsFh4?] = [:]
+    /// Those of earlier epochs remain, in order to tell when a file has been replaced.
+    var handles: [[UInt8]: Name] = [:]
     /// Whether no other name exists, because the MDS has created the directory.
     var isComplete = false
   }
@@ -53,44 +62,74 @@ final class EntryCache: Sendable {
   var count: Int { state.withLock { $0.nameCount } }
 
   /// Returns the filer's handle of an entry, `.some(nil)` if there is none, or nil if unknown.
-  func handle(of name: [UInt8], in directory: FilerObject, epoch: UInt64) -> NfsFh4?? {
+  /// - Parameter since: the time of the oldest reply from which an existing name is known.
+  func handle(
+    of name: [UInt8], in directory: FilerObject, epoch: UInt64, since: Instant = .distantPast
+  ) -> NfsFh4?? {
     state.withLock { state in
       guard let names = state.directories.use(directory.remote), names.epoch == epoch else {
         return nil
       }
+      if let known = names.handles[name] {
+        guard known.epoch == epoch, !known.exists || known.checkedAt >= since else { return nil }
+        return .some(known.exists ? known.handle : nil)
+      }
       // Filers keep their snapshots under names such as ".snapshot" and "~snapshot".
       let mayBeHidden = name.first == UInt8(ascii: ".") || name.first == UInt8(ascii: "~")
-      return names.handles[name] ?? (names.isComplete && !mayBeHidden ? .some(nil) : nil)
+      return names.isComplete && !mayBeHidden ? .some(nil) : nil
     }
   }
 
   /// Returns the object that last had a name, whether or not it still does.
   func lastFound(_ name: [UInt8], in directory: FilerObject) -> FilerObject? {
-    let handle = state.withLock { $0.directories[directory.remote]?.handles[name] ?? nil }
+    let handle = state.withLock { $0.directories[directory.remote]?.handles[name]?.handle }
     return handle.flatMap { directory.export.objects.cached(remote: $0) }
   }
 
   /// Records what a reply says about names.
   /// - Parameter ticket: nothing is recorded if the MDS has changed the directory since.
+  /// - Returns: the objects that have taken the place of others.
+  @discardableResult
   func record(
     _ entries: [(name: [UInt8], handle: NfsFh4?)], in directory: FilerObject, epoch: UInt64,
     ticket: Ticket?, isComplete: Bool = false
-  ) {
+  ) -> [NfsFh4] {
+    var successors: [NfsFh4] = []
+    let checkedAt = ticket?.sentAt ?? MonotonicClock.now()
     state.withLock { state in
       if let ticket, !directory.inode.state.withLock({ $0.includesOwnChanges(ticket) }) { return }
       guard state.directories[directory.remote]?.epoch ?? 0 <= epoch else { return }
       var names = state.directories.removeValue(forKey: directory.remote) ?? Names(epoch: epoch)
       state.nameCount -= names.handles.count
-      if names.epoch != epoch || names.handles.count > Self.nameLimit / 2 {
-        names = Names(epoch: epoch)
+      if names.handles.count > Self.nameLimit / 2 { names = Names(epoch: epoch) }
+      if exchange(&names.epoch, with: epoch) != epoch { names.isComplete = false }
+      for (name, handle) in entries {
+        let former = names.handles[name]?.handle
+        if let handle, let former, former != handle { successors.append(handle) }
+        names.handles[name] = Name(
+          handle: handle ?? former, exists: handle != nil, epoch: epoch, checkedAt: checkedAt)
       }
-      for (name, handle) in entries { names.handles[name] = .some(handle) }
       names.isComplete = names.isComplete || isComplete
       state.nameCount += names.handles.count
       state.nameCount -=
         state.directories.insert(names, forKey: directory.remote)?.value.handles.count ?? 0
       while state.nameCount > Self.nameLimit, let oldest = state.directories.removeOldest() {
         state.nameCount -= oldest.value.handles.count
+      }
+    }
+    return successors
+  }
+
+  /// Makes the next use of some names ask the filer.
+  /// - Parameter isOwnChange: whether to forget their objects too, because the MDS changes them.
+  func doubt(_ doubted: [[UInt8]], in directory: FilerObject, isOwnChange: Bool) {
+    state.withLock { state in
+      state.directories.update(directory.remote) { names in
+        for name in doubted {
+          guard names.handles[name] != nil else { continue }
+          names.handles[name]?.epoch = 0
+          if isOwnChange { names.handles[name]?.handle = nil }
+        }
       }
     }
   }
@@ -100,6 +139,11 @@ final class EntryCache: Sendable {
     state.withLock {
       $0.nameCount -= $0.directories.removeValue(forKey: directory.remote)?.handles.count ?? 0
     }
+  }
+
+  /// Returns the objects in a directory's recent listings.
+  func listed(in directory: FilerObject) -> [FilerObject] {
+    (state.withLock { $0.pages[directory.remote] } ?? []).flatMap(\.entries).compactMap(\.object)
   }
 
   /// Returns the newest page that continues after a cookie, or that ends with it.

@@ -14,7 +14,6 @@ package struct FilerInspector {
   package private(set) var classes: [EntryClass] = []
   private let since: Instant
   private let guards: (own: [UInt64], entries: [UInt64])
-  private var indices: [UInt64: Int] = [:]
   private let listed = TableLock<[FilerObject]>([])
   private var export: FilerExport { directory.export }
 
@@ -43,6 +42,8 @@ package struct FilerInspector {
       if let object = entry.object, objects.count < 1024 { objects.append(object) }
       return body(entry.name, entry.cookie)
     }
+    // Finding the exceptions one by one would end the directory's object each time.
+    if directory.state.withLock({ $0.hasExceptions }) { try? confirmPublic(objects) }
     listed.withLock { $0 = objects }
   }
 
@@ -60,16 +61,29 @@ package struct FilerInspector {
       throw error == .NFS4ERR_STALE && object !== directory ? .NFS4ERR_NOENT : error
     }
     let isHere = seen.status.fsid == directory.inode.key.fsid
+    // What the MDS learns about a file's rights later changes its class or its pack.
+    let traits =
+      UInt64(export.commonRights.presumed(object, seen))
+      + (object.state.withLock { $0.isDistinct } ? 8 : 0)
+    let state = object.change(seen) ^ traits << 60
     return EntryObservation(
       fileid: object.fileid, identity: xxh3Hash64(object.remote.bytes, seed: 0) & ~1,
-      version: isHere ? xxh3Hash64(object.remote.bytes, seed: object.change(seen)) | 1 : nil,
-      isSettled: isHere && seen.isSettled)
+      version: isHere ? xxh3Hash64(object.remote.bytes, seed: state) | 1 : nil,
+      isSettled: isHere && seen.isSettled && !object.isVolatile)
   }
 
   /// - Throws: I/O errors.
   package func attributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
   {
     try export.attributes.attributes(of: object, mask: mask, since: since)
+  }
+
+  /// Asks the filer whether entries that look public are.
+  /// - Throws: I/O errors.
+  package func confirmPublic(_ objects: [FilerObject]) throws(Nfsstat4) {
+    guard guards.entries.isEmpty else { return }
+    export.commonRights.prepare(objects)
+    for object in objects { _ = try export.commonRights.confirm(object, object.lastSeen) }
   }
 
   /// - Throws: I/O errors.
@@ -80,24 +94,26 @@ package struct FilerInspector {
       let reads = links.map { [since] link -> @Sendable () -> Void in
         { _ = try? link.export.names.readLink(link, since: since) }
       }
-      concurrently([{ FilerObject.fetchACLs(of: entries) }] + reads)
+      concurrently(reads)
     }
-    let value = try FilerVisibility(export: export, since: since).classify(
-      object, object.snapshot(since: since),
-      below: object === directory ? guards.own : guards.entries)
-    var index = object === directory ? nil : indices[value.id]
-    if index == nil {
-      index = classes.count
-      let mask = Bitmap4(attributes: [FATTR4.ACL])
-      // The filer would be asked in every directory, whereas a peer asks once for the class.
-      classes.append(
-        EntryClass(
-          value: value, commonAccess: 0,
-          acl: Fattr4(try attributes(of: object, mask: mask), mask: mask)))
-      if object !== directory { indices[value.id] = index }
-    }
+    let seen = try object.snapshot(since: since)
+    let visibility = FilerVisibility(export: export, since: since)
+    let value = visibility.classify(
+      object, seen, below: object === directory ? guards.own : guards.entries)
+    // An NFSv3 filer needs a call for each ACL, so peers leave those of files to the MDS. A pack
+    // must not depend on which of them happen to be cached.
+    let acl = object.cachedACL(seen) ?? nil
+    let mask = Bitmap4(attributes: [FATTR4.ACL])
+    let distinction = object.state.withLock { $0.isDistinct } ? object.fileid : 0
+    let isShown = acl != nil && (object.type != .NF4REG || export.client.facts.version != .v3)
+    classes.append(
+      EntryClass(
+        value: value, commonAccess: 0,
+        acl: isShown ? Fattr4(try attributes(of: object, mask: mask), mask: mask) : Fattr4(),
+        likeness: visibility.digest(
+          [value.isPublic ? 1 : 0, distinction], seen.status, acl: isShown ? acl : nil)))
     return EntryDetails(
-      classIndex: index ?? 0,
+      classIndex: classes.count - 1,
       target: object.type == .NF4LNK ? try export.names.readLink(object, since: since) : [],
       hasNoExtendedAttributes: false, age: .zero)
   }

@@ -24,9 +24,12 @@ package struct FilerNames {
   {
     try directory.requireDirectory()
     try NFS4.checkName(name)
-    // Checking the directory is worth a request only if the name is cached.
+    // Checking the directory is worth a request only if the name is cached. Even an unchanged
+    // directory does not keep a name for ever, because a volume may be mounted there.
+    let oldest = export.checkTime - export.definition.revalidateTime
     if let since,
-      export.entries.handle(of: name, in: directory, epoch: directory.lastSeen.epoch) != nil
+      export.entries.handle(of: name, in: directory, epoch: directory.lastSeen.epoch, since: oldest)
+        != nil
     {
       guard try export.verdicts.rights(of: user, to: directory, since: since).contains(.LOOKUP)
       else { throw .NFS4ERR_ACCESS }
@@ -78,9 +81,10 @@ package struct FilerNames {
     let epoch = directory.lastSeen.epoch
     let ticket = Ticket()
     do throws(Nfsstat4) {
-      let found = try export.client.lookup(name, in: directory.remote, as: user)
+      let (found, rights) = try export.client.lookup(name, in: directory.remote, as: user)
       let object = try entry(found, named: name, in: directory, ticket)
-      export.entries.record([(name, object.remote)], in: directory, epoch: epoch, ticket: ticket)
+      export.verdicts.record(rights, of: user, to: object, ticket)
+      record([(name, object.remote)], in: directory, epoch: epoch, ticket)
       return object
     } catch {
       if error == .NFS4ERR_NOENT {
@@ -88,6 +92,22 @@ package struct FilerNames {
       }
       throw error == .NFS4ERR_MOVED ? export.refuseReferral(in: directory) : error
     }
+  }
+
+  /// Records the names in a reply, and notes the objects that others have replaced.
+  private func record(
+    _ names: [(name: [UInt8], handle: NfsFh4?)], in directory: FilerObject, epoch: UInt64,
+    _ ticket: Ticket
+  ) {
+    let successors = export.entries.record(names, in: directory, epoch: epoch, ticket: ticket)
+      .compactMap(export.objects.cached(remote:))
+    for object in successors { object.state.withLock { $0.changedByOthersAt = ticket.sentAt } }
+    guard successors.contains(where: { $0.type == .NF4DIR }), case let seen = directory.lastSeen,
+      seen.isSettled, seen.epoch == epoch
+    else { return }
+    // A volume has come or gone. Clients keep the old name until the directory seems changed.
+    export.versions.end(seen.status)
+    export.versions.save()
   }
 
   /// Returns the object that a reply has found under a name.
@@ -125,7 +145,7 @@ package struct FilerNames {
   func findParent(of directory: FilerObject) throws(Nfsstat4) -> FilerObject {
     let ticket = Ticket()
     let found = try export.readers.attempt(on: directory) { user throws(Nfsstat4) in
-      try export.client.lookup(Array("..".utf8), in: directory.remote, as: user)
+      try export.client.lookup(Array("..".utf8), in: directory.remote, as: user).attributes
     }
     // An NFSv3 server's root is its own parent.
     guard found.filehandle != directory.remote else { throw .NFS4ERR_STALE }
@@ -152,8 +172,12 @@ package struct FilerNames {
 
   // MARK: Listings
 
-  /// NFSv4 reserves the cookies 1 and 2, which an NFSv3 filer may use.
-  private static let cookieOffset: UInt64 = 2
+  /// Converts a cookie of the filer to one for clients, and back. Programs see cookies in
+  /// telldir(3), so all remain as they are except 1 and 2, which NFSv4 reserves.
+  private static func exchanged(cookie: UInt64) -> UInt64 {
+    let spare: UInt64 = 0x7fff_ffff_6a09_e660
+    return [1, 2, spare + 1, spare + 2].contains(cookie) ? cookie ^ spare : cookie
+  }
 
   /// READDIR. See `NamespaceReading.readDirectory`.
   /// - Throws: NFS4ERR_NOTDIR, NFS4ERR_ACCESS, NFS4ERR_BAD_COOKIE, or an I/O error.
@@ -200,7 +224,11 @@ package struct FilerNames {
         _ = try? export.names.list(directory, after: cookie, since: since) { _ in false }
       }
     }
-    concurrently([{ FilerObject.refresh(above, since: since) }] + lists)
+    let checks: [@Sendable () -> Void] = [
+      { FilerObject.refresh(above, since: since) },
+      { [export] in export.commonRights.prepare(listings.map(\.directory)) },
+    ]
+    concurrently(checks + lists)
   }
 
   /// Returns the names in a directory for the MDS itself.
@@ -214,7 +242,7 @@ package struct FilerNames {
     return names
   }
 
-  /// Lists a directory for the MDS itself, and fetches the ACLs of the entries that it needs.
+  /// Lists a directory for the MDS itself, and checks whether the entries that it needs are public.
   /// - Parameter limit: the number of entries after which the listing may end early.
   /// - Returns: the type of each entry; nil if the filer has withheld it.
   /// - Throws: I/O errors.
@@ -228,7 +256,7 @@ package struct FilerNames {
       if let object = entry.object, needs(entry.name) { needed.append(object) }
       return types.count <= limit
     }
-    FilerObject.fetchACLs(of: needed)
+    export.commonRights.prepare(needed)
     return (types, isComplete)
   }
 
@@ -267,8 +295,8 @@ package struct FilerNames {
     _ directory: FilerObject, after cookie: UInt64, since: Instant, as user: AuthsysParms? = nil,
     _ body: (EntryCache.Entry) -> Bool
   ) throws(Nfsstat4) -> Bool {
-    guard cookie == 0 || cookie > Self.cookieOffset else { throw .NFS4ERR_BAD_COOKIE }
-    var position = cookie == 0 ? 0 : cookie - Self.cookieOffset
+    guard cookie == 0 || cookie > 2 else { throw .NFS4ERR_BAD_COOKIE }
+    var position = Self.exchanged(cookie: cookie)
     var starts = Set<UInt64>()
     // A filer whose cookies repeat would otherwise be listed for ever.
     while starts.insert(position).inserted {
@@ -281,7 +309,7 @@ package struct FilerNames {
         try isShared ? directory.listing.withLock { _ in Result(catching: next) }.get() : next()
       for var entry in page.entries {
         position = entry.cookie
-        entry.cookie = min(entry.cookie, .max - Self.cookieOffset) + Self.cookieOffset
+        entry.cookie = Self.exchanged(cookie: entry.cookie)
         guard body(entry) else { return false }
       }
       if page.isEnd { return true }
@@ -320,9 +348,13 @@ package struct FilerNames {
       start: cookie, entries: entries, verifier: listing.verifier, isEnd: listing.isEnd,
       sentAt: ticket.sentAt, state: before.transient)
     export.entries.record(page, of: directory)
-    export.entries.record(
+    // With NFSv3, Linux lists a mount point without its handle.
+    export.entries.doubt(
+      entries.filter { $0.object == nil && $0.refusal == nil }.map(\.name), in: directory,
+      isOwnChange: false)
+    record(
       entries.compactMap { entry in entry.object.map { (entry.name, $0.remote) } }, in: directory,
-      epoch: before.epoch, ticket: ticket)
+      epoch: before.epoch, ticket)
     return page
   }
 }

@@ -33,6 +33,8 @@ final class FilerInode: Sendable {
     var changedSerial: UInt64
     /// The same for the changes of its contents that have succeeded.
     var modifiedSerial: UInt64 = 0
+    /// Like `changedSerial`, but `invalidate` does not move it.
+    var ownSerial: UInt64 = 0
     var objects: [Weak<FilerObject>] = []
 
     func includesOwnChanges(_ ticket: Ticket) -> Bool {
@@ -42,8 +44,6 @@ final class FilerInode: Sendable {
 
   let key: Key
   let state: Mutex<State>
-  /// Held while a directory's entries are changed.
-  let entries = Mutex(())
   /// With `local_locks`, the ranges of each holder.
   let localLocks = Mutex<[ObjectIdentifier: [LockedRange]]>([:])
   private let table: InodeTable
@@ -72,6 +72,7 @@ final class FilerInode: Sendable {
       state.changeCount -= 1
       let isAlone = state.includesOwnChanges(begun)
       state.changedSerial = Ticket.next()
+      state.ownSerial = state.changedSerial
       if isModified { state.modifiedSerial = state.changedSerial }
       return isAlone ? Ticket(sentAt: begun.sentAt, serial: state.changedSerial) : nil
     }

@@ -39,14 +39,24 @@ package final class FilerObject: FileObject {
     var snapshot: Snapshot
     /// The ACL is nil if the filer does not show it.
     var acl: (value: [Nfsace4]?, epoch: UInt64)?
-    /// The epoch in which the MDS has created it, unless it was given or has inherited an ACL.
-    var plainEpoch: UInt64?
+    /// The result of `CommonRights.confirm`, with the `FilerExport.rulesNumber` of that time.
+    var commonRights: (bits: UInt32, epoch: UInt64, rules: Int)?
+    /// Whether the filer has refused everybody an entry of this directory that looked public.
+    var hasExceptions = false
+    /// Whether some user's rights to it have differed from those to files that look alike.
+    var isDistinct = false
+    /// When the MDS last saw that another client had changed or replaced it.
+    var changedByOthersAt: Instant?
+    /// Whether its last name was removed through the MDS.
+    var isUnlinked = false
+    /// When a read last failed to bring its access time up to date, by the filer's clock.
+    var touchedAt: Int64?
     /// The newest attributes in the replies to changes that have overlapped.
     var overlapped: Snapshot?
     var linkText: [UInt8]?
     /// The name under which it was last found, and for a file with hard links the one before.
     var locations: [Location] = []
-    /// The number of `FilerFile`s.
+    /// The number of `FilerFile`s of clients.
     var openCount = 0
     /// The open that its readers share.
     weak var keeper: (any FilerOpen)?
@@ -57,6 +67,9 @@ package final class FilerObject: FileObject {
 
   /// The greatest age of cached attributes that the MDS normally acts on. See `Freshness`.
   static let cacheTime = Duration.seconds(1)
+
+  /// For how long `isVolatile` holds after a change.
+  private static let volatileTime = Duration.seconds(3600)
 
   package let handle: NfsFh4
   package let type: NfsFtype4
@@ -84,8 +97,8 @@ package final class FilerObject: FileObject {
     self.export = export
     type = status.type
     inode = export.inodes.inode(
-      FilerInode.Key(host: export.address.host, fsid: status.fsid, fileid: status.fileid))
-    let never = Ticket(sentAt: .seconds(Int32.min), serial: 0)
+      FilerInode.Key(host: export.host, fsid: status.fsid, fileid: status.fileid))
+    let never = Ticket(sentAt: .distantPast, serial: 0)
     state = Mutex(State(snapshot: Snapshot(status: status, ticket: never)))
     let others = inode.objects
     inode.state.withLock { $0.objects = $0.objects.filter { $0.value != nil } + [Weak(self)] }
@@ -96,6 +109,16 @@ package final class FilerObject: FileObject {
 
   /// The last attributes, however old.
   var lastSeen: Snapshot { state.withLock { $0.snapshot } }
+
+  /// Whether it is known to have no name.
+  var isRemoved: Bool { state.withLock { $0.isUnlinked || $0.snapshot.status.linkCount == 0 } }
+
+  /// Whether another client has recently changed or replaced the file, and so is likely to do that
+  /// again. Peers then leave each open to the MDS, unless the operator has accepted late changes.
+  var isVolatile: Bool {
+    guard type == .NF4REG, let time = state.withLock({ $0.changedByOthersAt }) else { return false }
+    return MonotonicClock.now() - time < Self.volatileTime && !export.acceptsLateChanges
+  }
 
   /// Returns the cached attributes if they are no older than `since` or the MDS's last change.
   func cached(since: Instant) -> Snapshot? {
@@ -141,8 +164,8 @@ package final class FilerObject: FileObject {
       throw .NFS4ERR_STALE
     }
     var next = Snapshot(status: status, ticket: ticket, epochStart: ticket.sentAt)
-    let (includesOwnChanges, modifiedSerial) = inode.state.withLock {
-      ($0.includesOwnChanges(ticket), $0.modifiedSerial)
+    let (includesOwnChanges, modifiedSerial, ownSerial) = inode.state.withLock {
+      ($0.includesOwnChanges(ticket), $0.modifiedSerial, $0.ownSerial)
     }
     guard includesOwnChanges else { return next }
     let hasAged = export.versions.isSettled(status, sentAt: ticket.sentAt)
@@ -158,6 +181,10 @@ package final class FilerObject: FileObject {
         return
       }
       if isEqual { next.firstSeen = previous.firstSeen }
+      if !isEqual, previous.ticket.serial >= max(1, ownSerial) {
+        state.changedByOthersAt = next.firstSeen
+      }
+      if status.linkCount > 0 { state.isUnlinked = false }
       // A tick of whole seconds is too long for `awaitTick`.
       let mayRepeat = status.isCoarse && tickEnd(of: next).map { ticket.sentAt < $0 } == true
       next.isSettled = hasAged && !mayRepeat || isEqual && previous.isSettled
@@ -165,9 +192,9 @@ package final class FilerObject: FileObject {
       let mayBeShared = hasAged || next.isSettled || export.versions.isOld(status)
       isUnaltered = isEqual && isModified && mayBeShared
       if isUnaltered { export.versions.end(status) }
-      // Until it has settled, a file can change unnoticed. So can a directory, but a direct mount
-      // trusts its attributes too, and the epoch still ends when it settles.
-      let isTrusted = previous.isSettled || !next.isSettled && type == .NF4DIR && !status.isCoarse
+      // Until it has settled, an object can change unnoticed. A direct mount trusts its attributes
+      // too, and the epoch still ends when it settles.
+      let isTrusted = previous.isSettled || !next.isSettled && !status.isCoarse
       if isEqual && !isModified && isTrusted {
         next.transient = previous.transient
         next.epoch = previous.epoch
@@ -236,8 +263,7 @@ package final class FilerObject: FileObject {
   /// Fetches the ACLs that are not cached of several objects of one export together.
   static func fetchACLs(of objects: [FilerObject]) {
     let missing = objects.filter { $0.cachedACL($0.lastSeen) == nil }
-    guard missing.count > 1 else { return }
-    let export = missing[0].export
+    guard let export = missing.first?.export else { return }
     for object in missing { object.awaitTick() }
     let ticket = Ticket()
     let results = export.client.acls(

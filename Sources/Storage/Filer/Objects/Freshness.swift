@@ -18,6 +18,11 @@ package enum Freshness: Sendable {
 extension FilerExport {
   var isOutOfReach: Bool { meter.isOutOfReach }
 
+  /// Whether `revalidate_seconds` is above its default, so that cached state can outlast a stall.
+  var acceptsLateChanges: Bool {
+    definition.revalidateTime > FilerMeter.stallTime + FilerObject.cacheTime
+  }
+
   /// The time of the oldest cached state that a call acts on now.
   var recently: Instant {
     let isLenient = if case .forPeers = Freshness.current { true } else { isOutOfReach }

@@ -26,7 +26,7 @@ final class ObjectTable: Sendable {
   private let exportID: UInt32
   private let hmac: HMAC<SHA256>
   /// Makes the handles of another directory stale, which was once served at the same pseudo path.
-  private let generation: UInt32
+  let generation: UInt32
   private let longHandles: LongHandles
   private let state = Mutex(State())
 

@@ -26,8 +26,7 @@ final class Versions: Sendable {
   /// It starts at the current time, so that no earlier process has used its values.
   private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
-  /// Nil unless the filer can hide a change from all attributes.
-  let delegations: ReadDelegations?
+  private let watcher: Mutex<ReadDelegations?>
   private let store: any StateStore
   private let document: String
   private let problems: ProblemTracker
@@ -42,10 +41,23 @@ final class Versions: Sendable {
     delegations: ReadDelegations?, store: any StateStore, document: String, problems: ProblemTracker
   ) throws(StorageError) {
     ended = Mutex(try store.readJSON(Ended.self, from: document) ?? Ended())
-    self.delegations = delegations
+    watcher = Mutex(delegations)
     self.store = store
     self.document = document
     self.problems = problems
+  }
+
+  /// Nil unless the filer can hide a change from all attributes.
+  var delegations: ReadDelegations? { watcher.withLock { $0 } }
+
+  /// Starts or stops to watch for hidden changes. That ends all versions, because none of them may
+  /// return after such a change.
+  /// - Returns: the previous watcher.
+  func watch(with delegations: ReadDelegations?) -> ReadDelegations? {
+    ended.withLock { $0 = Ended(period: $0.period + 1) }
+    isStored.store(false, ordering: .releasing)
+    save()
+    return watcher.withLock { exchange(&$0, with: delegations) }
   }
 
   /// Returns a change attribute that has never been reported, and is higher than any settled one.
@@ -226,5 +238,5 @@ extension Problem.Kind {
     "filer_files_rehashed",
     summary: "a filer can hide overwrites, so the MDS reads files again to be sure of them",
     remedy: "set fs.leases-enable=0 on the filer and 'filer_delegates: false' on the export, and "
-      + "then restart the MDS")
+      + "then reload the MDS")
 }

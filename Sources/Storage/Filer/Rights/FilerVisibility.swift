@@ -5,12 +5,13 @@ import NIOCore
 import ONCRPC
 import Support
 import VFS
+import XDR
 
 /// Finds the paths and the permission classes of a filer's objects.
 ///
 /// An object is *public* if every user of the export may read it and search all directories from
 /// the export's root to one of its names. A directory that not every user may search *guards* the
-/// objects below it. An object whose ACL the filer hides is private, and a class of its own.
+/// objects below it. Each state of each object is a class of its own.
 package struct FilerVisibility {
   private static let slash = UInt8(ascii: "/")
   /// Longer chains of parents are cycles that renames at the filer have left in the cache.
@@ -127,13 +128,14 @@ package struct FilerVisibility {
   package func names(of object: FilerObject, hint: [UInt8]?) throws(Nfsstat4) -> [ClassifiedPath] {
     refreshTrail(to: object)
     let seen = try object.snapshot(since: since)
-    guard !export.hiddenFiles.contains(object) else { return [] }
+    guard !object.isRemoved else { return [] }
     // A directory may have been closed just before this version was written below it.
     var view = self
     view.since = max(since, seen.epochStart - FilerObject.cacheTime)
     return try view.paths(of: object, hint: hint).map { path, above throws(Nfsstat4) in
-      ClassifiedPath(
-        path: path, permissionClass: try view.classify(object, seen, below: view.guards(above)))
+      let guards = try view.guards(above, before: [object])
+      if guards.isEmpty { _ = try export.commonRights.confirm(object, seen) }
+      return ClassifiedPath(path: path, permissionClass: classify(object, seen, below: guards))
     }
   }
 
@@ -155,89 +157,139 @@ package struct FilerVisibility {
     return (path, try guards(above), try guards(above + [directory]))
   }
 
-  private func guards(_ directories: [FilerObject]) throws(Nfsstat4) -> [UInt64] {
-    FilerObject.fetchACLs(of: directories)
-    return Set(try directories.map(guardDigest).compactMap { $0 }).sorted()
-  }
-
-  /// Returns the digest of a directory's permissions; nil if every user may search it.
-  private func guardDigest(of directory: FilerObject) throws(Nfsstat4) -> UInt64? {
-    let seen = try directory.snapshot(since: since)
-    // A guard keeps its digest when its entries change, or all classes below it would change too.
-    let permissions = FilerPermissions(
-      directory, seen.status, acl: try directory.acl(seen), state: 0)
-    if try allowsEveryUser(.LOOKUP, directory, permissions) { return nil }
-    return digest(permissions, below: [])
-  }
-
-  /// Returns the class of an object below guards.
-  /// - Throws: I/O errors.
-  func classify(_ object: FilerObject, _ seen: FilerObject.Snapshot, below guards: [UInt64])
-    throws(Nfsstat4) -> PermissionClass
+  /// - Parameter others: objects whose common rights are needed next, unless there are guards.
+  private func guards(_ directories: [FilerObject], before others: [FilerObject] = [])
+    throws(Nfsstat4) -> [UInt64]
   {
-    let permissions = FilerPermissions(
-      object, seen.status, acl: try object.acl(seen), state: seen.status.fingerprint)
-    var isPublic = guards.isEmpty && !export.definition.requiresKerberos
-    if isPublic {
-      isPublic = try allowsEveryUser(
-        object.type == .NF4DIR ? [.READ, .LOOKUP] : .READ, object, permissions)
-    }
-    return PermissionClass(id: digest(permissions, below: guards), isPublic: isPublic)
+    Set(try guards(among: directories, before: others).map(\.digest)).sorted()
   }
 
-  private func digest(_ permissions: FilerPermissions, below guards: [UInt64]) -> UInt64 {
-    var hmac = export.hmac
-    permissions.encoded(in: export.id, below: guards).withUnsafeReadableBytes {
-      hmac.update(data: $0)
+  private func guards(among directories: [FilerObject], before others: [FilerObject] = [])
+    throws(Nfsstat4) -> [(directory: FilerObject, digest: UInt64)]
+  {
+    let common = export.commonRights
+    let mayBeOpen = directories.allSatisfy {
+      common.presumed($0, $0.lastSeen) & CommonRights.search != 0
     }
+    common.prepare(directories + (mayBeOpen ? others : []))
+    var found: [(directory: FilerObject, digest: UInt64)] = []
+    for directory in directories {
+      let seen = try directory.snapshot(since: since)
+      guard try common.confirm(directory, seen) & CommonRights.search == 0 else { continue }
+      // A guard keeps its digest when its entries change, or all classes below it would change too.
+      let status = seen.status
+      let numbers = [status.fsid.major, status.fsid.minor, status.fileid]
+      found.append((directory, digest(numbers, status, acl: try directory.acl(seen))))
+    }
+    return found
+  }
+
+  /// Returns the class of an object below guards. It asks no filer, so the class can be public
+  /// until `CommonRights.confirm` has ruled that out. No node gets the object before.
+  func classify(_ object: FilerObject, _ seen: FilerObject.Snapshot, below guards: [UInt64])
+    -> PermissionClass
+  {
+    let needed = CommonRights.read | (object.type == .NF4DIR ? CommonRights.search : 0)
+    let isPublic =
+      guards.isEmpty && !export.definition.requiresKerberos
+      && export.commonRights.presumed(object, seen) & needed == needed
+    let id = digest([seen.status.fingerprint, isPublic ? 1 : 0] + guards, seen.status, acl: nil)
+    return PermissionClass(id: id, isPublic: isPublic)
+  }
+
+  /// Returns a keyed digest of some numbers and of permissions.
+  func digest(_ numbers: [UInt64], _ status: FilerStatus, acl: [Nfsace4]?) -> UInt64 {
+    var encoder = XDREncoder()
+    encoder.opaque(Array("permissions at a filer".utf8))
+    encoder.array([UInt64(export.id), UInt64(status.mode)] + numbers) { $1.uint64($0) }
+    status.owner.encode(to: &encoder)
+    status.group.encode(to: &encoder)
+    encoder.array(acl ?? []) { $0.encode(to: &$1) }
+    var hmac = export.hmac
+    encoder.finishContiguous().withUnsafeReadableBytes { hmac.update(data: $0) }
     return max(1, hmac.finalize().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
   }
 
-  private func allowsEveryUser(
-    _ wanted: Access4, _ object: FilerObject, _ permissions: FilerPermissions
-  ) throws(Nfsstat4) -> Bool {
-    let rules = export.definition.clients
-    guard rules.allSatisfy({ $0.squash == .all }), object.type != .NF4LNK else {
-      let bits: UInt32 = (wanted.contains(.READ) ? 4 : 0) | (wanted.contains(.LOOKUP) ? 1 : 0)
-      return permissions.rightsOfEveryone & bits == bits
-    }
-    // The anonymous users are the export's only users.
-    for user in Set(rules.map { AuthsysParms(uid: $0.anonymousUID, gid: $0.anonymousGID) }) {
-      guard try export.verdicts.rights(of: user, to: object, since: since).contains(wanted) else {
-        return false
-      }
-    }
-    return true
-  }
-
-  /// See `ExportTree.rights`.
-  /// - Throws: the errors of ACCESS; NFS4ERR_DELAY if the permissions have changed meanwhile.
-  package func rights(to object: FilerObject, in directory: FilerObject, for caller: Caller)
+  /// See `SharedFiles.rights`.
+  /// - Throws: the errors of ACCESS; NFS4ERR_DELAY if the permissions have changed meanwhile, or if
+  ///   the objects differ in them. The exceptions then leave their pack.
+  package func rights(to objects: [FilerObject], in directory: FilerObject, for caller: Caller)
     throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool)
   {
     try directory.requireDirectory()
+    guard let first = objects.first, directory.export === export else { throw .NFS4ERR_ACCESS }
     let user = try export.user(caller)
-    refreshTrail(to: object)
-    // This also makes the caller a known reader, as whom the path can be checked.
-    _ = try export.verdicts.rights(of: user, to: directory, since: since)
-    guard directory.export === export, var above = try paths(of: directory, hint: nil).first?.above
-    else { throw .NFS4ERR_ACCESS }
-    if object !== directory { above.append(directory) }
+    askTogether(about: objects, in: directory, as: user)
+    guard var above = try paths(of: directory, hint: nil).first?.above else {
+      throw .NFS4ERR_ACCESS
+    }
+    if first !== directory { above.append(directory) }
+    let guards = try guards(among: above)
+    let digests = Set(guards.map(\.digest)).sorted()
     func classify() throws(Nfsstat4) -> PermissionClass {
-      try self.classify(object, object.snapshot(since: since), below: guards(above))
+      PermissionClass(
+        uniting: try objects.map { object throws(Nfsstat4) in
+          self.classify(object, try object.snapshot(since: since), below: digests)
+        })
+    }
+    if guards.isEmpty, first === directory {
+      _ = try export.commonRights.confirm(first, first.snapshot(since: since))
     }
     let value = try classify()
-    var isReachable = true
-    for directory in above where try guardDigest(of: directory) != nil {
-      let rights = try export.verdicts.rights(of: user, to: directory, since: since)
-      isReachable = isReachable && rights.contains(.LOOKUP)
+    let isReachable = try export.verdicts.rights(
+      of: user, to: guards.map(\.directory), since: since
+    )
+    .map { result throws(Nfsstat4) in try result.get() }.allSatisfy { $0.contains(.LOOKUP) }
+    let all = try objects.map { object throws(Nfsstat4) in
+      try export.attributes.rights(to: object, for: caller, since: since)
     }
-    let access = try export.attributes.rights(to: object, for: caller, since: since)
     // The verdicts must be for the class that is reported.
     guard try classify() == value else { throw .NFS4ERR_DELAY }
+    let groups = Dictionary(grouping: objects.indices) { all[$0] }.values
+    guard groups.count == 1 else {
+      for index in groups.sorted(by: { $0.count > $1.count }).dropFirst().joined() {
+        objects[index].state.withLock { $0.isDistinct = true }
+      }
+      throw .NFS4ERR_DELAY
+    }
+    let access = all[0]
     let isReadable =
-      object.type == .NF4DIR
+      first.type == .NF4DIR
       ? access.isSuperset(of: [.READ, .LOOKUP]) : !access.isDisjoint(with: [.READ, .EXECUTE])
     return (value, access, isReachable && isReadable)
+  }
+
+  /// Sends the calls that `rights` needs in one round trip. At a far filer, it adds those that a
+  /// program needs next: the listing of a directory, or the rights to a file's neighbours.
+  private func askTogether(
+    about objects: [FilerObject], in directory: FilerObject, as user: AuthsysParms
+  ) {
+    guard !export.isOutOfReach else { return }
+    let (export, since) = (export, since)
+    let isDirectory = objects[0] === directory
+    let ancestors = directory.ancestors
+    // The verdict on the directory makes the user a known reader, as whom the path can be checked.
+    var wanted = isDirectory ? objects : objects + [directory]
+    var jobs: [@Sendable () -> Void] = [
+      { FilerObject.refresh(ancestors, since: since) },
+      { export.commonRights.prepare(ancestors + [directory]) },
+    ]
+    if export.meter.isFar,
+      objects.contains(where: { export.verdicts.cached(user, $0, since: since) == nil })
+    {
+      if isDirectory {
+        jobs.append {
+          _ = try? export.names.list(directory, after: 0, since: export.checkTime, as: user) { _ in
+            false
+          }
+        }
+      } else {
+        let own = Set(objects.map(ObjectIdentifier.init))
+        wanted += export.entries.listed(in: directory)
+          .filter { $0.type == .NF4REG && !own.contains(ObjectIdentifier($0)) }.prefix(256)
+      }
+    }
+    concurrently(
+      [{ [wanted] in export.verdicts.rights(of: user, to: wanted, since: since) }] + jobs)
   }
 }

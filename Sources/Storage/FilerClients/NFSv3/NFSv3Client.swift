@@ -27,6 +27,8 @@ final class NFSv3Client: FilerClient {
   private static let readWindow = 16
 
   private let link: NFSv3Link
+  /// Carries the large READs and WRITEs. It connects with the first of them.
+  private let bulk: NFSv3Link
   private let mount: NFSv3Mount
   /// Nil if this client takes no locks.
   private let lockManager: NFSv3LockManager?
@@ -41,11 +43,13 @@ final class NFSv3Client: FilerClient {
   /// at most.
   init(_ options: FilerOptions) throws(StorageError) {
     let environment = options.environment
-    let link = NFSv3Link(.nfs, at: .named(options.address.host), options, environment) {
+    let port: @Sendable (String) -> Int = {
       options.address.port ?? (try? NFSv3Host(filer: $0, options, environment).port(of: .nfs))
         ?? 2049
     }
+    let link = NFSv3Link(.nfs, at: .filer, options, environment, port: port)
     self.link = link
+    bulk = NFSv3Link(.nfs, at: .sameAs(link), options, environment, port: port)
     do {
       mount = try NFSv3Mount(over: link)
       lockManager = mount.facts.hasLocks ? try NFSv3LockManager(beside: link) : nil
@@ -53,6 +57,7 @@ final class NFSv3Client: FilerClient {
       link.close()
       throw error
     }
+    bulk.whenDisconnected { [weak lockManager] in lockManager?.suspect() }
   }
 
   deinit { shutDown(keepsLocks: true) }
@@ -60,18 +65,23 @@ final class NFSv3Client: FilerClient {
   func shutDown(keepsLocks: Bool) {
     lockManager?.shutDown(keepsLocks: keepsLocks)
     link.close()
+    bulk.close()
   }
+
+  func reconnect() { for link in [link, bulk] { link.latest?.close() } }
 
   // MARK: Calls
 
   /// Sends calls together.
   /// - Parameters:
   ///   - open: if it has locks, no call is sent again after a restart that has lost them.
+  ///   - dataBytes: the file data that the calls or their replies carry.
   ///   - decode: gets a call's index, and what follows the status of a successful reply.
   private func call<Value>(
     all requests: [NFSv3Request], _ effort: NFSv3Link.Effort, through open: (any FilerOpen)? = nil,
-    _ decode: (Int, inout XDRDecoder) throws -> Value
+    dataBytes: Int = 0, _ decode: (Int, inout XDRDecoder) throws -> Value
   ) -> [Result<Value, Nfsstat4>] {
+    let link = dataBytes < FilerOptions.bulkBytes ? link : bulk
     let replies = link.send(requests, effort) { () throws(Nfsstat4) in try confirm(open, effort) }
     return replies.enumerated().map { index, result in
       do {
@@ -162,11 +172,13 @@ final class NFSv3Client: FilerClient {
     }
   }
 
-  func access(to object: NfsFh4, as user: User) throws(Nfsstat4) -> (Access4, FileAttributes?) {
+  func access(to objects: [NfsFh4], as user: User) -> [Result<(Access4, FileAttributes?), Nfsstat4>]
+  {
     let known: Access4 = [.READ, .LOOKUP, .MODIFY, .EXTEND, .DELETE, .EXECUTE]
-    return try ask(NFSv3Request(.ACCESS, object, as: user) { $0.uint32(known.rawValue) }) {
-      let attributes = try $0.postOpAttr()
-      return (known.intersection(Access4(rawValue: try $0.uint32())), attributes)
+    let requests = objects.map { NFSv3Request(.ACCESS, $0, as: user) { $0.uint32(known.rawValue) } }
+    return call(all: requests, link.reading) {
+      let attributes = try $1.postOpAttr()
+      return (known.intersection(Access4(rawValue: try $1.uint32())), attributes)
     }
   }
 
@@ -207,8 +219,8 @@ final class NFSv3Client: FilerClient {
   // MARK: Names
 
   func lookup(_ name: [UInt8], in directory: NfsFh4, as user: User) throws(Nfsstat4)
-    -> FileAttributes
-  { try lookup(name, in: directory, as: user, link.reading) }
+    -> (attributes: FileAttributes, rights: Access4?)
+  { (try lookup(name, in: directory, as: user, link.reading), nil) }
 
   private func lookup(
     _ name: [UInt8], in directory: NfsFh4, as user: User, _ effort: NFSv3Link.Effort
@@ -428,7 +440,8 @@ final class NFSv3Client: FilerClient {
           $0.count(range.count)
         }
       }
-      let replies = call(all: requests, link.reading) { number, reply in
+      let longest = ranges.map(\.count).max() ?? 0
+      let replies = call(all: requests, link.reading, dataBytes: longest) { number, reply in
         let (index, range) = parts[number]
         let (attributes, count, isEnd) = try (reply.postOpAttr(), reply.uint32(), reply.bool())
         let bytes = try reply.opaque3(limit: range.count)
@@ -468,7 +481,8 @@ final class NFSv3Client: FilerClient {
           $0.opaqueSlices([bytes(range)])
         }
       }
-      let replies = call(all: requests, .forever, through: open) { number, reply in
+      let replies = call(all: requests, .forever, through: open, dataBytes: data.readableBytes) {
+        number, reply in
         let (range, attributes) = (parts[number], try reply.wccData().attributes)
         let (count, how) = try (Int(reply.uint32()), StableHow4(from: &reply))
         let verifier = try reply.uint64()

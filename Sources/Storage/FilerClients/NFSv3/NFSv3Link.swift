@@ -20,9 +20,11 @@ package struct NFSv3Environment: Sendable {
   /// The time limit for connecting to one address, and for a call to an optional service. A
   /// firewall may drop either, and the setup must have time left afterwards.
   var probeLimit = Duration.milliseconds(1500)
-  /// How long a call waits before it is sent again. A shorter value notices a dead address sooner,
-  /// but interrupts more of the calls that a busy filer is still working on.
-  var retransmissionDelay = Duration.seconds(15)
+  /// How long an NFSv3 call waits before it is sent again, as on Linux. A filer may drop a call.
+  var retransmissionDelay = Duration.seconds(60)
+  /// For how long nothing may move on a connection before it is replaced. A shorter time notices a
+  /// dead address sooner, and interrupts more calls of a filer whose threads are all busy.
+  var silenceLimit: Duration { min(retransmissionDelay, .seconds(15)) }
   var resolve: @Sendable (String) -> Set<String> = { SystemHosts.lookUp(.addresses(of: $0)) ?? [] }
 
   package static let standard = Self()
@@ -34,7 +36,10 @@ package struct NFSv3Environment: Sendable {
 /// source port if possible, because a duplicate request cache compares all of them.
 final class NFSv3Link: Sendable {
   enum Host: Sendable {
+    /// A numeric address.
     case named(String)
+    /// The address of the export's `FilerRoute`.
+    case filer
     /// The address that another link uses. A cluster's name can stand for several hosts.
     case sameAs(NFSv3Link)
   }
@@ -182,6 +187,11 @@ final class NFSv3Link: Sendable {
         break
       }
       round += 1
+      // Only the first link follows the filer to another address, and only if it has calls.
+      if case .sameAs(let first) = host, program == .nfs, latest?.channel.isActive != true {
+        let end = min(deadline, Self.deadline(in: environment.setupLimit))
+        _ = first.send([NFSv3Request(.nfs, 0)], .once(end))
+      }
     }
     return results
   }
@@ -250,7 +260,8 @@ final class NFSv3Link: Sendable {
     // On a slow link, one reply can take longer than a stall.
     let heard = (replyCount.load(ordering: .relaxed), latest?.lastHeard?.byteCount ?? 0)
     let now = MonotonicClock.now()
-    if heard.0 != wait.heard.replyCount || heard.1 > wait.heard.byteCount {
+    if heard.0 != wait.heard.replyCount || heard.1 > wait.heard.byteCount || options.meter.isMoving
+    {
       wait.heardAt = now
     } else if now - wait.heardAt > FilerMeter.stallTime {
       options.meter.setStalled(true)
@@ -263,7 +274,9 @@ final class NFSv3Link: Sendable {
     throws(Failure)
   {
     while !isClosed {
-      let end = mustYield(&wait) ? .now() : wait.deadline
+      var end = mustYield(&wait) ? .now() : wait.deadline
+      // The caller would only ask again for data that is on its way.
+      if case .sameAs = host, program == .nfs, options.meter.isMoving { end = .distantFuture }
       if event(min(end, .now() + .milliseconds(250))) == .success { return }
       guard .now() < end else { throw .unreachable("no reply in time") }
     }
@@ -313,10 +326,13 @@ final class NFSv3Link: Sendable {
     switch host {
     case .sameAs(let other):
       await attempt(other.latest?.remoteAddress?.ipAddress.map { [$0] } ?? [])
-    case .named(let name):
+    case .named(let address): await attempt([address])
+    case .filer:
       // Only the same host knows which calls it has run. One that has never replied comes last.
-      let old = previous?.remoteAddress?.ipAddress.map { [$0] } ?? []
-      let wasAlive = previous?.lastHeard != nil
+      let name = options.address.host
+      let wasAlive = previous.map { $0.lastHeard != nil } ?? true
+      let last = wasAlive ? options.route.chosen : previous?.remoteAddress?.ipAddress
+      let old = last.map { [$0] } ?? []
       if wasAlive { await attempt(old) }
       if case .failure = result {
         let isNumeric = (try? SocketAddress(ipAddress: name, port: 0)) != nil
@@ -324,6 +340,9 @@ final class NFSv3Link: Sendable {
         await attempt(all.subtracting(old).sorted().prefix(Self.addressLimit))
       }
       if !wasAlive { await attempt(old) }
+      if let address = try? result.get().remoteAddress?.ipAddress {
+        options.route.confirm(address, replacing: true)
+      }
     }
     let connection = try? result.get()
     let wasFailing = state.withLock { state in
@@ -377,6 +396,9 @@ final class NFSv3Link: Sendable {
       }
     // A connection in TIME_WAIT would keep its successor from using the port.
     connection.resetWhenClosed()
+    ConnectionWatch.start(
+      on: connection, program: program.number, version: program.version,
+      limit: environment.silenceLimit, meter: program == .nfs ? options.meter : nil)
     if program == .nlm {
       // A filer that has rebooted resets the connection at a probe, well within its grace period.
       for option in [TCP_KEEPIDLE, TCP_KEEPINTVL] {

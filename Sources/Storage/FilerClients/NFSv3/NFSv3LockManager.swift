@@ -89,8 +89,8 @@ final class NFSv3LockManager: Sendable {
   /// The attempt must be repeated, because the filer has not replied or is in its grace period.
   private struct Retry: Error {}
 
-  /// The owners with locks or with an `NFSv3Locks`. Each new one rewrites the journal.
-  private static let ownerLimit = 8192
+  /// The owners with locks or with an `NFSv3Locks`. Further ones are refused.
+  private static let ownerLimit = 1 << 18
   /// The kernel's client counts its process IDs up from 0, and others use real ones, up to 2^22.
   private static let strangerSvid: UInt32 = 1 << 30
 
@@ -221,10 +221,6 @@ final class NFSv3LockManager: Sendable {
       guard !old.isLost else { throw Nfsstat4.NFS4ERR_IO }
       var record = old.record
       record.locks.apply(lock, isUnlock: isUnlock)
-      guard record.locks.count <= NFSv3LockRecord.lockLimit else {
-        report("an owner has reached the limit of \(NFSv3LockRecord.lockLimit) ranges in a file")
-        throw Nfsstat4.NFS4ERR_NOSPC
-      }
       if !isUnlock {
         record.user = user
         record.hostState = try watch()
@@ -255,7 +251,7 @@ final class NFSv3LockManager: Sendable {
           $0.record = record
           $0.isUncertain = old.isUncertain
         }
-        do { try journal?.save(record, durably: false) } catch { report("\(error)") }
+        do { try journal?.save(record, change: (lock, isUnlock)) } catch { report("\(error)") }
         return nil
       case .grace: throw Retry()
       case .failed(let status): throw status
@@ -390,8 +386,9 @@ final class NFSv3LockManager: Sendable {
     }
   }
 
-  private func report(_ detail: String, _ kind: Problem.Kind = .filerLockFailed) {
-    link.options.problems.report(Problem(kind, subject: "\(link.options.address)", detail: detail))
+  private func report(_ detail: String) {
+    link.options.problems.report(
+      Problem(.filerLockFailed, subject: "\(link.options.address)", detail: detail))
   }
 
   // MARK: Restarts
@@ -497,14 +494,15 @@ final class NFSv3LockManager: Sendable {
         $0.isUncertain = true
         $0.record.locks = []
       }
-      report("the filer has restarted, and a lock could not be reclaimed", .filerLockLost)
+      link.options.reportLostLock(
+        on: old.record.key.file, because: "the filer has restarted, and it could not be reclaimed")
       do { try journal?.save(owner.now.record, durably: true) } catch { report("\(error)") }
       // If this fails, releasing the owner repeats it.
       _ = try? call(old.record.unlock(.wholeFile, client: client), deadline)
     } else if !old.record.locks.isEmpty, let number, number != old.record.filerState {
       // The next run would otherwise conclude that the filer has dropped the locks.
       owner.state.withLock { $0.record.filerState = number }
-      do { try journal?.save(owner.now.record, durably: false) } catch { report("\(error)") }
+      do { try journal?.save(owner.now.record) } catch { report("\(error)") }
     }
     owner.state.withLock {
       $0.epoch = epoch
@@ -614,7 +612,7 @@ final class NFSv3LockManager: Sendable {
     var record = old.record
     record.locks = []
     // If this fails, the next run finds out from the filer that the ranges are gone.
-    if !old.record.locks.isEmpty { try? journal?.save(record, durably: false) }
+    if !old.record.locks.isEmpty { try? journal?.save(record) }
     journal?.remove(record.key)
     state.withLock { _ = $0.leaving.remove(record.key) }
     owner.state.withLock { $0 = Owner.State(record: record, epoch: 0) }

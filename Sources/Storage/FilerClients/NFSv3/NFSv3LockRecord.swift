@@ -13,7 +13,10 @@ struct NFSv3LockRecord: Sendable {
     var file: NfsFh4
   }
 
-  static let lockLimit = 1024
+  typealias Change = (range: LockedRange, isUnlock: Bool)
+
+  /// In place of the number of ranges, it marks a stored record that holds one `Change`.
+  private static let changeMark = UInt32.max
 
   var key: Key
   var user: AuthsysParms
@@ -67,18 +70,25 @@ struct NFSv3LockRecord: Sendable {
 }
 
 extension NFSv3LockRecord {
-  init(from decoder: inout XDRDecoder) throws {
+  /// - Parameter earlier: the records before this one, from which it takes the one that it changes.
+  init(from decoder: inout XDRDecoder, after earlier: inout [Key: Self]) throws {
     key = Key(id: try decoder.uint64(), file: try decoder.nfsFh3())
     user = try AuthsysParms(from: &decoder)
     (svid, hostState) = try decoder.uint32s()
     (filerState, showsSharedLocks) = try (decoder.uint32(), decoder.bool())
     caller = String(buffer: try decoder.opaque(limit: 255))
-    for _ in 0..<(try decoder.count(limit: Self.lockLimit)) {
+    let count = try decoder.uint32()
+    for _ in 0..<(count == Self.changeMark ? 1 : count) {
       locks.append(try LockedRange(isExclusive: decoder.bool(), from: &decoder))
     }
+    guard count == Self.changeMark else { return }
+    let (range, isUnlock) = (locks[0], try decoder.bool())
+    locks = earlier.removeValue(forKey: key)?.locks ?? []
+    locks.apply(range, isUnlock: isUnlock)
   }
 
-  var encoded: [UInt8] {
+  /// - Parameter change: what to store instead of all ranges.
+  func encoded(_ change: Change? = nil) -> [UInt8] {
     var encoder = XDREncoder()
     encoder.uint64(key.id)
     key.file.encode(to: &encoder)
@@ -87,11 +97,13 @@ extension NFSv3LockRecord {
     encoder.uint32(filerState)
     encoder.bool(showsSharedLocks)
     encoder.opaque(caller.utf8)
-    encoder.array(locks) {
-      $1.bool($0.isExclusive)
-      $1.uint64($0.bytes.lowerBound)
-      $1.uint64($0.length)
+    encoder.uint32(change == nil ? UInt32(locks.count) : Self.changeMark)
+    for lock in change.map({ [$0.range] }) ?? locks {
+      encoder.bool(lock.isExclusive)
+      encoder.uint64(lock.bytes.lowerBound)
+      encoder.uint64(lock.length)
     }
+    if let change { encoder.bool(change.isUnlock) }
     return Array(encoder.finishContiguous().readableBytesView)
   }
 }
@@ -102,65 +114,37 @@ extension NFSv3LockRecord {
 /// stored durably before its first LOCK. Changes of its ranges are only appended: the next run asks
 /// the filer about them anyway, and releases an owner's locks for the whole file.
 final class NFSv3LockJournal: Sendable {
-  private struct State {
-    var records: [NFSv3LockRecord.Key: [UInt8]] = [:]
-    var appendedCount = 0
-    /// Whether the document has records that have been removed since.
-    var isOutdated = false
-  }
-
-  /// The number of appended records after which the document is written anew.
-  private static let appendLimit = 1024
-
-  private let store: any StateStore
-  private let name: String
-  /// Held during a write, because the writes to a document must not overlap.
-  private let state = Mutex(State())
+  private let journal: LockJournal
+  private let records = Mutex<[NFSv3LockRecord.Key: NFSv3LockRecord]>([:])
 
   init(_ store: any StateStore, suffix: String) {
-    self.store = store
-    name = "nlm-locks-" + suffix
+    journal = LockJournal("nlm-locks-" + suffix, in: store)
   }
 
   /// Returns the records of the previous run, without one that a crash has cut short.
   func load() throws(StateStoreError) -> [NFSv3LockRecord] {
-    var decoder = XDRDecoder(ByteBuffer(bytes: try store.read(name) ?? []))
-    var records: [NFSv3LockRecord.Key: NFSv3LockRecord] = [:]
-    while let record = try? NFSv3LockRecord(from: &decoder) { records[record.key] = record }
-    state.withLock { $0 = State(records: records.mapValues(\.encoded), appendedCount: .max) }
-    return Array(records.values)
+    var decoder = XDRDecoder(ByteBuffer(bytes: try journal.read() ?? []))
+    return records.withLock { all in
+      while let record = try? NFSv3LockRecord(from: &decoder, after: &all) {
+        all[record.key] = record
+      }
+      return Array(all.values)
+    }
   }
 
-  func save(_ record: NFSv3LockRecord, durably: Bool) throws(StateStoreError) {
-    try state.withLock { state throws(StateStoreError) in
-      let bytes = record.encoded
-      state.records[record.key] = bytes
-      let count = state.appendedCount
-      // After a failure, the document may end within a record.
-      state.appendedCount = .max
-      if durably || count >= Self.appendLimit { return try rewrite(&state) }
-      try store.append(bytes, to: name)
-      state.appendedCount = count + 1
-    }
+  /// - Parameter change: how the ranges differ from those that were last saved, if that is known.
+  func save(_ record: NFSv3LockRecord, change: NFSv3LockRecord.Change? = nil, durably: Bool = false)
+    throws(StateStoreError)
+  {
+    records.withLock { $0[record.key] = record }
+    try journal.write(record.encoded(change), durably: durably, whole: whole)
   }
 
   /// Forgets an owner without locks at the next rewrite. Until then it can only cost an UNLOCK.
-  func remove(_ key: NFSv3LockRecord.Key) {
-    state.withLock { if $0.records.removeValue(forKey: key) != nil { $0.isOutdated = true } }
-  }
+  func remove(_ key: NFSv3LockRecord.Key) { records.withLock { $0[key] = nil } }
 
-  /// Drops the removed records from the document.
-  func compact() throws(StateStoreError) {
-    try state.withLock { state throws(StateStoreError) in
-      if state.isOutdated { try rewrite(&state) }
-    }
-  }
+  /// Drops the removed records and the single changes from the document.
+  func compact() throws(StateStoreError) { try journal.write(nil, whole: whole) }
 
-  private func rewrite(_ state: inout State) throws(StateStoreError) {
-    state.appendedCount = .max
-    state.isOutdated = false
-    if state.records.isEmpty { return try store.remove(name) }
-    try store.replace(name, with: Array(state.records.values.joined()))
-    state.appendedCount = 0
-  }
+  private func whole() -> [UInt8] { records.withLock { $0 }.values.flatMap { $0.encoded() } }
 }

@@ -58,7 +58,7 @@ final class NFSv3Monitor: Sendable {
         $0.fixedOpaque(cookie)
       }
       // statd asks the name service about the address before it replies.
-      let deadline = NFSv3Link.deadline(in: host.environment.retransmissionDelay)
+      let deadline = NFSv3Link.deadline(in: host.environment.silenceLimit)
       let (status, number) = try host.call(request, until: deadline) { try $0.uint32s() }
       guard status == 0 else { throw StorageError("rpc.statd has refused to monitor \(filer)") }
       state.names = [filer, caller]

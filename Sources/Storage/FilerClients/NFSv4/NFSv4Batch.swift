@@ -26,6 +26,8 @@ private struct NFSv4Batch {
     let state = Mutex(State())
     let end = DispatchSemaphore(value: 0)
 
+    var isBulk: Bool { jobs[0].job.isBulk }
+
     init(_ jobs: [(index: Int, job: NFSv4Job)]) { self.jobs = jobs }
   }
 
@@ -69,7 +71,9 @@ private struct NFSv4Batch {
       let view = kind == .recovery ? session.view : wait(for: session.ready(until:))
     {
       for flight in pack(view, build).map({ send($0, epoch: view.epoch) }) {
-        let isOver = wait { flight.end.wait(timeout: $0) == .success ? true : nil } == nil
+        let isOver =
+          wait(isBulk: flight.isBulk) { flight.end.wait(timeout: $0) == .success ? true : nil }
+          == nil
         let state = flight.state.withLock { state in
           state.isAbandoned = isOver
           return state
@@ -86,8 +90,10 @@ private struct NFSv4Batch {
   }
 
   /// Repeats a timed wait until it succeeds, and notes a stall.
-  private func wait<Value>(for attempt: (DispatchTime) -> Value?) -> Value? {
+  private func wait<Value>(isBulk: Bool = false, for attempt: (DispatchTime) -> Value?) -> Value? {
     while !session.isShutDown {
+      // The caller would only ask again for data that is on its way.
+      let deadline = isBulk && session.options.meter.isMoving ? .distantFuture : deadline
       // A reply that has arrived is still taken.
       if kind == .query, session.options.meter.mustYield(since: start) { return attempt(.now()) }
       let stall = DispatchTime.now() + FilerMeter.stallTime.inSeconds
@@ -149,6 +155,7 @@ private struct NFSv4Batch {
       }
       for (_, job) in flight.jobs { for operation in job.operations { operation.append(&builder) } }
     } completion: { [session] outcome in
+      if flight.isBulk { session.bulk.finish(in: session) }
       if case .success = outcome, let sent = flight.state.withLock({ $0.sent }) {
         session.options.meter.recordReply(
           sentAt: sent.at, byteCount: session.receivedBytes - sent.byteCount)
@@ -167,7 +174,11 @@ private struct NFSv4Batch {
       flight.end.signal()
       if isAbandoned, let reply = try? result.get().first { flight.jobs[0].job.late?(reply) }
     }
-    session.slots.submit(request)
+    if flight.isBulk {
+      session.bulk.submit(request, in: session)
+    } else {
+      session.slots.submit(request)
+    }
     return flight
   }
 

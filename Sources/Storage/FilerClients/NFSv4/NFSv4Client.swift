@@ -29,26 +29,29 @@ final class NFSv4Client: FilerClient {
   ])
   private static let withACL = Bitmap4.filerObject.union(Bitmap4(attributes: [FATTR4.ACL]))
 
-  /// Connects, and finds the exported directory. The filer drops the opens of any other client
-  /// with the same `clientName`.
+  /// Connects, and finds the exported directory.
   init(_ options: FilerOptions, timeout: Duration = .seconds(5)) throws(StorageError) {
-    let found = try NFSv4Export(options, until: .now() + timeout.inSeconds)
+    let runs: NFSv4StoredClient.Runs?
+    do {
+      runs = try options.store.map { store throws(StateStoreError) in
+        try NFSv4StoredClient.Runs(options, in: store)
+      }
+    } catch {
+      throw StorageError("cannot read the locks of \(options.address): \(error)", .outage)
+    }
+    let found = try NFSv4Export(
+      options, name: runs?.current.name ?? options.clientName, until: .now() + timeout.inSeconds)
     table = found.table
     root = found.attributes
     contents = NFSv4Contents(table, limits: root)
-    do {
-      locks = try options.store.map { try NFSv4LockTable(beside: found.table, store: $0) }
-      locks?.table.session.setLease(seconds: root.leaseTime)
-    } catch {
-      found.table.session.shutDown(keepsState: false)
-      throw StorageError("cannot read the locks of \(options.address): \(error)", .outage)
-    }
+    locks = runs.map { NFSv4LockTable(beside: found.table, $0, lease: found.attributes.leaseTime) }
     let supported = root.supportedAttrs ?? Bitmap4()
     facts = FilerFacts(
       version: table.session.minorversion == 2 ? .v42 : .v41, root: found.handle,
       hasACLs: supported.contains(bit: FATTR4.ACL) && root.aclsupport != 0,
       obstacleToLocks: locks == nil ? "the MDS has nowhere to store them; set state_dir" : nil,
-      delegatesTimestamps: supported.contains(bit: FATTR4.TIME_DELEG_MODIFY))
+      delegatesTimestamps: supported.contains(bit: FATTR4.TIME_DELEG_MODIFY),
+      leaseTime: root.leaseTime.map { .seconds($0) })
   }
 
   deinit {
@@ -61,6 +64,8 @@ final class NFSv4Client: FilerClient {
     locks?.shutDown(keepsLocks: keepsLocks, waits: true)
     session.shutDown(keepsState: false)
   }
+
+  func reconnect() { for table in locks?.tables ?? [table] { table.session.disconnect() } }
 
   private func query(
     _ required: [NFSv4Operation], then optional: [NFSv4Operation] = [], as user: User,
@@ -127,12 +132,20 @@ final class NFSv4Client: FilerClient {
     return attributes
   }
 
-  func access(to object: NfsFh4, as user: User) throws(Nfsstat4) -> (Access4, FileAttributes?) {
-    let asked = Access4(rawValue: root.xattrSupport == true ? 0x1FF : 0x3F)
-    let reply = query(
-      [.put(object), .init(ACCESS.self, .init(access: asked))], then: [.attributes], as: user)
-    let result = try reply.result(ACCESS.self, at: 1)
-    return (result.access.intersection(asked), reply.attributes(at: 2))
+  private var allRights: Access4 { Access4(rawValue: root.xattrSupport == true ? 0x1FF : 0x3F) }
+  private var access: NFSv4Operation { .init(ACCESS.self, .init(access: allRights)) }
+
+  private func rights(in reply: NFSv4Reply, at index: Int) throws(Nfsstat4) -> Access4 {
+    try reply.result(ACCESS.self, at: index).access.intersection(allRights)
+  }
+
+  func access(to objects: [NfsFh4], as user: User) -> [Result<(Access4, FileAttributes?), Nfsstat4>]
+  {
+    session.batch(objects.count, .query) { index, _ in
+      NFSv4Job([.put(objects[index]), access], then: [.attributes], as: user)
+    }.map { reply in
+      Result { () throws(Nfsstat4) in (try rights(in: reply, at: 1), reply.attributes(at: 2)) }
+    }
   }
 
   func setAttributes(
@@ -162,14 +175,14 @@ final class NFSv4Client: FilerClient {
   // MARK: Names
 
   func lookup(_ name: [UInt8], in directory: NfsFh4, as user: User) throws(Nfsstat4)
-    -> FileAttributes
+    -> (attributes: FileAttributes, rights: Access4?)
   {
     let step: NFSv4Operation =
       name == Array("..".utf8)
       ? .init(LOOKUPP.self, Void4()) : .init(LOOKUP.self, .init(objname: name))
     let path = [.put(directory), step, .handle]
     var reply = query(
-      path + [facts.hasACLs ? .get(Self.withACL) : .attributes], as: user,
+      path + [facts.hasACLs ? .get(Self.withACL) : .attributes], then: [access], as: user,
       hasFallback: facts.hasACLs)
     // If the filer refuses the name itself, the ACL is not the reason.
     if facts.hasACLs, reply.attributes(at: 3) == nil, Self.mayConcernACL(reply.status),
@@ -179,7 +192,7 @@ final class NFSv4Client: FilerClient {
     }
     var attributes = try attributes(in: reply, at: 3)
     attributes.filehandle = try reply.result(GETFH.self, at: 2).object.detached()
-    return attributes
+    return (attributes, try? rights(in: reply, at: 4))
   }
 
   func readLink(_ link: NfsFh4, as user: User) throws(Nfsstat4) -> [UInt8] {
@@ -274,7 +287,7 @@ final class NFSv4Client: FilerClient {
       session.call(.change) { view in
         let open = NFSv4OpenState.operation(
           .null(name), access, owner: owner, in: view, how: .create(how))
-        return NFSv4Job([.put(directory), open], then: Self.afterCreation(in: directory), as: user)
+        return NFSv4Job([.put(directory), open], then: afterCreation(in: directory), as: user)
       }
     }
     let first = Fattr4(
@@ -299,13 +312,14 @@ final class NFSv4Client: FilerClient {
       let through = access.contains(.write) ? open : nil
       let (outcome, new) = setAttributes(later, of: file, through: through, as: user)
       creation.set = creation.set.union(outcome.set)
+      creation.rights = nil
       creation.attributes = try current(new, of: file, as: user)
     }
     return (creation, open)
   }
 
-  private static func afterCreation(in directory: NfsFh4) -> [NFSv4Operation] {
-    [.handle, .attributes, .put(directory), .attributes]
+  private func afterCreation(in directory: NfsFh4) -> [NFSv4Operation] {
+    [.handle, .attributes, access, .put(directory), .attributes]
   }
 
   /// Runs a query that completes a change. Giving up would make the caller repeat the change.
@@ -327,7 +341,7 @@ final class NFSv4Client: FilerClient {
   ) throws(Nfsstat4) -> FilerCreation {
     FilerCreation(
       attributes: try current(reply.attributes(at: 3), of: object, as: user), set: set,
-      directory: .init(info, reply.attributes(at: 5)))
+      directory: .init(info, reply.attributes(at: 6)), rights: try? rights(in: reply, at: 4))
   }
 
   /// Returns a new object's attributes with its handle, and fetches them unless they are known.
@@ -349,7 +363,7 @@ final class NFSv4Client: FilerClient {
     let arguments = CREATE4args(
       objtype: type, objname: name, createattrs: Fattr4(attributes, mask: FileAttributes.writable))
     let reply = change(
-      [.put(directory), .init(CREATE.self, arguments)], then: Self.afterCreation(in: directory),
+      [.put(directory), .init(CREATE.self, arguments)], then: afterCreation(in: directory),
       as: user)
     let result = try reply.result(CREATE.self, at: 1)
     let object = try handle(of: name, in: directory, after: reply, as: user)
@@ -426,7 +440,7 @@ final class NFSv4Client: FilerClient {
 
   func locks(of id: UInt64, through open: any FilerOpen) throws(Nfsstat4) -> any FilerLocks {
     guard let locks else { throw .NFS4ERR_NOTSUPP }
-    return try locks.locks(of: id, through: NFSv4Contents.plain(open))
+    return try locks.locks(of: id, through: open)
   }
 
   func conflict(with range: LockRange, isExclusive: Bool, on file: NfsFh4, as user: User)

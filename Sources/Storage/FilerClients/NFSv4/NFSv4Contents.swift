@@ -121,6 +121,7 @@ final class NFSv4Contents: FilerExtensions {
         var job = NFSv4Job([.put(all[index].range.file), read, .attributes], as: user)
         // Linux 7.2 can return wrong bytes, and no error, for all but the first READ of a COMPOUND.
         job.isAlone = true
+        job.isBulk = all[index].range.count >= FilerOptions.bulkBytes
         return job
       }
       var interrupted: Int?
@@ -210,9 +211,11 @@ final class NFSv4Contents: FilerExtensions {
         let arguments = WRITE4args(
           stateid: try state?.stateid(in: view) ?? .anonymous,
           offset: offset + UInt64(piece.lowerBound), stable: stability, data: slice ?? ByteBuffer())
-        return NFSv4Job(
+        var job = NFSv4Job(
           [.put(open.file), .init(WRITE.self, arguments)], then: isLast ? [.attributes] : [],
           as: open.user)
+        job.isBulk = total >= FilerOptions.bulkBytes
+        return job
       }
       var failure: Nfsstat4?
       var unfinished: [Range<Int>] = []

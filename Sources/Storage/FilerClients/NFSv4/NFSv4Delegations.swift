@@ -109,6 +109,14 @@ final class NFSv4Delegations: CallbackHandler, Sendable {
     all.forEach(end)
   }
 
+  /// Returns all delegations, and waits for up to two seconds until the filer has them.
+  func returnAllNow() {
+    returnAll()
+    let end = DispatchSemaphore(value: 0)
+    queue.async { end.signal() }
+    _ = end.wait(timeout: .now() + 2)
+  }
+
   /// Makes a delegation invalid, and returns it in the background.
   func giveBack(_ stateid: NFSv4Stateid, of file: NfsFh4) {
     let other = stateid.value.other

@@ -20,9 +20,10 @@ struct NFSv4Export {
   let handle: NfsFh4
   let attributes: FileAttributes
 
-  init(_ options: FilerOptions, until deadline: DispatchTime) throws(StorageError) {
+  /// - Parameter name: the owner of the client ID.
+  init(_ options: FilerOptions, name: String, until deadline: DispatchTime) throws(StorageError) {
     let minorversion: UInt32 = options.address.version == .v41 ? 1 : 2
-    table = try Self.connect(options, minorversion: minorversion, until: deadline)
+    table = try Self.connect(options, name: name, minorversion: minorversion, until: deadline)
     do {
       (handle, attributes) = try Self.walk(in: table.session, until: deadline)
     } catch {
@@ -33,13 +34,12 @@ struct NFSv4Export {
   }
 
   private static func connect(
-    _ options: FilerOptions, minorversion: UInt32, until end: DispatchTime
+    _ options: FilerOptions, name: String, minorversion: UInt32, until end: DispatchTime
   )
     throws(StorageError) -> NFSv4StateTable
   {
-    // A new verifier makes the filer drop the opens and delegations of the previous run.
-    let owner = ClientOwner4(
-      verifier: .random(in: 0...(.max)), ownerid: Array(options.clientName.utf8))
+    // A new verifier makes the filer drop the opens and delegations that it has under the name.
+    let owner = ClientOwner4(verifier: .random(in: 0...(.max)), ownerid: Array(name.utf8))
     let table = NFSv4StateTable(NFSv4Session(options, owner: owner, minorversion: minorversion))
     do {
       try table.session.start(until: end)
@@ -50,7 +50,7 @@ struct NFSv4Export {
       switch error {
       case ClientError.status(.NFS4ERR_MINOR_VERS_MISMATCH, _)
       where minorversion == 2 && options.address.version == nil:
-        return try connect(options, minorversion: 1, until: end)
+        return try connect(options, name: name, minorversion: 1, until: end)
       case ClientError.status(.NFS4ERR_MINOR_VERS_MISMATCH, _),
         ClientError.status(.NFS4ERR_OP_ILLEGAL, _), RPCCallError.refused(.progMismatch),
         RPCCallError.refused(.progUnavail):

@@ -70,6 +70,8 @@ struct NFSv4Job: Sendable {
   var hasFallback = false
   /// Whether it must not share its COMPOUND.
   var isAlone = false
+  /// Whether it is part of a large READ or WRITE.
+  var isBulk = false
   /// Receives a reply that arrives after the caller has given up.
   var late: (@Sendable (NFSv4Reply) -> Void)?
 

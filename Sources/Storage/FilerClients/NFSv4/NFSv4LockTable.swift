@@ -1,17 +1,17 @@
 import Exports
 import NFSv4
-import NIOCore
 import ONCRPC
 import Support
 import Synchronization
 import Telemetry
 import VFS
-import XDR
 
-/// The locks of one export, and the document from which the next run of the MDS resumes them.
+/// The locks of one export, and the client IDs that the next run of the MDS resumes.
 ///
-/// Locks have a client ID of their own, which outlasts the process and has no other state than
-/// that in the document. The main client ID changes with each run, so the filer drops its opens.
+/// Locks have a client ID of their own, which has no other state than that in its document. Opens
+/// are not stored, so each run has a new client ID for them. Its successor keeps that alive until
+/// the clients have reclaimed their opens, which preserves the files that have been removed. It
+/// also holds the locks on files whose modes allow no further open, and then lasts as long as they.
 final class NFSv4LockTable: Sendable {
   private struct Key: Hashable {
     var id: UInt64
@@ -19,56 +19,76 @@ final class NFSv4LockTable: Sendable {
   }
 
   /// The maximum number of pairs of an owner and a file. Further ones are refused.
-  static let limit = 16384
-  private static let format: UInt32 = 1
+  static let limit = NFSv4StateTable.openLimit
+
+  private typealias Client = (table: NFSv4StateTable, stored: NFSv4StoredClient)
 
   /// The opens of the locks' client ID.
   let table: NFSv4StateTable
   private let main: NFSv4StateTable
-  private let store: any StateStore
-  private let document: String
+  private let clients: Mutex<[Client]>
   /// A lock without holders is one of the previous run.
   private let locks = Mutex<[Key: (lock: NFSv4Lock, holderCount: Int)]>([:])
-  /// The locks that stay in the document until the filer has released them.
+  /// The locks that stay in their documents until the filer has released them.
   private let releasing = Mutex<[ObjectIdentifier: NFSv4Lock]>([:])
   /// The keys for which `locks(of:through:)` is running.
   private let busy = Mutex<Set<Key>>([])
-  private let changeCount = Atomic(0)
-  /// The number of changes that the document contains. It is locked during a write.
-  private let savedCount = Mutex(0)
+  private let isInGrace = Atomic(true)
 
-  /// Reads the document, and resumes its locks in the background.
-  init(beside main: NFSv4StateTable, store: any StateStore) throws(StateStoreError) {
+  /// Resumes the stored client IDs in the background.
+  init(beside main: NFSv4StateTable, _ runs: NFSv4StoredClient.Runs, lease: UInt32?) {
     let options = main.session.options
+    func resume(_ stored: NFSv4StoredClient) -> Client {
+      let isRun = stored !== runs.locks
+      let old = isRun || stored.previous?.locks.isEmpty == false ? stored.previous?.identity : nil
+      let owner = ClientOwner4(
+        verifier: old?.verifier ?? .random(in: 0...(.max)), ownerid: Array(stored.name.utf8))
+      let session = NFSv4Session(
+        options, owner: owner, minorversion: main.session.minorversion, clientid: old?.clientid ?? 0
+      )
+      session.setLease(seconds: lease)
+      return (NFSv4StateTable(session, isInherited: isRun), stored)
+    }
+    let resumed = ([runs.locks] + runs.earlier).map(resume)
     self.main = main
-    self.store = store
-    document = "filer-locks-v4" + options.documentSuffix
-    let bytes = try store.read(document)
-    let stored = bytes.flatMap { try? Document(xdr: ByteBuffer(bytes: $0)) }
-    let old = stored?.locks.isEmpty == false ? stored : nil
-    let owner = ClientOwner4(
-      verifier: old?.verifier ?? .random(in: 0...(.max)),
-      ownerid: Array((options.clientName + " locks").utf8))
-    table = NFSv4StateTable(
-      NFSv4Session(
-        options, owner: owner, minorversion: main.session.minorversion,
-        clientid: old?.clientid ?? 0))
-    table.setLocks(self)
+    table = resumed[0].table
+    clients = Mutex(resumed + [(main, runs.current)])
     main.setLocks(self)
-    if bytes != nil, stored == nil { reportLoss("the document \(document) is corrupt") }
-    // Nothing may connect before all locks are known, or it would end the reclaim too early.
-    table.session.whileSuspended {
-      for record in old?.locks ?? [] {
-        let open = NFSv4OpenState(
-          record.file, record.access, as: record.user, owner: record.openOwner, in: table)
-        open.adopt(NFSv4Stateid(value: record.open.latest, epoch: 0))
-        let lock = NFSv4Lock(record.id, under: NFSv4Open(open), in: self, resuming: record)
-        locks.withLock { $0[Key(id: record.id, file: open.file)] = (lock, 0) }
+    for (table, stored) in resumed {
+      table.setLocks(self)
+      if stored.isCorrupt {
+        options.reportLostLock(on: nil, because: "the document \(stored.journal.name) is corrupt")
+      }
+      // Nothing may connect before all locks are known, or it would end the reclaim too early.
+      table.session.whileSuspended { adopt(stored.previous?.locks ?? [], in: table) }
+      if table.isInherited { table.session.keepAlive() }
+    }
+    try? save(main)
+  }
+
+  private func adopt(_ records: [NFSv4StoredClient.Record], in table: NFSv4StateTable) {
+    for (owner, records) in Dictionary(grouping: records, by: \.openOwner) {
+      let first = records[0]
+      let open = NFSv4Open(
+        NFSv4OpenState(first.file, first.access, as: first.user, owner: owner, in: table))
+      open.state.adopt(NFSv4Stateid(value: first.open.latest, epoch: 0))
+      for record in records {
+        let lock = NFSv4Lock(record.id, under: open, in: self, resuming: record)
+        let key = Key(id: record.id, file: open.file)
+        // Of two records of one owner, the one without ranges was being released.
+        guard record.ranges.isEmpty == false || locks.withLock({ $0[key] == nil }) else {
+          release(lock)
+          continue
+        }
+        if let other = locks.withLock({ $0.updateValue((lock, 0), forKey: key) }) {
+          release(other.lock)
+        }
       }
     }
   }
 
   var count: Int { locks.withLock { $0.count } }
+  var tables: [NFSv4StateTable] { clients.withLock { $0.map(\.table) } }
 
   static func owner(_ id: UInt64) -> [UInt8] { withUnsafeBytes(of: id.bigEndian, Array.init) }
 
@@ -79,10 +99,14 @@ final class NFSv4LockTable: Sendable {
   /// Waits for the locks whose holders have been released, so that they cause no conflict.
   func settle() throws(Nfsstat4) {
     try table.settle()
-    if releasing.withLock({ $0.values.contains { $0.table === main } }) { try main.settle() }
+    for other in tables where other !== table {
+      if releasing.withLock({ $0.values.contains { $0.table === other } }) { try other.settle() }
+    }
   }
 
-  func locks(of id: UInt64, through open: NFSv4Open) throws(Nfsstat4) -> NFSv4Locks {
+  /// - Parameter open: an `AnonymousOpen` if the file's mode allows no open any more.
+  func locks(of id: UInt64, through open: any FilerOpen) throws(Nfsstat4) -> NFSv4Locks {
+    let plain = open is AnonymousOpen ? nil : try NFSv4Contents.plain(open)
     let key = Key(id: id, file: open.file)
     guard busy.withLock({ $0.insert(key).inserted }) else { throw .NFS4ERR_DELAY }
     defer { _ = busy.withLock { $0.remove(key) } }
@@ -90,15 +114,16 @@ final class NFSv4LockTable: Sendable {
       // A lock of the previous run counts as inherited only if the filer confirms it.
       do { try lock.repair() } catch { if !lock.isLost { throw error } }
       if !lock.isLost, !lock.open.access.isSuperset(of: open.access.subtracting(.later)) {
-        if lock.table === table { try lock.open.open(adding: open) }
-        try save()
+        // An open of this run is shared with the file's readers.
+        if lock.table !== main { try lock.open.open(adding: open) }
+        try storeOpen(of: lock)
       }
       let isListed = locks.withLock { locks in
         guard locks[key]?.lock === lock else { return false }
         locks[key]?.holderCount += 1
         return true
       }
-      if isListed { return NFSv4Locks(lock, through: open) }
+      if isListed, let through = plain ?? lock.ownOpen { return NFSv4Locks(lock, through: through) }
     }
     guard count < Self.limit else { throw table.refuse("\(Self.limit) owners hold locks") }
     try settle()
@@ -108,14 +133,15 @@ final class NFSv4LockTable: Sendable {
     do {
       try own.state.open()
     } catch .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_STALE, .NFS4ERR_NOENT, .NFS4ERR_SHARE_DENIED {
-      // The mode no longer allows the open, or never did. Such locks end with this process.
-      own = open
+      // The mode no longer allows the open, or never did.
+      guard let plain else { throw .NFS4ERR_ACCESS }
+      own = plain
     }
     let lock = NFSv4Lock(id, under: own, in: self)
     locks.withLock { $0[key] = (lock, 1) }
-    let holder = NFSv4Locks(lock, through: open)
+    let holder = NFSv4Locks(lock, through: plain ?? own)
     // The next run must find the open, even if this one ends just after its first LOCK.
-    try save()
+    try storeOpen(of: lock)
     return holder
   }
 
@@ -127,17 +153,38 @@ final class NFSv4LockTable: Sendable {
       guard var entry = locks[key], entry.lock === lock else { return }
       guard isDue(&entry.holderCount) else { return locks[key] = entry }
       locks[key] = nil
-      releasing.withLock { $0[ObjectIdentifier(lock)] = lock }
-      lock.table.queue.async { [self] in
-        lock.release()
-        releasing.withLock { $0[ObjectIdentifier(lock)] = nil }
-        // A stale record is harmless, because the filer does not confirm it.
-        try? save()
-      }
+      release(lock)
     }
   }
 
-  func releaseInherited() { for lock in all(in: table) { remove(lock) { $0 == 0 } } }
+  private func release(_ lock: NFSv4Lock) {
+    releasing.withLock { $0[ObjectIdentifier(lock)] = lock }
+    lock.table.queue.async { [self] in
+      lock.release()
+      releasing.withLock { $0[ObjectIdentifier(lock)] = nil }
+      // A stale record is harmless, because the filer does not confirm it.
+      try? store(.released, of: lock, durably: false)
+      retireIfUnused(lock.table)
+    }
+  }
+
+  func releaseInherited() {
+    isInGrace.store(false, ordering: .sequentiallyConsistent)
+    for lock in locks.withLock({ $0.values.map(\.lock) }) { remove(lock) { $0 == 0 } }
+    for table in tables { table.queue.async { self.retireIfUnused(table) } }
+  }
+
+  /// Makes the filer drop the client ID of an earlier run, once nothing depends on it. It blocks.
+  private func retireIfUnused(_ table: NFSv4StateTable) {
+    guard table.isInherited, !isInGrace.load(ordering: .sequentiallyConsistent),
+      kept(in: table).isEmpty,
+      table.session.call(.state, { _ in NFSv4Job([], as: NFSv4Session.machine) }).status == .NFS4_OK
+    else { return }
+    table.session.shutDown(keepsState: false)
+    clients.withLock { clients in
+      clients.firstIndex { $0.table === table }.map { clients.remove(at: $0) }
+    }?.stored.remove()
+  }
 
   func reclaim(in table: NFSv4StateTable) throws(Nfsstat4) {
     if table === main, self.table.session.wasRecentlyUsed {
@@ -149,100 +196,63 @@ final class NFSv4LockTable: Sendable {
     let locks = all(in: table)
     for lock in locks { try lock.reclaim() }
     // After a failure, the next run finds stale stateids, and so reports the locks as lost.
-    if !locks.isEmpty { table.queue.async { try? self.save() } }
+    if !locks.isEmpty { table.queue.async { try? self.save(table) } }
   }
 
-  func reportLoss(_ detail: String) {
-    let options = table.session.options
-    options.problems.report(Problem(.filerLockLost, subject: "\(options.address)", detail: detail))
+  // MARK: Documents
+
+  /// Returns the locks that the filer may have under a client ID.
+  private func kept(in table: NFSv4StateTable) -> [NFSv4Lock] {
+    let current = all(in: table)
+    return releasing.withLock { Array($0.values) }.filter { $0.table === table } + current
   }
 
-  /// Writes the document. Callers that wait for one write share the next one.
-  func save() throws(Nfsstat4) {
-    let needed = changeCount.add(1, ordering: .sequentiallyConsistent).newValue
-    try savedCount.withLock { saved throws(Nfsstat4) in
-      guard !table.session.isShutDown else { throw .NFS4ERR_DELAY }
-      guard saved < needed else { return }
-      let count = changeCount.load(ordering: .sequentiallyConsistent)
-      let current = all(in: table)
-      let leaving = releasing.withLock { Array($0.values) }.filter { $0.table === table }
-      let contents = Document(
-        verifier: table.session.verifier, clientid: table.session.view.clientid,
-        locks: (leaving + current).compactMap(\.record))
-      do { try store.replace(document, with: Array(contents.xdr.readableBytesView)) } catch {
-        throw table.refuse("cannot write \(document) to \(store.location): \(error)")
+  private func storeOpen(of lock: NFSv4Lock) throws(Nfsstat4) {
+    if let record = lock.record { try store(.opened(record), of: lock, durably: true) }
+  }
+
+  func store(_ change: NFSv4StoredClient.Change, of lock: NFSv4Lock, durably: Bool) throws(Nfsstat4)
+  {
+    try save(lock.table, (change, lock), durably: durably)
+  }
+
+  private func save(
+    _ table: NFSv4StateTable, _ change: (NFSv4StoredClient.Change, of: NFSv4Lock)? = nil,
+    durably: Bool = true
+  ) throws(Nfsstat4) {
+    let session = table.session
+    guard !session.isShutDown,
+      let stored = clients.withLock({ $0.first { $0.table === table } })?.stored
+    else { throw .NFS4ERR_DELAY }
+    let identity = NFSv4StoredClient.Identity(
+      verifier: session.verifier, clientid: session.view.clientid)
+    do {
+      try stored.write(change, durably: durably, as: identity) {
+        kept(in: table).compactMap(\.record)
       }
-      saved = count
+    } catch {
+      throw table.refuse("\(error)")
     }
   }
 
+  /// - Parameter waits: false to call neither the filer nor the store, and to keep everything.
   func shutDown(keepsLocks: Bool, waits: Bool) {
-    guard !table.session.isShutDown else { return }
-    table.session.shutDown(keepsState: !waits || keepsLocks && count > 0)
-    savedCount.withLock { _ in if !keepsLocks { try? store.remove(document) } }
+    for (table, stored) in clients.withLock({ $0 }) {
+      let isKept = keepsLocks && (table.isInherited || table.openCount > 0)
+      guard waits, !table.session.isShutDown else {
+        table.session.shutDown(keepsState: true)
+        continue
+      }
+      if isKept {
+        // Nobody would answer their recalls.
+        table.delegations.returnAllNow()
+        try? save(table)
+      }
+      table.session.shutDown(keepsState: isKept)
+      if !isKept { stored.remove() }
+    }
+    clients.withLock { $0 = [] }
     // The locks refer to this table.
     _ = locks.withLock { exchange(&$0, with: [:]) }
-  }
-
-  /// One owner's locks on one file, as they are stored.
-  struct Record {
-    var id: UInt64
-    var file: NfsFh4
-    var access: FileAccess
-    var user: AuthsysParms
-    var openOwner: [UInt8]
-    var open: Stateid4
-    var lock: Stateid4?
-    var ranges: [NFSv4Lock.Range]
-  }
-
-  private struct Document: XDRCodable {
-    var verifier: Verifier4
-    var clientid: Clientid4
-    var locks: [Record]
-
-    init(verifier: Verifier4, clientid: Clientid4, locks: [Record]) {
-      self.verifier = verifier
-      self.clientid = clientid
-      self.locks = locks
-    }
-
-    init(from decoder: inout XDRDecoder) throws(XDRError) {
-      guard try decoder.uint32() == format else { throw .badValue("format") }
-      verifier = try decoder.uint64()
-      clientid = try decoder.uint64()
-      locks = try decoder.array(limit: 2 * limit) { d throws(XDRError) in
-        try Record(
-          id: d.uint64(), file: NfsFh4(from: &d), access: FileAccess(rawValue: d.uint32()),
-          user: AuthsysParms(from: &d), openOwner: d.bytes(limit: NFS4.OPAQUE_LIMIT),
-          open: Stateid4(from: &d), lock: d.optional(Stateid4.init(from:)),
-          ranges: d.array(limit: 2 * NFSv4Lock.rangeLimit) { d throws(XDRError) in
-            try NFSv4Lock.Range(first: d.uint64(), last: d.uint64(), isExclusive: d.bool())
-          })
-      }
-    }
-
-    func encode(to encoder: inout XDREncoder) {
-      encoder.uint32(format)
-      encoder.uint64(verifier)
-      encoder.uint64(clientid)
-      encoder.count(locks.count)
-      for record in locks {
-        encoder.uint64(record.id)
-        record.file.encode(to: &encoder)
-        encoder.uint32(record.access.rawValue)
-        record.user.encode(to: &encoder)
-        encoder.opaque(record.openOwner)
-        record.open.encode(to: &encoder)
-        encoder.bool(record.lock != nil)
-        record.lock?.encode(to: &encoder)
-        encoder.count(record.ranges.count)
-        for range in record.ranges {
-          encoder.uint64(range.first)
-          encoder.uint64(range.last)
-          encoder.bool(range.isExclusive)
-        }
-      }
-    }
   }
 }

@@ -6,32 +6,15 @@ import XDR
 
 /// One lock-owner's locks on one file.
 final class NFSv4Lock: NFSv4State {
-  struct Range: Equatable {
-    var first: UInt64
-    /// `.max` for a range without an end.
-    var last: UInt64
-    var isExclusive: Bool
-
-    static let whole = Range(first: 0, last: .max, isExclusive: false)
-
-    var length: UInt64 { last == .max ? .max : last &- first &+ 1 }
-    var type: NfsLockType4 { isExclusive ? .WRITE_LT : .READ_LT }
-
-    func overlaps(_ other: Range) -> Bool { first <= other.last && other.first <= last }
-  }
-
   private struct State {
     var held: NFSv4Stateid?
     /// They are sorted and do not overlap.
-    var ranges: [Range] = []
+    var ranges: [LockedRange] = []
     var isLost = false
     var isInherited = false
     /// Keeps the file open until the locks have been released.
     var open: NFSv4Open?
   }
-
-  /// The maximum number of separate ranges. Further locks are refused.
-  static let rangeLimit = 4096
 
   let id: UInt64
   let open: NFSv4OpenState
@@ -43,7 +26,7 @@ final class NFSv4Lock: NFSv4State {
 
   init(
     _ id: UInt64, under open: NFSv4Open, in locks: NFSv4LockTable,
-    resuming record: NFSv4LockTable.Record? = nil
+    resuming record: NFSv4StoredClient.Record? = nil
   ) {
     self.id = id
     self.open = open.state
@@ -58,8 +41,10 @@ final class NFSv4Lock: NFSv4State {
   var table: NFSv4StateTable { open.table }
   var isLost: Bool { state.withLock { $0.isLost } }
   var isInherited: Bool { state.withLock { $0.isInherited && !$0.isLost } }
+  /// The open under which the locks are held; nil once they have been released.
+  var ownOpen: NFSv4Open? { state.withLock { $0.open } }
 
-  var record: NFSv4LockTable.Record? {
+  var record: NFSv4StoredClient.Record? {
     let state = state.withLock { $0 }
     return open.held.map {
       .init(
@@ -95,12 +80,12 @@ final class NFSv4Lock: NFSv4State {
       return state.isLost
     }
     guard isNewlyLost else { return }
-    locks.reportLoss(reason)
+    table.session.options.reportLostLock(on: file, because: reason)
     locks.remove(self) { _ in true }
   }
 
   private func lockJob(
-    _ range: Range, after held: NFSv4Stateid?, reclaims: Bool, in view: NFSv4Session.View
+    _ range: LockedRange, after held: NFSv4Stateid?, reclaims: Bool, in view: NFSv4Session.View
   ) throws(Nfsstat4) -> NFSv4Job {
     let owner = StateOwner4(clientid: view.clientid, owner: NFSv4LockTable.owner(id))
     let locker: Locker4 =
@@ -112,41 +97,45 @@ final class NFSv4Lock: NFSv4State {
             openSeqid: 0, openStateid: try open.stateid(in: view), lockSeqid: 0, lockOwner: owner))
       }
     let arguments = LOCK4args(
-      locktype: range.type, reclaim: reclaims, offset: range.first, length: range.length,
+      locktype: range.type, reclaim: reclaims, offset: range.range.offset,
+      length: range.range.count,
       locker: locker)
     return NFSv4Job([.put(file), .init(LOCK.self, arguments)], as: open.user)
   }
 
-  private func unlockJob(_ range: Range, of held: NFSv4Stateid, in view: NFSv4Session.View)
+  private func unlockJob(_ range: LockedRange, of held: NFSv4Stateid, in view: NFSv4Session.View)
     throws(Nfsstat4) -> NFSv4Job
   {
     let arguments = LOCKU4args(
       locktype: .WRITE_LT, seqid: 0, lockStateid: try held.stateid(in: view).latest,
-      offset: range.first, length: range.length)
+      offset: range.range.offset, length: range.range.count)
     return NFSv4Job([.put(file), .init(LOCKU.self, arguments)], as: open.user)
   }
 
   /// Locks or unlocks a range, and stores the result.
-  func set(_ range: Range, isLocked: Bool) throws(Nfsstat4) -> RangeConflict? {
+  func set(_ range: LockedRange, isLocked: Bool) throws(Nfsstat4) -> RangeConflict? {
     try turn.withLock { _ throws(Nfsstat4) in
-      let old = state.withLock { $0.ranges }
-      guard old.count < (isLocked ? 1 : 2) * Self.rangeLimit - 1 else {
-        throw table.refuse("an owner has locked \(Self.rangeLimit) ranges of a file")
+      let (isFirst, old) = state.withLock { state in
+        let near = state.ranges[state.ranges.indices(touching: range.bytes)]
+        return (state.ranges.isEmpty, near.filter { $0.bytes.overlaps(range.bytes) })
       }
       if let conflict = try send(range, isLocked: isLocked) { return conflict }
-      guard table === locks.table, state.withLock({ $0.ranges }) != old else { return nil }
-      do throws(Nfsstat4) { try locks.save() } catch {
+      guard isLocked || !old.isEmpty, let held = state.withLock({ $0.held }) else { return nil }
+      do throws(Nfsstat4) {
+        // A client reclaims all its ranges, so one is enough to prove that the filer has kept them.
+        try locks.store(.range(range, isLocked: isLocked, held.value), of: self, durably: isFirst)
+      } catch {
         // Others may already have what an unlock or a downgrade has freed.
-        let frees = !range.isExclusive && old.contains { $0.isExclusive && $0.overlaps(range) }
+        let frees = !range.isExclusive && old.contains(where: \.isExclusive)
         guard isLocked, !frees else { return nil }
-        if !old.contains(where: range.overlaps) { _ = try? send(range, isLocked: false) }
+        if old.isEmpty { _ = try? send(range, isLocked: false) }
         throw error
       }
       return nil
     }
   }
 
-  private func send(_ range: Range, isLocked: Bool) throws(Nfsstat4) -> RangeConflict? {
+  private func send(_ range: LockedRange, isLocked: Bool) throws(Nfsstat4) -> RangeConflict? {
     while true {
       let reply = try table.call(.state, using: [self]) { view throws(Nfsstat4) in
         let (held, isLost) = state.withLock { ($0.held, $0.isLost) }
@@ -162,25 +151,10 @@ final class NFSv4Lock: NFSv4State {
         // A reclaim that has begun does not know this change, so it must be made again.
         guard table.session.view.epoch == reply.epoch, !state.isLost else { return false }
         state.held = NFSv4Stateid(value: stateid, epoch: reply.epoch)
-        state.ranges = Self.ranges(state.ranges, setting: range, isLocked: isLocked)
+        state.ranges.apply(range, isUnlock: !isLocked)
         return true
       }
       if isRecorded { return nil }
-    }
-  }
-
-  private static func ranges(_ old: [Range], setting new: Range, isLocked: Bool) -> [Range] {
-    let before = old.filter { $0.first < new.first }.map {
-      Range(first: $0.first, last: min($0.last, new.first - 1), isExclusive: $0.isExclusive)
-    }
-    let after = old.filter { $0.last > new.last }.map {
-      Range(first: max($0.first, new.last + 1), last: $0.last, isExclusive: $0.isExclusive)
-    }
-    return (before + (isLocked ? [new] : []) + after).reduce(into: []) { merged, range in
-      guard let last = merged.last, last.isExclusive == range.isExclusive,
-        last.last &+ 1 == range.first
-      else { return merged.append(range) }
-      merged[merged.count - 1].last = range.last
     }
   }
 
@@ -212,7 +186,8 @@ final class NFSv4Lock: NFSv4State {
     if held == nil, isResumed {
       // The previous run may have ended before it stored its first lock. Another one reveals the
       // stateid.
-      let range = Range(first: 1 << 62, last: 1 << 62, isExclusive: !open.access.contains(.read))
+      let range = LockedRange(
+        first: 1 << 62, last: 1 << 62, isExclusive: !open.access.contains(.read))
       let reply = table.session.call(.state) { view throws(Nfsstat4) in
         try lockJob(range, after: nil, reclaims: false, in: view)
       }
@@ -222,7 +197,7 @@ final class NFSv4Lock: NFSv4State {
     }
     if let held, isLocked || isResumed {
       _ = table.session.call(.state) { view throws(Nfsstat4) in
-        try unlockJob(.whole, of: state.withLock { $0.held } ?? held, in: view)
+        try unlockJob(.wholeFile, of: state.withLock { $0.held } ?? held, in: view)
       }
     }
     if let held, table !== locks.table {
@@ -236,13 +211,8 @@ final class NFSv4Lock: NFSv4State {
   }
 }
 
-extension NFSv4Lock.Range {
-  init(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) {
-    let (end, overflows) = range.offset.addingReportingOverflow(range.count)
-    guard range.count == .max || range.count > 0 && !overflows else { throw .NFS4ERR_INVAL }
-    self.init(
-      first: range.offset, last: range.count == .max ? .max : end - 1, isExclusive: isExclusive)
-  }
+extension LockedRange {
+  fileprivate var type: NfsLockType4 { isExclusive ? .WRITE_LT : .READ_LT }
 }
 
 /// A holder of an owner's locks.
@@ -291,12 +261,12 @@ final class NFSv4Locks: FilerLocks {
 
 extension NFSv4Session {
   /// Returns a lock of another owner that conflicts with a range.
-  func conflict(with range: NFSv4Lock.Range, on file: NfsFh4, owner: [UInt8], as user: AuthsysParms)
+  func conflict(with range: LockedRange, on file: NfsFh4, owner: [UInt8], as user: AuthsysParms)
     throws(Nfsstat4) -> RangeConflict?
   {
     let reply = call(.query) { view in
       let arguments = LOCKT4args(
-        locktype: range.type, offset: range.first, length: range.length,
+        locktype: range.type, offset: range.range.offset, length: range.range.count,
         owner: StateOwner4(clientid: view.clientid, owner: owner))
       return NFSv4Job([.put(file), .init(LOCKT.self, arguments)], as: user)
     }

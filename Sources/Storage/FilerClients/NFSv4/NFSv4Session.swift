@@ -56,6 +56,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
   let options: FilerOptions
   let minorversion: UInt32
   let slots: ClientSession
+  let bulk = NFSv4BulkLane()
   /// How often a connection has failed while the session was in use.
   let interruptions = Atomic(0)
   private let state: Mutex<State>
@@ -77,10 +78,9 @@ final class NFSv4Session: SessionDelegate, RPCService {
     parameters.claimsAllSlots = true
     self.options = options
     self.minorversion = minorversion
-    // After the timeout the connection is replaced. A shorter one finds a moved address sooner,
-    // and interrupts a slow COMMIT more often.
+    // The `ConnectionWatch` decides when a connection is dead.
     var configuration = ClientSession.Configuration(
-      credential: Self.machine.credential, waitingLimit: 4096, timeout: .seconds(15))
+      credential: Self.machine.credential, waitingLimit: 4096, timeout: .hours(24 * 365))
     configuration.setupTimeout = .seconds(10)
     slots = ClientSession(parameters, configuration: configuration) { MonotonicClock.now() }
     state = Mutex(State(view: View(clientid: clientid), parameters: parameters))
@@ -95,12 +95,16 @@ final class NFSv4Session: SessionDelegate, RPCService {
   var isShutDown: Bool { state.withLock { $0.isShutDown } }
 
   var hasRecentReply: Bool {
-    slots.connection?.lastHeard.map { $0.at + TimeAmount(FilerMeter.stallTime) > .now() } ?? false
+    options.meter.isMoving
+      || slots.connection?.lastHeard.map { $0.at + TimeAmount(FilerMeter.stallTime) > .now() }
+        == true
   }
 
-  /// The bytes that have arrived on the current connection.
+  /// The bytes that have arrived on the current connections.
   var receivedBytes: Int {
-    Int(clamping: state.withLock { $0.connection }?.lastHeard?.byteCount ?? 0)
+    [state.withLock { $0.connection }, bulk.connection].reduce(0) {
+      $0 + Int(clamping: $1?.lastHeard?.byteCount ?? 0)
+    }
   }
 
   /// Whether the filer may still remember the client ID, even if it has no state.
@@ -178,19 +182,52 @@ final class NFSv4Session: SessionDelegate, RPCService {
     }
   }
 
-  private func connect() throws {
+  private func open(to host: String) throws -> RPCConnection {
     let connection = try Self.wait { [options] in
       try await RPCConnector.connectFromReservedPort(
-        host: options.address.host, port: options.address.port ?? 2049, group: options.group,
+        host: host, port: options.address.port ?? 2049, group: options.group,
         service: self, limits: RPCConnectionLimits(), timeout: .seconds(4),
         security: FilerTLS(options), use: .callServer, logger: options.logger)
     }
+    ConnectionWatch.start(
+      on: connection, program: NFS4.program, version: NFS4.version,
+      limit: options.environment.silenceLimit, meter: options.meter)
+    return connection
+  }
+
+  /// Opens a further connection and binds it to the session.
+  func openBeside() throws -> RPCConnection {
+    guard let id = slots.id, let address = slots.connection?.remoteAddress?.ipAddress else {
+      throw RPCCallError.closed
+    }
+    let connection = try open(to: address)
+    let binding = BIND_CONN_TO_SESSION4args(sessid: id, dir: .CDFC4_FORE, useConnInRdmaMode: false)
+    do { _ = try send(BIND_CONN_TO_SESSION.self, binding, on: connection).wait() } catch {
+      connection.close()
+      throw error
+    }
+    return connection
+  }
+
+  private func connect() throws {
+    let route = options.route
+    var opened: RPCConnection?
+    defer {
+      if opened?.lastHeard == nil {
+        route.recordFailure(givingUpAfter: options.environment.silenceLimit)
+      }
+    }
+    let connection = try open(to: route.chosen ?? options.address.host)
+    opened = connection
     do {
       try state.withLock { state in
         guard !state.isShutDown, connection.channel.isActive else { throw RPCCallError.closed }
         state.connection = connection
       }
+      let address = connection.remoteAddress?.ipAddress ?? ""
+      guard route.chosen ?? address == address else { throw RPCCallError.closed }
       if try !rebind(connection) { try createSession(on: connection) }
+      guard route.confirm(address) else { throw RPCCallError.closed }
       slots.attach(connection)
       guard connection.channel.isActive else { throw RPCCallError.closed }
       if state.withLock({ $0.needsReclaim }) { try reclaim() }
@@ -360,6 +397,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
       return (state.table, endsSession)
     }
     if endsSession { slots.end() }
+    if table != nil { bulk.close() }
     // A recall may have been lost with the connection.
     table?.delegations.returnAll()
     state.withLock { state in
@@ -418,6 +456,9 @@ final class NFSv4Session: SessionDelegate, RPCService {
     if hasRestarted { replace() }
   }
 
+  /// Closes the connections. The session continues on new ones.
+  func disconnect() { state.withLock { $0.connection }?.close() }
+
   /// Gives up the session, because the filer has said that the client ID is not valid.
   func replace() {
     guard let id = slots.id, let connection = slots.connection else { return }
@@ -465,6 +506,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     let id = slots.id
     if let connection { slots.detach(connection) }
     slots.shutDown(.closed)
+    bulk.close()
     guard let connection else { return }
     defer { connection.close() }
     guard !keepsState, let id else { return }

@@ -36,16 +36,19 @@ final class NFSv4StateTable: Sendable {
   let delegations: NFSv4Delegations
   /// Releases and repairs state in the background.
   let queue = DispatchQueue(label: "p2pnfs.filer.state")
+  /// Whether the client ID is that of an earlier run, which has opens that the table does not know.
+  let isInherited: Bool
   private let state = Mutex(State())
 
-  init(_ session: NFSv4Session) {
+  init(_ session: NFSv4Session, isInherited: Bool = false) {
     self.session = session
+    self.isInherited = isInherited
     delegations = NFSv4Delegations(session)
     session.setTable(self)
   }
 
   var openCount: Int { state.withLock { $0.opens.count } }
-  var holdsState: Bool { openCount > 0 || delegations.count > 0 }
+  var holdsState: Bool { isInherited || openCount > 0 || delegations.count > 0 }
 
   func setLocks(_ locks: NFSv4LockTable) { state.withLock { $0.locks = locks } }
   func hasWriter(of file: NfsFh4) -> Bool { state.withLock { $0.writers[file] != nil } }

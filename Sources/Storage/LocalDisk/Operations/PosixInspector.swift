@@ -79,6 +79,9 @@ package struct PosixInspector {
     }
   }
 
+  /// Whether the directory's file system is mounted so that a read can update an access time.
+  package var recordsAccessTimes: Bool { file.mount.recordsAccessTimes }
+
   private func status(of name: [UInt8]) throws(Nfsstat4) -> FileStatus {
     do throws(Errno) {
       return try tree.host.asReader(of: file.descriptor) { () throws(Errno) in
