@@ -8,7 +8,7 @@ extension FilerDifferentialTests {
   @Suite struct Long {
     @Test("whatever a job holds outlasts an orderly restart of the MDS")
     func heldFilesAfterRestart() async {
-      await TwinSite.each { try await HeldFiles.compare(at: $0, signal: SIGTERM) }
+      await TwinSite.each { try await HeldFiles.compare(at: $0, signal: SIGTERM, isComplete: true) }
     }
 
     @Test("open files leave no names behind if the MDS is killed while they are removed")

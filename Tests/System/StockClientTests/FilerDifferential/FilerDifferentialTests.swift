@@ -45,10 +45,14 @@ struct FilerDifferentialTests {
         try await twins.program(on: .node(1)), try await twins.program(on: .login)
       )
       for program in [node, login] { try await program.run(increment) }
+      // The MDS answers the first reads itself, while the peer fetches the directories.
+      try await node.run(
+        "for n in range(\(cases.count)): read(f'{n}/counter'); os.listdir(f'{n}/locks')")
       for (number, (kind, lock, replaces)) in cases.enumerated() {
         let turn = "increment(\(number), '\(kind)', '\(lock)', \(replaces))"
         for count in 0..<3 {
-          try await node.run("int(read('\(number)/counter'))", gives: count == 0 ? "0" : nil)
+          try await node.run(
+            "{int(read('\(number)/counter')) for _ in range(2)}", gives: "{\(2 * count)}")
           for program in [login, node] { try await program.run(turn) }
         }
         try await twins.filer.run("int(read('\(number)/counter')) # \(turn)", gives: "6")
@@ -260,9 +264,10 @@ struct FilerDifferentialTests {
       try await first.run(
         "stream = libc.opendir(b'd'); whole = listing(stream=stream); len(set(dict(whole).values()))",
         gives: "302")
-      // The twins share a file system, whose order and positions depend only on the names.
+      // The twins share a file system, whose order depends only on the names.
       try await first.run("digest(repr([name for name, _ in whole]).encode())", gives: nil)
-      try await first.run("[position for _, position in whole[::60]]", gives: nil)
+      // A position is opaque, and differs between versions of NFS. Only its sign has a meaning.
+      try await first.run("[position for _, position in whole if position < 0]", gives: "[]")
       let whole = try await first.results(of: "whole")
       _ = try await second.control.evaluate("whole = " + whole.control)
       _ = try await second.tested.evaluate("whole = " + whole.tested)
@@ -279,6 +284,7 @@ struct FilerDifferentialTests {
       try await twins.program(on: .login).run(
         "for n in range(150, 300, 3): os.unlink(f'd/gone{n}')")
       try await check("after the login node's changes")
+      guard TestLength.isLong else { return }
       try await site.restartMDS(signal: SIGTERM)
       try await check("after a restart")
     }
@@ -286,7 +292,9 @@ struct FilerDifferentialTests {
 
   @Test("whatever a job holds outlasts a kill of the MDS")
   func heldFilesAfterKill() async {
-    await TwinSite.each { try await HeldFiles.compare(at: $0, signal: SIGKILL) }
+    await TwinSite.each {
+      try await HeldFiles.compare(at: $0, signal: SIGKILL, isComplete: TestLength.isLong)
+    }
   }
 
   @Test("a random history gives the results of a direct mount")
@@ -332,12 +340,14 @@ enum HeldFiles {
     ("removed-by-login", .login, "os.unlink(path)"),
   ]
 
-  static func compare(at site: TwinSite, signal: Int32) async throws {
+  /// - Parameter isComplete: whether each combination has a small and a large file, which peers treat
+  ///   differently. Otherwise the sizes alternate.
+  static func compare(at site: TwinSite, signal: Int32, isComplete: Bool) async throws {
     var cases: [(path: String, size: Int, way: Way, fate: Fate)] = []
     for fate in fates {
       for way in ways where way.name != "cwd" || fate.name != "removed-here" {
-        // Peers treat small files differently.
-        for size in way.name == "cwd" ? [5000] : [5000, 1_200_000] {
+        let sizes = [5000, 1_200_000]
+        for size in isComplete ? sizes : [sizes[cases.count % 2]] {
           cases.append(("\(way.name)-\(fate.name)-\(size)/file", size, way, fate))
         }
       }

@@ -41,7 +41,7 @@ struct FilerHistory {
     held = {}
     def hold(d, name, flags):
       release(d)
-      held[d] = os.open(f'{d}/{name}', flags | O_DIRECT)
+      held[d] = os.open(f'{d}/{name}', flags | O_DIRECT, 0o666)
     def release(d):
       if d not in held: return
       fd = held.pop(d)
@@ -100,10 +100,11 @@ struct FilerHistory {
     }
     for _ in 0..<(TestLength.isLong ? 3 : 1) {
       for event in Event.allCases.shuffled(using: &random) {
+        try await replenish()
         // Peers serve only the files that have been quiet for some seconds.
         if pick([true, false, false]) { try await Task.sleep(for: .seconds(4)) }
         for host in site.nodes { try await survey(on: host) }
-        try await steps(15)
+        try await steps()
         log.append("\(event)")
         try await happen(event)
       }
@@ -154,7 +155,7 @@ struct FilerHistory {
       noteChange(of: 1)
     case .fullQuota: try await setQuota(isFull: true)
     }
-    try await steps(15)
+    try await steps()
     try await repair?.value
     if isQuotaFull { try await setQuota(isFull: false) }
   }
@@ -183,6 +184,19 @@ struct FilerHistory {
     }
   }
 
+  /// Creates the names that are missing, so that most steps have a file to work on.
+  private mutating func replenish() async throws {
+    for volume in volumes.indices {
+      let host = pick(site.nodes + [.login])
+      let paths = Self.directories.flatMap { directory in Self.names.map { "\(directory)/\($0)" } }
+      let contents = "data(\(pick(Self.sizes)), \(log.count))"
+      try await step(
+        "[attempt(write, p, \(contents)) for p in \(paths) if not os.path.exists(p)]", by: \.owner,
+        Place(volume: volume, host: host))
+      if host == .login { noteChange(of: volume) }
+    }
+  }
+
   private mutating func survey(on host: TwinSite.Host) async throws {
     for volume in volumes.indices {
       let place = Place(volume: volume, host: host)
@@ -198,8 +212,8 @@ struct FilerHistory {
     return "[attempt(refresh, '\(directory)/' + n) for n in 'abc']; "
   }
 
-  private mutating func steps(_ count: Int) async throws {
-    for _ in 0..<count {
+  private mutating func steps() async throws {
+    for _ in 0..<(TestLength.isLong ? 20 : 8) {
       let host = pick(site.nodes + site.nodes + [.login])
       let place = Place(volume: isQuotaFull ? 0 : pick([0, 1]), host: host)
       let directory = pick(Self.directories)
@@ -235,7 +249,7 @@ struct FilerHistory {
         "fcntl.lockf(held[\(d)], LOCK_UN, \(range))",
       ]
       let prefix = refresh(directory, place)
-      switch pick(Array(0..<10)) {
+      switch pick(Array(0..<12)) {
       case 0 where place.volume == 1 && snapshotCount > 0:
         let code = pick(["survey(\(old))", "write(\(old) + '/\(name)', b'x')"])
         try await step(code, by: \.owner, place)
@@ -248,7 +262,7 @@ struct FilerHistory {
       case 3...6: try await step(prefix + pick(changes), by: \.owner, place)
       case _ where prefix.isEmpty:
         holds[place, default: []].insert(directory)
-        let flags = pick(["O_RDONLY", "O_RDWR", "O_RDWR"])
+        let flags = pick(["O_RDONLY", "O_RDWR", "O_RDWR | O_CREAT"])
         try await step("hold(\(d), '\(name)', \(flags))", by: \.holder, place)
         try await step("\(pick(uses)) if \(d) in held else 'closed'", by: \.holder, place)
       case 7:
@@ -280,8 +294,8 @@ struct FilerHistory {
     // NFSv3 cannot tell two changes within one tick of the filer's clock apart.
     try await Task.sleep(for: .milliseconds(15))
     let results = try await program.results(of: code)
-    log.append(
-      "\(program.label): \(code.replacing(#/^\[attempt.*?; /#, with: "")): \(results.control)")
+    let summary = code.replacing(#/^.attempt.refresh.*?; /#, with: "")
+    log.append("\(program.label): \(summary): \(results.control)")
     guard results.agree(allowing: nil) else { throw LabError("\(results)") }
     return results.control
   }
