@@ -11,20 +11,8 @@ public protocol HistoryClient {
     -> String
 }
 
-/// A filer that has the tree. Its login node makes the changes on the server.
-public protocol HistoryFiler {
-  /// The export's `revalidate_seconds`. A change must be seen one second after that time, and with
-  /// 0 by the next open.
-  var revalidateSeconds: Int { get }
-  /// Whether a file that the login node removes lasts while another client has it open.
-  var keepsOpenFiles: Bool { get }
-  /// Copies the initial tree from a local directory.
-  /// - Throws: if the copy fails.
-  func populate(from path: String) async throws
-  /// Makes a change on the login node.
-  /// - Throws: if the change fails although its file exists.
-  func apply(_ change: MountHistory.Change, in directory: Int) async throws
-}
+/// No test bed has one.
+public protocol HistoryFiler {}
 
 /// A cluster that serves a tree through two peers, and a mirror of the tree without peers.
 ///
@@ -37,8 +25,6 @@ public protocol HistoryTestBed {
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] { get }
   /// The configuration of the cluster.
   var variant: MountHistory.Variant { get }
-  /// Nil if the MDS exports the local tree itself.
-  var filer: (any HistoryFiler)? { get }
   /// Returns the descriptors of the running MDS, as paths in /proc.
   /// - Throws: if they cannot be listed.
   func descriptors() throws -> [String]
@@ -70,8 +56,6 @@ public final class HistoryRun {
     let change: MountHistory.Change
     let directory: Int
     let before: View
-    /// Calls that start after this time must see the change.
-    let deadline: ContinuousClock.Instant?
     var isMirrored = false
     /// The clients whose reads need not wait: they have opened or locked the file after the change.
     var readers: Set<Int> = []
@@ -88,8 +72,6 @@ public final class HistoryRun {
     /// Whether a change may have come before the MDS had the open. Only the opener may then be able
     /// to read the file, and cannot lock it without permission.
     var mayBeOrphan = false
-    /// Its number in the mirror.
-    var inode: ino_t
   }
 
   /// Identifies a file. The inode number alone may be reused.
@@ -110,8 +92,6 @@ public final class HistoryRun {
   private var openFiles: [[Int: OpenFile]] = [[:], [:], [:]]
   /// The files that have lost their last name through NFS, by directory.
   private var removed: [Int: Set<Identity>] = [:]
-  /// The directories in which a change has bypassed the MDS.
-  private var changedOnServer: Set<Int> = []
 
   /// The directories in which a stopped MDS may have had a file open for writing, or for a write
   /// lock. If it ran in this process, the file is still open, and its attributes are never final.
@@ -125,11 +105,10 @@ public final class HistoryRun {
   /// - Returns: a description of the failure, or nil.
   /// - Throws: the error of setting up a test bed.
   public static func failure(
-    seed: UInt64, episodeCount: Int, isPrivate: Bool, hasFiler: Bool = false,
+    seed: UInt64, episodeCount: Int, isPrivate: Bool,
     withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
   ) async throws -> String? {
-    let history = MountHistory(
-      seed: seed, episodeCount: episodeCount, isPrivate: isPrivate, hasFiler: hasFiler)
+    let history = MountHistory(seed: seed, episodeCount: episodeCount, isPrivate: isPrivate)
     var steps = history.steps
     var text = ""
     func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {
@@ -195,7 +174,6 @@ public final class HistoryRun {
     }
     for (index, step) in steps.enumerated() {
       do {
-        if index == 0 { try await bed.filer?.populate(from: bed.paths.tree) }
         if !races(step) { try await settle() }
         try await run(step)
         if index == steps.count - 1 { try await settle() }
@@ -236,10 +214,6 @@ public final class HistoryRun {
     case .request(let request, let directory, let client, let user):
       let before = files(in: directory)
       try await compare(request, in: directory, client: client, user: user)
-      // The local tree follows the filer's, to tell which names are links to one file.
-      if bed.filer != nil, case .change(let change) = request {
-        change.apply(in: "\(bed.paths.tree)/\(directory)")
-      }
       switch request {
       case .change(.remove), .change(.replace), .change(.rename):
         removed[directory, default: []].formUnion(before.subtracting(files(in: directory)))
@@ -256,13 +230,9 @@ public final class HistoryRun {
         try await Task.sleep(for: .milliseconds(50))
       }
       allowOrphans(of: [0, 1]) { $0 == directory }
-      changedOnServer.insert(directory)
       if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }
       change.apply(in: "\(bed.paths.tree)/\(directory)")
-      try await bed.filer?.apply(change, in: directory)
-      let deadline = bed.filer.map { ContinuousClock.now + .seconds($0.revalidateSeconds + 1) }
-      unnoticed = Unnoticed(
-        change: change, directory: directory, before: before, deadline: deadline)
+      unnoticed = Unnoticed(change: change, directory: directory, before: before)
     case .inspect(let directory): try await inspect(directory)
     case .fault(let fault):
       try await bed.inject(fault)
@@ -271,37 +241,22 @@ public final class HistoryRun {
         return allowOrphans(of: [node]) { _ in true }
       case .restartMDS:
         writtenByOldMDS.formUnion(openFiles.flatMap(\.keys))
-        try await closeFiles { twin, directory, _ in
-          try await twin.perform(.fstat, in: directory, as: 0) == "lost"
-        }
-      case .restartFiler:
-        // The filer frees a file that another of its clients has removed, also for a direct mount.
-        try await closeFiles { _, directory, file in isRemovedOnServer(file, in: directory) }
+        try await closeLostFiles()
       default: break
       }
     }
   }
 
   /// Closes the open files that plain NFS would have lost too.
-  private func closeFiles(
-    where isLost: (_ twin: any HistoryClient, _ directory: Int, OpenFile) async throws -> Bool
-  ) async throws {
+  private func closeLostFiles() async throws {
     for (client, files) in openFiles.enumerated() {
       let (tested, twin) = bed.clients[client]
-      for (directory, file) in files where try await isLost(twin, directory, file) {
+      for directory in files.keys
+      where try await twin.perform(.fstat, in: directory, as: 0) == "lost" {
         for side in [tested, twin] { _ = try await side.perform(.close, in: directory, as: 0) }
         openFiles[client][directory] = nil
       }
     }
-  }
-
-  private func isRemovedOnServer(_ file: OpenFile, in directory: Int) -> Bool {
-    changedOnServer.contains(directory)
-      && !MountHistory.names.contains { mirrored($0, in: directory) == file.inode }
-  }
-
-  private func mirrored(_ name: String, in directory: Int) -> ino_t {
-    Self.status("\(bed.paths.mirror)/\(directory)/\(name)").st_ino
   }
 
   // MARK: Comparison with the mirror
@@ -314,30 +269,11 @@ public final class HistoryRun {
       guard openFiles[client][directory] != nil else { return }
     default: break
     }
-    switch request {
-    case .open, .execute: if bed.filer?.revalidateSeconds == 0 { mirrorChange() }
-    default: break
-    }
     let seen = try await tested.perform(request, in: directory, as: user)
     if openFiles[client][directory]?.mayBeOrphan == true {
       let isRefused = seen.contains("ACCES")
       if request == .readAsAnother, isRefused || seen.contains("STALE") { return }
       if request == .toggleLock, isRefused { return }
-    }
-    // NFSv3 has no opens, so only a lock keeps a file that another of the filer's clients removes.
-    if bed.filer?.keepsOpenFiles == false, request == .toggleLock, seen == "ESTALE",
-      let file = openFiles[client][directory], !file.isLocked,
-      isRemovedOnServer(file, in: directory)
-    {
-      return try await compare(.close, in: directory, client: client, user: user)
-    }
-    // The kernel's server checks the current permissions for each call, also of an open file.
-    if bed.filer != nil, seen == "EACCES" || seen.hasPrefix("SIGBUS"),
-      [.read, .toggleLock].contains(request), let name = openFiles[client][directory]?.name,
-      try await bed.reference.perform(.head(name, byteCount: 1), in: directory, as: user)
-        == "EACCES"
-    {
-      return
     }
     var expected = [try await twin.perform(request, in: directory, as: user)]
     let pinned = openFiles[client][directory]?.pinned[request == .readAsAnother ? .read : request]
@@ -357,8 +293,7 @@ public final class HistoryRun {
     switch request {
     case .open(let name) where seen.hasPrefix("size"):
       let byteCount = seen.firstMatch(of: #/\d+/#).flatMap { Int($0.output) } ?? .max
-      openFiles[client][directory] = OpenFile(
-        name: name, mayBeUnknown: byteCount <= 1 << 20, inode: mirrored(name, in: directory))
+      openFiles[client][directory] = OpenFile(name: name, mayBeUnknown: byteCount <= 1 << 20)
       allowOrphans(of: [0, 1]) { $0 == unnoticed?.directory }
       guard isOverwritten(name, in: directory) else { break }
       unnoticed?.readers.insert(client)
@@ -495,14 +430,12 @@ public final class HistoryRun {
   /// Waits until a change on the server has taken effect. Nothing else may be seen until then.
   private func settle() async throws {
     guard let (directory, before) = unnoticed.map({ ($0.directory, $0.before) }) else { return }
-    let deadline = unnoticed?.deadline
     mirrorChange()
     unnoticed = nil
     let after = try await view(Self.lookups, in: directory, by: bed.reference)
     for node in [0, 1] {
       try await wait(for: "node \(node) to see the change in \(directory)") {
-        let isDue = deadline.map { $0 < .now } ?? false
-        return try await check(node, in: directory, isAmong: isDue ? [after] : [before, after])
+        try await check(node, in: directory, isAmong: [before, after])
       }
     }
     try await compare(directory)
@@ -518,9 +451,8 @@ public final class HistoryRun {
       try await wait(for: "peer \(node) to list \(directory) by itself") {
         let before = try await bed.forwardedCalls(of: node)
         _ = try await bed.clients[node].tested.perform(.list, in: directory, as: 0)
-        // A directory need not fit into tiny tables, and a peer may relay what it must check.
+        // A directory need not fit into tiny tables.
         return try await bed.forwardedCalls(of: node) == before || bed.variant == .tinyTables
-          || bed.filer?.revalidateSeconds == 0
       }
     }
   }

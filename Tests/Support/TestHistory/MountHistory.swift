@@ -124,14 +124,11 @@ public struct MountHistory {
   var steps: [Step] = []
   private var random: SplitMix64
   private var writeCount = 0
-  private let hasFiler: Bool
 
   /// Each episode opens a file close to a change. It uses the file again three episodes later,
   /// or twelve, which includes restarts of a peer and of the MDS.
   /// - Parameter isPrivate: whether most directories start closed to others, and one is large.
-  /// - Parameter hasFiler: whether to restart a filer, and to leave the ACLs alone.
-  init(seed: UInt64, episodeCount: Int, isPrivate: Bool, hasFiler: Bool) {
-    self.hasFiler = hasFiler
+  init(seed: UInt64, episodeCount: Int, isPrivate: Bool) {
     random = SplitMix64(seed: seed)
     for directory in 0..<Self.directoryCount {
       if let script = Script(rawValue: directory), script != .cutOff {
@@ -144,7 +141,7 @@ public struct MountHistory {
       ])
       guard isPrivate else { continue }
       tree[directory] += ["", "a", "b"].map {
-        pick([.chmod($0, mode: 0o750), .chmod($0, mode: 0o755), restrict($0)])
+        pick([.chmod($0, mode: 0o750), .chmod($0, mode: 0o755), .setfacl($0)])
       }
       if directory % 8 == 3 { tree[directory] += (0..<400).map { .write("\($0)", byteCount: 1) } }
     }
@@ -157,9 +154,6 @@ public struct MountHistory {
       steps += start + endings.removeFirst()
       if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
       if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
-      if hasFiler, number % 12 == 3 {
-        steps.insert(.fault(.restartFiler), at: max(first, steps.count - 3))
-      }
       if number % 4 == 1 {
         let fault = Fault.partition(pick([0, 1]), .milliseconds(100))
         steps.insert(.fault(fault), at: max(first, steps.count - pick([1, 3, 5])))
@@ -180,10 +174,6 @@ public struct MountHistory {
     return pick([10, 5000, 100_000, 300_000, pick([1_040_000, 1_050_000])]) + writeCount
   }
 
-  private func restrict(_ name: String) -> Change {
-    hasFiler ? .chmod(name, mode: 0o700) : .setfacl(name)
-  }
-
   private mutating func change(of name: String) -> Change {
     let other = pick(Self.names.filter { $0 != name })
     return pick([
@@ -192,7 +182,7 @@ public struct MountHistory {
       .rename(other, to: name), .link(name, as: other), .touch(name),
       .chmod(name, mode: pick([0o600, 0o604, 0o644, 0o744, 0o750])),
       .chmod("", mode: pick([0o700, 0o711, 0o750, 0o775])), .chgrp(pick([name, ""])),
-      restrict(pick([name, ""])),
+      .setfacl(pick([name, ""])),
     ])
   }
 

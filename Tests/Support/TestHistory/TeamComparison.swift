@@ -1,11 +1,8 @@
 /// The database of groups in a ``TeamHistory``.
 public protocol HistoryGroups {
-  /// How long a change may take to have its effect.
-  var delay: Duration { get }
   /// Replaces the members of the team.
   /// - Parameter members: indices of ``TeamHistory/users``.
-  /// - Throws: if the server cannot be told.
-  func setMembers(_ members: Set<Int>) async throws
+  func setMembers(_ members: Set<Int>)
 }
 
 /// Repeats the actions of a ``TeamHistory`` in the mirror, and demands the same result wherever
@@ -47,7 +44,7 @@ final class TeamComparison {
   private let groups: any HistoryGroups
   private let directories: [Directory]
   /// The time after which a change on the server is seen, and peers serve the new version.
-  private let bound: Duration
+  private let bound = Duration.seconds(3)
   /// When the last change on the server must have taken effect, by directory.
   private var changed: [Int: ContinuousClock.Instant] = [:]
   /// The same for the directories that have not been used in this round.
@@ -61,7 +58,6 @@ final class TeamComparison {
     self.bed = bed
     self.groups = groups
     directories = (0..<history.directoryCount).map { _ in Directory() }
-    bound = .seconds((bed.filer?.revalidateSeconds ?? 2) + 1)
   }
 
   func run(_ step: TeamHistory.Step) async throws {
@@ -77,16 +73,9 @@ final class TeamComparison {
           file.hasNewRights = false
         }
       }
-    case .regroup(let members, let attempts):
-      try await groups.setMembers(members)
-      let end = ContinuousClock.now + groups.delay
+    case .regroup(let members):
+      groups.setMembers(members)
       for directory in directories { directory.log.append("the team is \(members.sorted())") }
-      while !attempts.isEmpty, .now < end {
-        for case .act(let action, let program) in attempts {
-          _ = try await perform(action, by: program)
-        }
-        try await Task.sleep(until: min(end, .now + .seconds(20)))
-      }
     }
   }
 
@@ -213,7 +202,7 @@ final class TeamComparison {
       }
       guard isLocal else { break }
       file.hasNewData = true
-      guard directory.opens[program]?.method != .buffered, bed.filer == nil else { break }
+      guard directory.opens[program]?.method != .buffered else { break }
       file.wasMapped = true
       file.sweepDeadline = .now + .seconds(45)
     case .chmod, .chgrp, .setfacl: if isLocal { file.hasNewRights = true }

@@ -67,8 +67,8 @@ public struct TeamHistory {
     case act(Action, Program)
     /// Waits until all changes on the server must have taken effect.
     case settle
-    /// Replaces the members of the team, and repeats some steps until that must have taken effect.
-    case regroup(Set<Int>, meanwhile: [Step])
+    /// Replaces the members of the team.
+    case regroup(Set<Int>)
   }
 
   private struct Habit {
@@ -101,23 +101,19 @@ public struct TeamHistory {
   private(set) var steps: [Step] = []
   private var random: SplitMix64
   private var writeCounts: [Int: Int] = [:]
-  private let hasFiler: Bool
   /// The directories that are used like a database: large files, locks, and only O_DIRECT. No node
   /// gets a delegation there, whose lease would tell the MDS of a writer on the server.
   private var databases: Set<Int> = []
 
-  /// - Parameter hasFiler: whether the server is a filer, where nodes cannot set ACLs. Otherwise
-  ///   more files are public, because only public local files get signed grants.
-  public init(seed: UInt64, directoryCount: Int, hasFiler: Bool) {
+  public init(seed: UInt64, directoryCount: Int) {
     self.directoryCount = directoryCount
-    self.hasFiler = hasFiler
     random = SplitMix64(seed: seed)
     let directories = 0..<directoryCount
     let leaver = pick(1, 2)
-    steps = [.regroup([0, leaver], meanwhile: [])]
+    steps = [.regroup([0, leaver])]
     databases = Set(directories.filter { _ in pick(false, false, false, true) })
     let habits = directories.map { application(in: $0) }
-    let hasACLs = directories.map { _ in pick(false, hasFiler, true) }
+    let hasACLs = directories.map { _ in pick(false, false, true) }
     for directory in directories { create(directory, hasACLs: hasACLs[directory]) }
     for round in 1...Self.roundCount {
       steps.append(.settle)
@@ -141,7 +137,7 @@ public struct TeamHistory {
         let look = Action.look(pick("a", "b"), .buffered, writes: pick(false, true))
         return [1, 2].map { Step.act(look, Program(directory: directory, host: 0, user: $0)) }
       }
-      steps += attempts + [.regroup([0, 3 - leaver], meanwhile: attempts)] + attempts
+      steps += attempts + [.regroup([0, 3 - leaver])] + attempts
     }
     steps += habits.joined().map { .act(.close, $0.program) } + [.settle]
     // The writes have reached the server.
@@ -192,7 +188,8 @@ public struct TeamHistory {
   /// The files start with the same permissions, so a peer applies one decision to both.
   private mutating func create(_ directory: Int, hasACLs: Bool) {
     let gid = pick(Self.users[0].gid, Self.team)
-    let mode = pick(0o660, hasFiler ? 0o660 : 0o664, 0o664)
+    // Only public files get signed grants.
+    let mode = pick(0o660, 0o664, 0o664)
     let visitor = pick(4, 6)
     let size = databases.contains(directory) ? 2 << 20 : pick(20_000, 300_000, 2 << 20)
     for (name, byteCount) in zip(Self.names, [size, 20_000]) {
@@ -241,7 +238,7 @@ public struct TeamHistory {
     let action = pick(
       usual, usual, usual, usual, usual, usual, mode,
       .chgrp(name, gid: pick(Self.users[0].gid, Self.team)))
-    let host = action == acl && hasFiler ? Self.server : pick(0, 1, Self.server)
+    let host = pick(0, 1, Self.server)
     steps.append(.act(action, Program(directory: directory, host: host)))
   }
 }

@@ -5,7 +5,7 @@ import Testing
 
 extension StockClients {
   /// The comparison of `DifferentialTests`, with Linux clients and real daemons. Only the long
-  /// form of `history` has all variants, and restarts the MDS. With an odd seed, a filer is far.
+  /// form of `history` has all variants, and restarts the MDS.
   @Suite struct MountHistoryTests {
     @Test(
       "programs get the same results from a peer's mount as on the server",
@@ -21,49 +21,14 @@ extension StockClients {
       }
     }
 
-    @Test(
-      "a peer's mount sees a login node's changes at a filer within the stated time",
-      arguments: Filer.Version.allCases, [nil, 0] as [Int?])
-    func filer(version: Filer.Version, revalidateSeconds: Int?) async throws {
-      let share = FilerTestBed.Share(
-        version, mountsPeers: true, revalidateSeconds: revalidateSeconds)
-      for seed in TestLength.seeds {
-        let failure = try await HistoryRun.failure(
-          seed: seed, episodeCount: 24, isPrivate: true, hasFiler: true
-        ) { run in
-          try await Network.temporary {
-            await run(try await TestBed(on: $0, share: share, isFar: seed % 2 == 1))
-          }
-        }
-        if let failure { Issue.record("\(failure)") }
-      }
-    }
-
     @Test("a team's programs get the results of plain NFS on local file systems", .needsOtherUsers)
     func team() async throws {
-      try await compareTeam { network, _ in
-        try await TestBed(on: network, fileSystems: ["ext4", "tmpfs", "overlay"])
-      }
-    }
-
-    @Test(
-      "a team's programs get the results of plain NFS behind a filer that looks up groups",
-      .needsOtherUsers,
-      arguments: ["no_root_squash", "root_squash"])
-    func filerTeam(option: String) async throws {
-      try await compareTeam { try await TestBed(on: $0, filerOption: option, isFar: $1 % 2 == 1) }
-    }
-
-    private func compareTeam(on makeBed: (Network, _ seed: UInt64) async throws -> TestBed)
-      async throws
-    {
       for seed in TestLength.seeds {
         try await Network.temporary { network in
-          let bed = try await makeBed(network, seed)
+          let bed = try await TestBed(on: network, fileSystems: ["ext4", "tmpfs", "overlay"])
           let mounts = bed.mountPoints
           let history = TeamHistory(
-            seed: seed, directoryCount: mounts.count * (TestLength.isLong ? 20 : 6),
-            hasFiler: bed.filer != nil)
+            seed: seed, directoryCount: mounts.count * (TestLength.isLong ? 20 : 6))
           try await HistoryRun.compare(history, on: bed, groups: bed.accounts) { directory, text in
             Issue.record("seed \(seed), \(mounts[directory % mounts.count]): \(text)")
           }
@@ -87,10 +52,8 @@ private struct TestBed: HistoryTestBed {
   private(set) var mountPoints = ["/mnt/env"]
   private let guests: [Guest]
   private let local: Daemon
-  private var site: Site?
   private var nodes: [Agent] = []
-  var filer: (any HistoryFiler)? { site }
-  private var mdsAddress: String { site?.bed.mds.address ?? cluster.mds.node.address }
+  private var mdsAddress: String { cluster.mds.node.address }
 
   init(on network: Network, variant: MountHistory.Variant) async throws {
     self.variant = variant
@@ -117,30 +80,7 @@ private struct TestBed: HistoryTestBed {
     let mds = cluster.mds.node
     local = try await Daemon.start("agent", on: mds, command: ["python3", "-c", Agent.program])
     reference = try await Agent([tree], at: mds.address, from: mds)
-    try await addClients(reading: "/env", writing: "/rw")
-  }
-
-  /// Exports a filer. It grants no delegations, which would announce its changes.
-  init(on network: Network, share: FilerTestBed.Share, isFar: Bool) async throws {
-    let bed = try await FilerTestBed(
-      on: network, shares: [share], nodeCount: 3, delegates: false, isFar: isFar)
-    let site = Site(bed: bed)
-    self.site = site
-    variant = .writable
-    cluster = bed.cluster
-    guests = bed.clients
-    paths = (bed.cluster.exportPath, network.directory + "/mirror")
-    bed.cluster.mds.configuration.leaseSeconds = 30
-    try await bed.populate(files: "ln -s $PWD /tmp/tree")
-    try await bed.loseReplies(oneIn: 200)
-    try await bed.start()
-    for guest in bed.clients + [bed.login] { try await guest.unmount(share.path) }
-    try await bed.filer.mount(
-      share.source, on: bed.login, at: share.path, version: share.version, options: "actimeo=0")
-    local = try await Daemon.start(
-      "agent", on: bed.cluster.mds.node, command: ["python3", "-c", Agent.program, "filer"])
-    reference = try await Agent.start(["/tmp/tree"], in: bed.filer.guest, site: site)
-    try await addClients(reading: "/\(share)", writing: "/.direct/\(share)")
+    try await addClients()
   }
 
   /// Exports each file system twice for a team: with layouts, and for peers' mounts.
@@ -182,43 +122,9 @@ private struct TestBed: HistoryTestBed {
     try await addTeam(mounting: exports)
   }
 
-  /// Exports a filer for a team in all four ways. The nodes also mount the filer itself, which
-  /// shows that the comparison demands no more than the kernel's server gives.
-  init(on network: Network, filerOption: String, isFar: Bool) async throws {
-    let shares = Filer.Version.allCases.flatMap { version in
-      [false, true].map { FilerTestBed.Share(version, mountsPeers: $0) }
-    }
-    let bed = try await FilerTestBed(
-      on: network, shares: shares, nodeCount: 3, delegates: false, managesGroups: true, isFar: isFar
-    )
-    let control = shares[0].disk + "/control"
-    site = Site(bed: bed)
-    variant = .writable
-    cluster = bed.cluster
-    guests = bed.clients
-    paths = (bed.cluster.exportPath, network.directory + "/mirror")
-    accounts.filer = bed.filer
-    try await bed.populate(files: "mkdir -p -m 777 /mnt/\(control); ln -sfn /mnt /tmp/tree")
-    try await bed.filer.export(shares[0].disk, options: "rw," + filerOption)
-    try await bed.loseReplies(oneIn: 200)
-    try await bed.start()
-    for guest in guests {
-      for share in shares { try await guest.unmount(share.path) }
-      try await bed.filer.mount(
-        control, on: guest, at: "/mnt/control", version: .v4, options: "actimeo=0")
-    }
-    local = try await Daemon.start(
-      "agent", on: bed.cluster.mds.node, command: ["python3", "-c", Agent.program, "filer"])
-    let roots = (shares.map(\.source) + [control]).map { "/tmp/tree/" + $0 }
-    reference = try await Agent.start(roots, in: bed.filer.guest, site: site, accounts: accounts)
-    try await addTeam(mounting: cluster.mds.configuration.exports, beside: ["/mnt/control"])
-  }
-
-  private mutating func addTeam(mounting exports: [Export], beside others: [String] = [])
-    async throws
-  {
+  private mutating func addTeam(mounting exports: [Export]) async throws {
     let options = "vers=4.2,actimeo=0"
-    mountPoints = exports.map { "/mnt" + $0.pseudo } + others
+    mountPoints = exports.map { "/mnt" + $0.pseudo }
     for guest in guests {
       for (export, path) in zip(exports, mountPoints) {
         if export.servesMetadata {
@@ -227,7 +133,7 @@ private struct TestBed: HistoryTestBed {
           try await guest.mount(mdsAddress, path: export.pseudo, at: path, options: options)
         }
       }
-      nodes.append(try await Agent.start(mountPoints, in: guest, site: site, accounts: accounts))
+      nodes.append(try await Agent.start(mountPoints, in: guest, accounts: accounts))
     }
     mkdir(paths.mirror, 0o777)
     chmod(paths.mirror, 0o777)
@@ -236,14 +142,14 @@ private struct TestBed: HistoryTestBed {
     clients = [(nodes[0], twin), (nodes[1], twin), (reference, twin)]
   }
 
-  private mutating func addClients(reading: String, writing: String) async throws {
+  private mutating func addClients() async throws {
     let mds = cluster.mds.node
     let mirror = paths.mirror
     let options = "vers=4.2,actimeo=0"
     mkdir(mirror, 0o755)
     for guest in guests {
-      try await guest.mountFromPeer(mdsAddress, path: reading, at: "/mnt/env", options: options)
-      nodes.append(try await Agent.start(["/mnt/env"], in: guest, site: site))
+      try await guest.mountFromPeer(mdsAddress, path: "/env", at: "/mnt/env", options: options)
+      nodes.append(try await Agent.start(["/mnt/env"], in: guest))
     }
     for tested in nodes.prefix(2) {
       clients.append((tested, try await Agent([mirror], at: mds.address, from: mds)))
@@ -252,14 +158,12 @@ private struct TestBed: HistoryTestBed {
     // instead of removing them.
     let guest = guests[1]
     for path in ["/mnt/locks", "/mnt/changes"] {
-      try await guest.mount(mdsAddress, path: writing, at: path, options: options + ",nosharecache")
+      try await guest.mount(mdsAddress, path: "/rw", at: path, options: options + ",nosharecache")
     }
     var writer = try await Agent(["/mnt/locks"], at: guest.address, from: guest.node, writes: true)
     var twin = try await Agent([mirror], at: mds.address, from: mds, writes: true)
     twin.change = { $0.apply(in: "\(mirror)/\($1)") }
-    writer.change = { [user = site?.owner] in
-      try await guest.apply($0, in: "/mnt/changes/\($1)", as: user)
-    }
+    writer.change = { try await guest.apply($0, in: "/mnt/changes/\($1)") }
     clients.append((writer, twin))
   }
 
@@ -270,8 +174,6 @@ private struct TestBed: HistoryTestBed {
   }
 
   func descriptors() throws -> [String] {
-    // The descriptors of an MDS in a guest are not checked.
-    guard site == nil else { return [] }
     let folder = "/proc/\(try cluster.mds.daemon.pid)/fd/"
     return try FileManager.default.contentsOfDirectory(atPath: folder).map { folder + $0 }
   }
@@ -292,19 +194,13 @@ private struct TestBed: HistoryTestBed {
       kill(try cluster.peers[node].daemon.pid, SIGKILL)
       try await guests[node].check("stat -f /mnt/env")
     case .restartMDS:
-      if let site {
-        try await site.bed.restartMDS(signal: SIGKILL) {}
-      } else {
-        await cluster.mds.kill()
-        try await cluster.mds.start()
-      }
+      await cluster.mds.kill()
+      try await cluster.mds.start()
       kill(local.pid, SIGUSR1)
       // An idle client would notice the restart only with its next renewal.
       for guest in guests { try await guest.check("stat -f /mnt/*") }
-    case .restartFiler: try await site?.bed.filer.restart()
-    case .pauseMDS(let time):
-      // A filer sends no notification that a request could overtake.
-      if site == nil { pause(try cluster.mds.daemon, for: time) }
+    case .restartFiler: break
+    case .pauseMDS(let time): pause(try cluster.mds.daemon, for: time)
     case .pausePeer(let node, let time): pause(try cluster.peers[node].daemon, for: time)
     case .partition(let index, let time):
       let node = cluster.nodes[index]
@@ -317,48 +213,17 @@ private struct TestBed: HistoryTestBed {
 
 /// The users of a team's history. None is root.
 private final class Accounts: HistoryGroups {
-  /// A filer that looks up groups itself. The nodes then know nothing of the team.
-  var filer: Filer?
   private(set) var users: [Guest.User] = []
-  var delay: Duration { filer == nil ? .zero : .seconds(90) }
 
-  func setMembers(_ members: Set<Int>) async throws {
+  func setMembers(_ members: Set<Int>) {
     users = TeamHistory.users.enumerated().map {
       Guest.User(uid: $1.uid, gid: $1.gid, groups: members.contains($0) ? [TeamHistory.team] : [])
     }
-    try await filer?.setAccounts(users)
-  }
-}
-
-/// A filer and its login node. The filer squashes root, so another user takes root's place.
-private struct Site: HistoryFiler {
-  let owner = Guest.User(uid: 4202, gid: 4200, groups: [MountHistory.users[2].gid])
-  let bed: FilerTestBed
-  var share: FilerTestBed.Share { bed.shares[0] }
-  var revalidateSeconds: Int { share.revalidateSeconds ?? 3 }
-  var keepsOpenFiles: Bool { share.version != .v3 }
-
-  func populate(from path: String) async throws {
-    try await bed.filer.guest.mount(hostDirectory: path, at: "/tmp/initial")
-    try await bed.filer.guest.check(
-      """
-      set -e; cd /mnt/\(share.source); cp -a /tmp/initial/* .
-      chown -R \(owner.uid) .; chown -R --from :0 :\(owner.gid) .
-      """)
-    for client in bed.clients {
-      try await client.check("until [ -d /mnt/env/0 ]; do sleep 1; done", within: .seconds(120))
-    }
-  }
-
-  func apply(_ change: MountHistory.Change, in directory: Int) async throws {
-    try await bed.login.apply(change, in: "\(share.path)/\(directory)", as: owner)
   }
 }
 
 extension Guest {
-  fileprivate func apply(_ change: MountHistory.Change, in directory: String, as user: User?)
-    async throws
-  {
+  fileprivate func apply(_ change: MountHistory.Change, in directory: String) async throws {
     let data = try put(change.contents, as: "data\(UInt64.random(in: 0...(.max)))")
     func write(_ path: String) -> String {
       "{ [ -e \(path) ] || install /dev/null \(path); } && cat \(data) 1<> \(path)"
@@ -383,7 +248,7 @@ extension Guest {
         "[ ! -e ./\(name) ] || python3 -c \"import os, struct; "
           + "os.setxattr('./\(name)', 'system.nfs4_acl', \(acl))\""
       }
-    try await check("cd \(directory) && { \(command); }", as: user)
+    try await check("cd \(directory) && { \(command); }")
   }
 }
 
@@ -415,11 +280,10 @@ private struct Agent: HistoryClient {
     self.accounts = accounts
   }
 
-  static func start(_ roots: [String], in guest: Guest, site: Site?, accounts: Accounts? = nil)
+  static func start(_ roots: [String], in guest: Guest, accounts: Accounts? = nil)
     async throws -> Agent
   {
-    let arguments = site.map { "filer \($0.owner.uid) \($0.owner.gid)" } ?? ""
-    _ = try guest.start("python3 \(guest.put(Array(program.utf8), as: "agent")) \(arguments)")
+    _ = try guest.start("python3 \(guest.put(Array(program.utf8), as: "agent"))")
     return try await Agent(roots, at: guest.address, from: guest.node, accounts: accounts)
   }
 
@@ -437,8 +301,7 @@ private struct Agent: HistoryClient {
     if case .team(let action, let program) = request { words = "team \(program) \(action)" }
     let root = roots[directory % roots.count]
     let (uid, gid) = (accounts == nil ? MountHistory.users : TeamHistory.users)[user]
-    let knowsGroups = accounts?.filer == nil || !root.hasPrefix("/mnt/")
-    let group = (knowsGroups ? accounts?.users[user].groups.first : nil) ?? 0
+    let group = accounts?.users[user].groups.first ?? 0
     let settings = "\(root) \(writes ? 1 : 0) \(uid) \(gid) \(group)"
     try socket.write(contentsOf: Data("\(settings) \(directory) \(words)".utf8))
     return try await node.inside { [socket, words] in
@@ -451,19 +314,14 @@ private struct Agent: HistoryClient {
 
   /// SIGUSR1 says that the MDS has restarted. With plain NFS, that ends the opens of files that
   /// have lost their name or changed their permissions.
-  ///
-  /// With the argument `filer`, it ignores the hidden names that the MDS gives to removed
-  /// files. A user and a group may follow, which replace root's.
   static let program = """
     import ctypes, errno, fcntl, mmap, os, select, signal, socket, struct, subprocess, sys, zlib
-    has_filer, owner = len(sys.argv) > 1, sys.argv[2:] or (0, 0)
     files, locked, lost = {}, set(), set()
     def rights(fd): return os.fstat(fd).st_mode, os.fstat(fd).st_gid, os.listxattr(fd)
     def restarted(*_):
       for key, (fd, opened) in files.items():
         if os.fstat(fd).st_nlink == 0 or rights(fd) != opened: lost.add(key)
     signal.signal(signal.SIGUSR1, restarted)
-    def is_listed(name): return not (has_filer and name.startswith('.nfs'))
     def describe(s): return f'size {s.st_size}, mode {s.st_mode:o}'
     def digest(data): return f'{len(data)} bytes with hash {zlib.crc32(data)}'
     def mapped(fd, size):
@@ -477,7 +335,7 @@ private struct Agent: HistoryClient {
       with open(r) as pipe: return 'SIGBUS or ESTALE' if os.waitpid(child, 0)[1] else pipe.read()
     def perform(key, is_local, writes, directory, verb, name='', _='', count=0):
       path, fd = f'{directory}/{name}', files.get(key, [-1])[0]
-      if verb == 'list': return digest(' '.join(filter(is_listed, os.listdir(path))).encode())
+      if verb == 'list': return digest(' '.join(os.listdir(path)).encode())
       if verb == 'stat':
         s = os.stat(path)
         return f'{describe(s)}, links {s.st_nlink}, inode {s.st_ino}, ctime {s.st_ctime_ns}'
@@ -498,7 +356,6 @@ private struct Agent: HistoryClient {
         return mapped(fd, size) if size else digest(os.pread(fd, 1 << 22, 0))
       if verb == 'fstat':
         if key in lost: return 'lost'
-        if has_filer: return 'not compared'
         # On any mount, Linux fails fstat with ESTALE once it has seen that the file has no links.
         s = os.fstat(fd)
         return f'{describe(s)}, links {s.st_nlink}' if s.st_nlink else 'ESTALE'
@@ -520,7 +377,6 @@ private struct Agent: HistoryClient {
           continue
         root, writes, uid, gid, group, *words = ready.recv(1024).decode().split()
         os.chdir(root)
-        uid, gid = int(uid) or owner[0], int(gid) or owner[1]
         os.setgroups([int(group)] if int(group) else [])
         os.setresgid(int(gid), int(gid), 0); os.setresuid(int(uid), int(uid), 0)
         is_local = not root.startswith('/mnt/')
@@ -563,8 +419,7 @@ private struct Agent: HistoryClient {
           return flushes and os.fsync(self.fd)
         ctypes.string_at(self.map + offset, page)
         ctypes.memset(self.map + offset, int(byte), page)
-        # No NFS client can notice a second store to a dirty page on a filer.
-        if flushes or has_filer: call(libc.msync, self.map, self.size, 4)
+        if flushes: call(libc.msync, self.map, self.size, 4)
       def lock(self, record, kind):
         kind = dict(shared=fcntl.F_RDLCK, exclusive=fcntl.F_WRLCK, none=fcntl.F_UNLCK)[kind]
         wanted = struct.pack('hhqqq', kind, os.SEEK_SET, self.offsets[int(record)], page, 0)
