@@ -5,12 +5,13 @@ import Testing
 @Suite(.serialized, .needsGuests, .explainsFailures, .timeLimit(.minutes(20)))
 struct LongFilerTests {
   private func withBed(
-    _ shares: [FilerTestBed.Share], nodeCount: Int = 1, delegates: Bool = true, files: String,
+    _ shares: [FilerTestBed.Share], nodeCount: Int = 1, delegates: Bool = true, isFar: Bool = false,
+    files: String,
     _ body: (FilerTestBed) async throws -> Void
   ) async throws {
     try await Network.temporary { network in
       let bed = try await FilerTestBed(
-        on: network, shares: shares, nodeCount: nodeCount, delegates: delegates)
+        on: network, shares: shares, nodeCount: nodeCount, delegates: delegates, isFar: isFar)
       bed.cluster.mds.configuration.leaseSeconds = 20
       try await bed.populate(files: files)
       try await body(bed)
@@ -177,25 +178,46 @@ struct LongFilerTests {
     }
   }
 
-  @Test("a writer keeps its data and its lock when the filer crashes")
+  @Test("data that a crash of the filer destroys is sent again, and its writer keeps its lock")
   func filerCrash() async throws {
-    try await withBed(filerShares(), delegates: false, files: "") { bed in
+    try await withBed(filerShares(), delegates: false, isFar: true, files: "") { bed in
       try await bed.start()
+      let line = try #require(bed.line)
+      let byteCount = 24 << 20
       let expected = try await bed.clients[0].check(
-        "head -c 48M /dev/urandom | tee /tmp/data | md5sum")
+        "head -c \(byteCount) /dev/urandom | tee /tmp/data | md5sum")
       for share in bed.shares {
         let file = "/mnt/\(share.source)/file"
+        func storedBytes() async throws -> Int {
+          let blocks = try await bed.filer.guest.check("stat --printf %b \(file)")
+          return try #require(Int(blocks)) * 512
+        }
         // The lock stays with the sleeping process.
         let finish = try await bed.hold(
           "exec 3<> file; flock 3",
           then: "dd if=/tmp/data bs=1M conv=fsync status=none >&3; sleep 600 >&- 2>&- &", in: share)
         try await bed.filer.guest.check("sync")
+        // The client commits after its last WRITE, which the slow link delays until the crash.
+        line.conditions = Wiretap.Conditions(megabitsPerSecond: 10)
         let crash = Task {
-          try await bed.filer.guest.check("until [ -s \(file) ]; do :; done")
-          try await bed.filer.restart(crashed: "fine")
+          var written = 0
+          try await eventually("the filer has written 3 MiB", within: .seconds(120)) {
+            written = try await storedBytes()
+            return written >= 3 << 20
+          }
+          var (kept, received) = (0, UInt64(0))
+          try await bed.filer.restart(crashed: "fine") {
+            kept = try await storedBytes()
+            received = try await bed.filer.guest.counters().receivedBytes
+            line.conditions = Wiretap.Conditions()
+          }
+          return (written, kept, received)
         }
         #expect(try await finish() == "", "\(share)")
-        try await crash.value
+        let (written, kept, received) = try await crash.value
+        #expect(kept <= written - 1 << 20, "\(share): the crash has destroyed no WRITE")
+        let sentAgain = try await bed.filer.guest.counters().receivedBytes - received
+        #expect(sentAgain >= byteCount - kept, "\(share)")
         #expect(try await bed.filer.guest.check("md5sum < \(file)") == expected, "\(share)")
         let status = try await bed.run("flock -n 3 3<> file || echo held", on: bed.login, in: share)
         #expect(status == "held\n", "\(share)")
