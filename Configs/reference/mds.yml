@@ -102,10 +102,11 @@ exports:
     # using the list in the request, which holds at most 16. A user that this host does not know has
     # only the primary group. Results are cached for a minute, or until SIGHUP. Default false.
     manage_gids: false
-    # Whether reading a file updates its access time: noatime, or relatime for sites that purge
-    # files by atime. Reads served by peers count too. The ctime never changes. The systemd unit
-    # needs ReadWritePaths= with the path for relatime. Default noatime.
-    atime: noatime
+    # Whether reading a file updates its access time. With storage, the disk or the filer decides,
+    # and reads served by peers count too. relatime also reports a disk that keeps no access times,
+    # and noatime updates none. The ctime never changes. The systemd unit needs ReadWritePaths= with
+    # a local path, except for noatime. Default storage.
+    atime: storage
     # At a filer, or if the path is on a network file system: for how long peers answer before they
     # have a directory checked again, 0 to 86400. 0 checks at each open. A long time suits software
     # and data sets, and "p2pnfs refresh" ends it. Above 3, cached files also stay readable for this

@@ -193,7 +193,8 @@ package struct SharedFiles: Sendable {
   /// later change of their contents gives them new ones.
   /// - Parameters:
   ///   - parts: the ranges of one file must follow each other.
-  ///   - isPublic: whether a directory object lists the files as public, which a filer must confirm.
+  ///   - isPublic: whether a directory object lists the files as public, which a filer must
+  ///     confirm.
   ///   - buffer: returns an empty buffer with at least a capacity.
   /// - Returns: the bytes of each part up to the first that fails. NFS4ERR_STALE means that the
   ///   file has changed, NFS4ERR_DELAY that it has a writer, and NFS4ERR_ACCESS that it cannot be

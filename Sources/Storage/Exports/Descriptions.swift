@@ -3,7 +3,8 @@ import NIOCore
 import Support
 
 /// The objects for which a peer uses one verdict of the MDS. On a disk, those are all objects with
-/// equal permissions. At a filer, it is one object or a fixed set, and the filer is asked about each.
+/// equal permissions. At a filer, it is one object or a fixed set, and the filer is asked about
+/// each.
 public struct PermissionClass: Hashable, Sendable {
   /// A keyed digest of the objects' permissions and of those of the directories above them. It is
   /// never 0, and stays the same across restarts.

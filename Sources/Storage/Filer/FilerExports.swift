@@ -80,7 +80,8 @@ package final class FilerExports: Sendable {
   }
 
   /// Switches to the exports of filers among new definitions. One of the same directory keeps its
-  /// opens, locks and caches, whatever its settings. It waits for up to three seconds for new ones to start.
+  /// opens, locks and caches, whatever its settings. It waits for up to three seconds for new ones
+  /// to start.
   /// - Returns: the numbers of exports added and removed.
   package func reload(_ definitions: [ExportDefinition]) -> (added: Int, withdrawn: Int) {
     let previous = served
@@ -202,7 +203,8 @@ package final class FilerExports: Sendable {
   }
 
   /// Releases what is unused. Call it about once a second. Never blocks.
-  /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run in an export.
+  /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run in an
+  ///   export.
   package func expire(mayReclaim: (_ export: UInt32) -> Bool) {
     for export in served {
       if !mayReclaim(export.id) { export.endGrace() }

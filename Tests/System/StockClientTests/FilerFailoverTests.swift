@@ -104,12 +104,17 @@ extension StockClients {
           with open("/tmp/reply", "w") as reply: reply.write(result)
       """
 
-    private func startHolder(on client: Guest, other: Guest, service: String) async throws {
+    /// - Parameter removes: whether another client removes one of the open files, which only an
+    ///   NFSv4 filer keeps.
+    private func startHolder(on client: Guest, other: Guest, service: String, removes: Bool)
+      async throws
+    {
       try await client.mount(service, path: "/data", options: "vers=4.2,actimeo=0")
       try await client.check("mkfifo /tmp/request /tmp/reply")
       let script = try client.put(Array(Self.holder.utf8), as: "holder")
       _ = try client.start("python3 \(script) 2>/dev/console")
       try await useHeldFiles(client, count: 1)
+      guard removes else { return }
       try await other.mount(service, at: "/tmp/other")
       try await other.check("rm /tmp/other/data/removed && busybox umount /tmp/other")
     }
@@ -190,7 +195,7 @@ extension StockClients {
       // By chance, one client in 359 connects to the second leader from the port that it used for
       // the first.
       try await client.check("cd /proc/sys/sunrpc && cat max_resvport >min_resvport")
-      try await startHolder(on: client, other: b.guest, service: service)
+      try await startHolder(on: client, other: b.guest, service: service, removes: version == .v4)
       let look = "cd /mnt/nfs; stat -c '%n %s' changed created deleted; ls -d [cd]*; cat changed"
       #expect(try await client.check(look) == "changed 4\ndeleted 0\nchanged\ndeleted\nold\n")
       #expect(try await readsFromCache(client) == false)
@@ -248,7 +253,7 @@ extension StockClients {
       for server in [a, b] { try await server.configure(export: "/mnt/data", state: "/mnt/state") }
       _ = try a.start()
       try await a.lead()
-      try await startHolder(on: client, other: b.guest, service: service)
+      try await startHolder(on: client, other: b.guest, service: service, removes: true)
 
       a.guest.kill()
       try await eventually("the first machine is off") { !a.guest.isRunning }

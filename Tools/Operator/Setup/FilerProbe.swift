@@ -68,7 +68,7 @@ final class FilerProbe {
       filer.version == nil
         ? "Set 'filer_version: \(client.facts.version.rawValue)', because filehandles become stale "
           + "if a later start chooses another version." : nil,
-      squashing(in: export), acls(in: export), locks, delegations,
+      squashing(in: export), acls, locks, delegations,
     ]
     return lines.compactMap { $0 } + sample.lines
   }
@@ -119,11 +119,8 @@ final class FilerProbe {
     }
   }
 
-  private func acls(in export: ExportSettings) -> String {
-    guard !client.facts.hasACLs else { return "The filer shows its ACLs." }
-    return "The filer does not show ACLs"
-      + (export.squashesAll
-        ? "." : ", so every file counts as private and needs --private (serve.private).")
+  private var acls: String {
+    client.facts.hasACLs ? "The filer shows its ACLs." : "The filer does not show ACLs."
   }
 
   private var locks: String {

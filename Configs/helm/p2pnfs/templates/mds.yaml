@@ -171,7 +171,7 @@ spec:
               {{- else if $value.subPath }}
               subPath: {{ quote $value.subPath }}
               {{- end }}
-              readOnly: {{ not (or (include "p2pnfs.isWritable" $value) (eq (dig "options" "atime" "" $value) "relatime")) }}
+              readOnly: {{ not (or (include "p2pnfs.isWritable" $value) (ne (dig "options" "atime" "" $value) "noatime")) }}
             {{- end }}
         {{- if $mds.failover.enabled }}
         - name: route

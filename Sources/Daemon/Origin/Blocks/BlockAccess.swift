@@ -79,7 +79,7 @@ package final class BlockAccess: Sendable {
       let holder = serveRules.holder(peer.member, at: peer.address, in: object.exportID),
       let directory = try? tree.object(arguments.directory, for: caller)
     else { return ADMIT1res(.undecided) }
-    let pack = directories?.packs(of: object).first {
+    let pack = packs(of: object).first {
       $0.permissionClass == arguments.permissionClass
     }
     guard
@@ -110,6 +110,20 @@ package final class BlockAccess: Sendable {
   ) {
     distributed.recordAdmission(of: holder, to: id, in: export)
     state.withLock { $0.admissions[Admission(holder: holder, permissionClass: id)] = end }
+  }
+
+  /// Returns the packs of a filer's file, with the handles of their files.
+  /// - Parameter change: the version that they must have; nil for any.
+  private func packs(of file: ExportedObject, in change: Changeid4? = nil)
+    -> [(permissionClass: UInt64, files: [NfsFh4])]
+  {
+    guard file.filerTraffic != nil, let fileid = file.inode, let directories else { return [] }
+    return directories.snapshots(describing: fileid).flatMap(\.packs).compactMap { pack in
+      guard let members = pack.members,
+        members.contains(where: { $0.handle == file.handle && $0.change == change ?? $0.change })
+      else { return nil }
+      return (pack.permissionClass.id, members.map(\.handle))
+    }
   }
 
   private func isAdmitted(_ holder: MemberID?, to id: UInt64) -> Bool {
@@ -169,7 +183,7 @@ package final class BlockAccess: Sendable {
     let classes = object.requiresKerberos ? [] : try serveRules.classes(of: object)
     // At a filer, the class of a pack stands for those of its files.
     if let own = classes.first?.id, !isAdmitted(holder, to: own),
-      let pack = directories?.packs(of: object, in: version.change)
+      let pack = packs(of: object, in: version.change)
         .first(where: { isAdmitted(holder, to: $0.permissionClass) })
     {
       let end = state.withLock {

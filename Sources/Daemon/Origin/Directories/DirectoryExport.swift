@@ -267,20 +267,10 @@ package final class DirectoryExport: Sendable {
     return (pack, snapshot)
   }
 
-  /// Returns the packs of a filer's file in the distributed objects, with the handles of their files.
-  /// - Parameter change: the version that they must have; nil for any.
-  func packs(of file: ExportedObject, in change: Changeid4? = nil)
-    -> [(permissionClass: UInt64, files: [NfsFh4])]
-  {
-    guard file.filerTraffic != nil, let fileid = file.inode else { return [] }
+  /// Returns the snapshots of the distributed objects that describe a file.
+  func snapshots(describing fileid: UInt64) -> [DirectorySnapshot] {
     let keys = operations.directories.withLog { $0.keys(describing: fileid) }
-    return table.withLock { table in keys.compactMap { table.distributed[$0] } }
-      .flatMap(\.snapshot.packs).compactMap { pack in
-        guard let members = pack.members,
-          members.contains(where: { $0.handle == file.handle && $0.change == change ?? $0.change })
-        else { return nil }
-        return (pack.permissionClass.id, members.map(\.handle))
-      }
+    return table.withLock { table in keys.compactMap { table.distributed[$0]?.snapshot } }
   }
 
   /// Returns the files of a bundle. May block.

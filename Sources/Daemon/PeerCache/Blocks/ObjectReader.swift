@@ -251,8 +251,8 @@ package final class ObjectReader: Sendable {
     }
   }
 
-  /// Returns the size of the pages in which peers have some bytes at the start of a filer's file, if
-  /// no peer has one of their blocks. The filer would have to send those bytes again.
+  /// Returns the size of the pages in which peers have some bytes at the start of a filer's file,
+  /// if no peer has one of their blocks. The filer would have to send those bytes again.
   private func pageBytes(holding bytes: Range<UInt64>, of file: BlockFile, for keys: [BlockKey])
     -> Int?
   {

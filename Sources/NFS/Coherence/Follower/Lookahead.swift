@@ -24,7 +24,7 @@ package struct Lookahead: Sendable {
     let directory: NfsFh4
     let part: UInt32
     let caller: Caller
-    /// Its class, if that is private and the user has no verdict on it yet.
+    /// Its class, if it is remote and the user has no verdict on it yet.
     var undecidedClass: UInt64?
     /// Whether its parent has only been loaded, and not listed.
     var isDeep = false
@@ -87,12 +87,14 @@ package struct Lookahead: Sendable {
       + below.sorted { $0.name.lexicographicallyPrecedes($1.name) }.compactMap { entry in
         var candidate = Candidate(directory: entry.handle, part: 0, caller: caller)
         let known = entry.permissions.value
-        if known.isPublic { return candidate }
         if let verdict = cache.verdict(on: known.id, for: caller, now: now) {
           return verdict.admission == .granted ? candidate : nil
         }
+        guard entry.permissions.isRemote, known.access == 0 else {
+          return known.isPublic ? candidate : nil
+        }
         candidate.undecidedClass = known.id
-        return entry.permissions.isRemote ? candidate : nil
+        return candidate
       }
   }
 

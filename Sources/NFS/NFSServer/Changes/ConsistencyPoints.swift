@@ -4,7 +4,8 @@ import Support
 import VFS
 
 /// When each host was last granted a lock, told that a file is stale, or given a name that programs
-/// lock with. What it sees of a remote file system afterwards must have been checked after that time.
+/// lock with. What it sees of a remote file system afterwards must have been checked after that
+/// time.
 struct ConsistencyPoints: Sendable {
   private struct Key: Hashable {
     let host: HostAddress

@@ -10,9 +10,9 @@ import XDR
 /// The reclaims that the MDS has accepted for exports whose filers do not reply yet.
 ///
 /// Linux holds back all calls to a server until it has reclaimed all its state there, so a delayed
-/// reclaim would stop the client's other exports too. The client therefore gets its stateid at once.
-/// The reclaim is carried out when the export has started, before any other call on that file. If it
-/// fails then, the stateid is unknown, and the client treats it as any revoked one.
+/// reclaim would stop the client's other exports too. The client therefore gets its stateid at
+/// once. The reclaim is carried out when the export has started, before any other call on that
+/// file. If it fails then, the stateid is unknown, and the client treats it as any revoked one.
 ///
 /// The same goes for a file that its filer no longer has. After a refused reclaim, a program would
 /// get EBADF instead of the ESTALE of a direct mount.

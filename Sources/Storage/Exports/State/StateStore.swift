@@ -34,7 +34,7 @@ public protocol StateStore: Sendable {
 
 extension StateStore {
   /// Does nothing, which suits a store in which `append` is durable.
-  public func flush(_ name: String) throws(StateStoreError) {}
+  public func flush(_ name: String) {}
 }
 
 /// A failure of a ``StateStore``. The description names the document and the cause.

@@ -11,8 +11,8 @@ import VFS
 package struct FilerLocker {
   let export: FilerExport
 
-  /// Whether a file's locks are taken at the filer. A reload that changes `local_locks` applies to a
-  /// file when it next has no locks.
+  /// Whether a file's locks are taken at the filer. A reload that changes `local_locks` applies to
+  /// a file when it next has no locks.
   package func separatesOwners(of file: FilerFile) -> Bool {
     if file.object.state.withLock({ !$0.holders.isEmpty }) { return true }
     return !export.definition.hasLocalLocks && file.object.inode.localLocks.withLock { $0.isEmpty }

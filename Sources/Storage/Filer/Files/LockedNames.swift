@@ -5,8 +5,8 @@ import Support
 import Synchronization
 import XDR
 
-/// The paths of the files that clients have locked, in order to name a file whose lock is lost. They
-/// are stored, because a client reclaims its locks by filehandle.
+/// The paths of the files that clients have locked, in order to name a file whose lock is lost.
+/// They are stored, because a client reclaims its locks by filehandle.
 final class LockedNames: Sendable {
   private let journal: LockJournal
   /// By the filer's handle.

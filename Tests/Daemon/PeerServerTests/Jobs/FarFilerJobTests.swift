@@ -91,8 +91,9 @@ import Testing
       let before = try traffic(of: cluster).filerRequests
       let job = try await run(request, in: cluster)
       #expect(job.fileCount == Self.paths.count && job.skipped?.count == (isListed ? 2 : 0))
-      // This filer lists eight entries in a reply.
-      #expect(try traffic(of: cluster).filerRequests - before < Self.paths.count / 4)
+      // This filer lists eight entries in a reply, and tells whether five are public in another.
+      let requests = try traffic(of: cluster).filerRequests - before
+      #expect(requests < Self.paths.count / 2)
     }
   }
 

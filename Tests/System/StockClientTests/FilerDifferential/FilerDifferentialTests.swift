@@ -340,8 +340,8 @@ enum HeldFiles {
     ("removed-by-login", .login, "os.unlink(path)"),
   ]
 
-  /// - Parameter isComplete: whether each combination has a small and a large file, which peers treat
-  ///   differently. Otherwise the sizes alternate.
+  /// - Parameter isComplete: whether each combination has a small and a large file, which peers
+  ///   treat differently. Otherwise the sizes alternate.
   static func compare(at site: TwinSite, signal: Int32, isComplete: Bool) async throws {
     var cases: [(path: String, size: Int, way: Way, fate: Fate)] = []
     for fate in fates {
