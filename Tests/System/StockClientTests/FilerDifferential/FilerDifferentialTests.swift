@@ -68,7 +68,8 @@ struct FilerDifferentialTests {
         s, v = os.lstat(path), os.statvfs(path)
         names = 'mode ino dev nlink uid gid size blocks rdev mtime_ns ctime_ns'.split()
         words = [f'st_{name}={getattr(s, "st_" + name)}' for name in names]
-        return ' '.join(words + [f'bytes={v.f_blocks * v.f_frsize} files={v.f_files} {v.f_namemax}'])
+        words += [f'bytes={v.f_blocks * v.f_frsize} files={v.f_files} namemax={v.f_namemax}']
+        return ' '.join(words)
       """
     await TwinSite.each { site in
       let twins = try await Twins(
@@ -117,7 +118,8 @@ struct FilerDifferentialTests {
     // One 0640 file admits the colleague, and one 0644 file refuses the colleague.
     let finish = """
       for path, named, other in ('640/2', 4, 0), ('644/2', 0, 4):
-        entries = (1, 6, -1), (2, named, \(Twins.colleague.uid)), (4, 4, -1), (16, 4, -1), (32, other, -1)
+        entries = [(1, 6, -1), (2, named, \(Twins.colleague.uid))]
+        entries += [(4, 4, -1), (16, 4, -1), (32, other, -1)]
         acl = struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *entry) for entry in entries)
         os.setxattr(path, 'system.posix_acl_access', acl)
       sh('chattr +i 600/2')
@@ -261,9 +263,8 @@ struct FilerDifferentialTests {
         try await twins.program(on: .node(1)), try await twins.program(on: .node(2))
       )
       for program in [first, second] { try await program.run(functions) }
-      try await first.run(
-        "stream = libc.opendir(b'd'); whole = listing(stream=stream); len(set(dict(whole).values()))",
-        gives: "302")
+      try await first.run("stream = libc.opendir(b'd'); whole = listing(stream=stream)")
+      try await first.run("len(set(dict(whole).values()))", gives: "302")
       // The twins share a file system, whose order depends only on the names.
       try await first.run("digest(repr([name for name, _ in whole]).encode())", gives: nil)
       // A position is opaque, and differs between versions of NFS. Only its sign has a meaning.
@@ -340,8 +341,8 @@ enum HeldFiles {
     ("removed-by-login", .login, "os.unlink(path)"),
   ]
 
-  /// - Parameter isComplete: whether each combination has a small and a large file, which peers treat
-  ///   differently. Otherwise the sizes alternate.
+  /// - Parameter isComplete: whether each combination has a small and a large file, which peers
+  ///   treat differently. Otherwise the sizes alternate.
   static func compare(at site: TwinSite, signal: Int32, isComplete: Bool) async throws {
     var cases: [(path: String, size: Int, way: Way, fate: Fate)] = []
     for fate in fates {
