@@ -238,9 +238,14 @@ final class MetadataMaintenance: Sendable {
     guard sessions.withTable({ $0.courtesyCount }) > 0,
       operations.withState({ $0.locks.count }) > 0
     else { return }
-    for (file, holder) in operations.courtesy.expireLocks(where: { $0.hasOverdueLocks(after: $1) })
-    {
-      file.reportLostLock(because: "its holder, \(holder), has not renewed its lease")
+    for lost in operations.courtesy.expireLocks(where: { $0.hasOverdueLocks(after: $1) }) {
+      let detail = "its holder, \(lost.holder), has not renewed its lease"
+      guard !lost.file.reportLostLock(because: detail) else { continue }
+      // Finding the path may block on the disk.
+      walks.async { [self, handle = lost.handle] in
+        let path = operations.fileSystem.paths.path(of: handle) ?? "a removed file"
+        problems.report(Problem(.filerLockLost, subject: path, detail: detail))
+      }
     }
     if let waiters = LocalLockWaiters() {
       operations.courtesy.yieldLocks(where: waiters.wait(for:))

@@ -55,7 +55,9 @@ final class RecoveryMaintenance: Sendable {
     operations.admission.forgetIdleClients()
     endGrace()
     operations.fileSystem.maintain(
-      mayReclaim: operations.admission.mayReclaimLocks, isInGrace: operations.admission.isInGrace)
+      mayReclaim: operations.admission.mayReclaimLocks,
+      areClientsMissing: operations.recovery.hasMissedClients,
+      isInGrace: operations.admission.isInGrace)
     rounds.begin()
     checkDelegatedFiles()
     operations.recovery.flush()

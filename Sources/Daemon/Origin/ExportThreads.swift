@@ -240,6 +240,8 @@ package final class ExportThreads: Sendable {
       table.pools[queue] = pool
       guard case .thread = destination else { return (queue, destination, nil) }
       let thread = table.idle.popLast()?.thread ?? NIOThreadPool(numberOfThreads: 1)
+      // This does nothing to a running thread. It would trap once `stop` has found the thread.
+      thread.start()
       table.busy[ObjectIdentifier(thread)] = (thread, queue)
       return (queue, destination, thread)
     }
@@ -248,8 +250,6 @@ package final class ExportThreads: Sendable {
   }
 
   private func start(_ first: Started, _ export: UInt64, on thread: NIOThreadPool) {
-    // This does nothing to a thread that is running.
-    thread.start()
     thread.submit { state in
       guard case .active = state else { return first.work(.never) }
       var next: Started? = first

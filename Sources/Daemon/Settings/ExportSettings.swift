@@ -71,7 +71,7 @@ public struct ExportSettings: Hashable, Sendable {
   /// Removes every option that lets the server change the directory.
   mutating func makeReadOnly() {
     defaults.access = .readOnly
-    accessTimes = .storage
+    accessTimes = .noatime
     for index in clients.indices { clients[index].options.access = .readOnly }
   }
 

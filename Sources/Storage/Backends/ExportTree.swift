@@ -139,10 +139,14 @@ public final class ExportTree: VirtualFileSystem, Sendable {
   /// once a second.
   /// - Parameters:
   ///   - mayReclaim: whether a client may still reclaim locks of the previous run.
+  ///   - areClientsMissing: whether a client of the previous run has not finished reclaiming.
   ///   - isInGrace: whether an export's opens may be reclaimed although its locks may not.
-  public func maintain(mayReclaim: Bool, isInGrace: (_ export: UInt32) -> Bool = { _ in false }) {
+  public func maintain(
+    mayReclaim: Bool, areClientsMissing: Bool = false,
+    isInGrace: (_ export: UInt32) -> Bool = { _ in false }
+  ) {
     disk.remoteLocks.save(mayReclaim: mayReclaim)
-    filers.expire { mayReclaim || isInGrace($0) }
+    filers.expire(areClientsMissing: areClientsMissing) { mayReclaim || isInGrace($0) }
   }
 
   /// Forgets what the name service and the filers have said about users.
@@ -208,10 +212,7 @@ extension ExportTree: NamespaceReading {
   }
 
   public func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32? {
-    if let export = try? filer(of: handle) {
-      do { _ = try object(handle, for: caller) } catch .NFS4ERR_STALE { return export.id } catch {}
-      return nil
-    }
+    if let export = try? filer(of: handle) { return (try? export.admit(caller)).map { export.id } }
     let id = Filehandle.exportID(claimedBy: handle)
     let export = filers.waiting.first { $0.definition.exportID == id }
     return export.flatMap { !$0.isMissing && $0.definition.admits(caller) ? id : nil }

@@ -272,8 +272,11 @@ extension ExportedFile {
   }
 
   /// Reports that a client has lost its locks on a file of a filer.
-  package func reportLostLock(because detail: String) {
-    filer.map { $0.export.locker.reportLoss(on: $0, because: detail) }
+  /// - Returns: false for a file on a disk, which it does not report.
+  package func reportLostLock(because detail: String) -> Bool {
+    guard let filer else { return false }
+    filer.export.locker.reportLoss(on: filer.object, because: detail)
+    return true
   }
 }
 

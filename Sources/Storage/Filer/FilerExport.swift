@@ -44,6 +44,7 @@ package final class FilerExport: Sendable {
   private let fileSystems = Mutex(BoundedCache<Fsid4, FileAttributes>(capacity: 1024))
   private let isWithdrawnFlag = Atomic(false)
   private let mayReclaim = Atomic(true)
+  private let isWatcherDue = Atomic(false)
   private let isSweepQueued = Atomic(false)
   private let isProbing = Atomic(false)
   private let queue = DispatchQueue(label: "p2pnfs.FilerExport")
@@ -248,8 +249,15 @@ package final class FilerExport: Sendable {
     if old.crossesMounts != definition.crossesMounts { entries.removeAll() }
     guard old.filerMayDelegate != definition.filerMayDelegate || old.filer != definition.filer
     else { return }
-    let watcher = definition.filerMayDelegate ? options.delegatingClient(beside: client) : nil
-    guard watcher !== versions.delegations?.client else { return }
+    replaceWatcher()
+  }
+
+  /// Connects the client that takes read delegations, as soon as the filer replies.
+  private func replaceWatcher() {
+    let isWanted = definition.filerMayDelegate
+    guard isResponsive || !isWanted else { return isWatcherDue.store(true, ordering: .relaxed) }
+    let watcher = isWanted ? options.delegatingClient(beside: client) : nil
+    guard watcher !== versions.delegations?.client, watcher != nil || !isWanted else { return }
     let former = versions.watch(with: watcher.map { ReadDelegations(client: $0, meter: meter) })
     if let former, former.client !== client { former.client.shutDown(keepsLocks: false) }
   }
@@ -282,6 +290,9 @@ package final class FilerExport: Sendable {
 
   /// Makes the export's objects stale, and stops it.
   func withdraw(keepsLocks: Bool) {
+    for object in objects.all where !keepsLocks && object.state.withLock({ !$0.holders.isEmpty }) {
+      locker.reportLoss(on: object, because: "a reload has removed or replaced its export")
+    }
     isWithdrawnFlag.store(true, ordering: .releasing)
     stop(keepsLocks: keepsLocks)
   }
@@ -309,9 +320,16 @@ package final class FilerExport: Sendable {
   }
 
   /// Releases what only the previous run needed. Call it when the grace period has ended.
-  func endGrace() {
+  /// - Parameter areClientsMissing: false if all clients have reclaimed, so that the remaining
+  ///   locks are those that their holders have released during the restart.
+  func endGrace(areClientsMissing: Bool = false) {
     guard mayReclaim.exchange(false, ordering: .acquiringAndReleasing) else { return }
-    queue.async { self.client.releaseInheritedLocks() }
+    queue.async { [self] in
+      let files = Set(client.releaseInheritedLocks())
+      for file in files where areClientsMissing {
+        options.reportLostLock(on: file, because: "no client has reclaimed it after a restart")
+      }
+    }
   }
 
   /// Starts the work that needs the filer, unless it is queued already.
@@ -322,7 +340,9 @@ package final class FilerExport: Sendable {
       guard !isWithdrawn else { return }
       FilerMeter.$isPrefetching.withValue(true) {
         leftovers.sweep(in: self)
-        if isResponsive { accessTimes.flush() }
+        guard isResponsive else { return }
+        if isWatcherDue.exchange(false, ordering: .relaxed) { replaceWatcher() }
+        accessTimes.flush()
       }
     }
   }

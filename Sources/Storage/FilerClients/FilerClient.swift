@@ -138,7 +138,15 @@ package protocol FilerClient: AnyObject, Sendable {
 
   /// Releases the opens of earlier runs, and their locks that no owner has taken over. Call it when
   /// the MDS's grace period has ended.
-  func releaseInheritedLocks()
+  /// - Returns: the files of those locks.
+  @discardableResult func releaseInheritedLocks() -> [NfsFh4]
+
+  /// Whether an earlier run has left locks of a user on a file.
+  func hasInheritedLocks(on file: NfsFh4, of user: User) -> Bool
+
+  /// Returns a token that keeps the opens of earlier runs until it is released; nil if there are
+  /// none.
+  func keepInheritedOpens() -> (any Sendable)?
 }
 
 /// An open file at a filer. Releasing it closes the file in the background.
@@ -155,8 +163,13 @@ package final class AnonymousOpen: FilerOpen {
   package let file: NfsFh4
   package let access: FileAccess
   package let user: AuthsysParms
+  /// What makes the filer keep the file if it is removed.
+  private let keeper: (any Sendable)?
 
-  package init(_ file: NfsFh4, access: FileAccess, user: AuthsysParms) {
+  package init(
+    _ file: NfsFh4, access: FileAccess, user: AuthsysParms, keeper: (any Sendable)? = nil
+  ) {
+    self.keeper = keeper
     self.file = file
     self.access = access
     self.user = user

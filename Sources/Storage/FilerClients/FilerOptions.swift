@@ -53,7 +53,7 @@ package struct FilerOptions: Sendable {
   }
 
   /// Reports that the locks of an owner on a file have ended.
-  func reportLostLock(on file: NfsFh4?, because detail: String) {
+  package func reportLostLock(on file: NfsFh4?, because detail: String) {
     let subject = file.flatMap(describe) ?? "\(address)"
     problems.report(Problem(.filerLockLost, subject: subject, detail: detail))
   }

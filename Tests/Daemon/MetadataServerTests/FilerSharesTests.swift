@@ -34,6 +34,7 @@ import Testing
     #expect(enter(8) == [6, 2, 0])
     #expect(enter(1, user: 2) == [1, 0, 0])
     #expect(enter(3, export: 2) == [1, 2, 0])
+    #expect(enter(2, user: 3, at: .seconds(1)) == [1, 0, 1])
     #expect(enter(3, filer: "b") == [3, 0, 0])
   }
 

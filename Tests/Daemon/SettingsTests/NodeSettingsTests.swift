@@ -51,7 +51,7 @@ import Testing
     #expect(export.pseudo == "/srv")
     #expect(export.defaults.access == .readOnly)
     #expect(export.defaults.squash == .root)
-    #expect(export.accessTimes == .noatime)
+    #expect(export.accessTimes == .storage)
     #expect(export.options(of: [192, 0, 2, 1]) != nil)
     #expect(export.options(of: HostAddress(Array(repeating: 7, count: 16))) != nil)
     #expect(export.serve.allows("any/file", bytes: .max))

@@ -7,6 +7,15 @@ import VFS
 
 @testable import Coherence
 
+extension Lookahead.Request {
+  fileprivate var loaded: ObjectName? {
+    switch self {
+    case .load(let name), .admit(let name, _, _): name
+    case .check: nil
+    }
+  }
+}
+
 /// A tree in which directory N has the subdirectories 10 N + 1 to 10 N + `width`.
 @Suite struct LookaheadTests {
   private static let caller = Caller(principal: .none, address: [1], isPrivileged: true)
@@ -55,7 +64,7 @@ import VFS
       if case .missing(let name) = cache.directory(Self.handle(number), now: .zero) {
         waits += 1
         _ = try load(name)
-        for case .load(let other) in exchange(&flying, with: []) {
+        for case let other? in exchange(&flying, with: []).map(\.loaded) {
           _ = try load(other)
           lookahead.finish(other, isMDSFar: false, &cache, now: .zero)
         }

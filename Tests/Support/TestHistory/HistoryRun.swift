@@ -11,9 +11,6 @@ public protocol HistoryClient {
     -> String
 }
 
-/// No test bed has one.
-public protocol HistoryFiler {}
-
 /// A cluster that serves a tree through two peers, and a mirror of the tree without peers.
 ///
 /// Files that stay open are compared with the mirror. A reference client that kept the same file

@@ -44,7 +44,6 @@ public struct MountHistory {
   /// A failure that ends by itself. The history goes on meanwhile.
   public enum Fault {
     case restartMDS
-    case restartFiler
     case restartPeer(Int)
     case pauseMDS(Duration)
     case pausePeer(Int, Duration)

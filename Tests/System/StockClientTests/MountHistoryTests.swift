@@ -199,7 +199,6 @@ private struct TestBed: HistoryTestBed {
       kill(local.pid, SIGUSR1)
       // An idle client would notice the restart only with its next renewal.
       for guest in guests { try await guest.check("stat -f /mnt/*") }
-    case .restartFiler: break
     case .pauseMDS(let time): pause(try cluster.mds.daemon, for: time)
     case .pausePeer(let node, let time): pause(try cluster.peers[node].daemon, for: time)
     case .partition(let index, let time):

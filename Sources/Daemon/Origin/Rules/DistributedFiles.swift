@@ -32,6 +32,9 @@ public final class DistributedFiles: Sendable {
   /// The records that await writing; nil if there were too many.
   private let unwritten = Mutex<[Distributed]?>([])
   private let journal = Mutex(Journal())
+  private let admissionCount = Atomic<Int>(0)
+  /// The number of new admissions after which unused classes are forgotten.
+  private static let sweepInterval = 1 << 17
   private let isLoaded = Atomic<Bool>(false)
   /// Stands for all exports in `privateExports`, after a journal has been lost. No export has it.
   private static let anyExport: UInt32 = 0
@@ -120,6 +123,19 @@ public final class DistributedFiles: Sendable {
   public func recordAdmission(of member: MemberID, to id: UInt64, in export: UInt32) {
     guard table.withLock({ $0.use(id)?.holders.contains(member) }) != true else { return }
     apply(Distributed(id: id, export: export, privateChange: 0, holders: [member]))
+    guard admissionCount.add(1, ordering: .relaxed).newValue % Self.sweepInterval == 0 else {
+      return
+    }
+    queue.async { self.forgetUnusedClasses() }
+  }
+
+  /// At a filer, each state of a private directory, pack or file is a class. A peer whose class is
+  /// forgotten just before its use is recorded again when it renews its admission.
+  func forgetUnusedClasses() {
+    let all = table.withLock { $0.entries }.all
+    let used = Set(all.compactMap(\.permissionClass))
+    let unused = all.filter { $0.source == nil && $0.privateChange == 0 && !used.contains($0.id) }
+    _ = withdraw(unused.map(\.id))
   }
 
   /// Whether a member has ever been admitted to the permission class with this ID.

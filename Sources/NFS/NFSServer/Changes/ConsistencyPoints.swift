@@ -40,8 +40,13 @@ struct ConsistencyPoints: Sendable {
     for host: HostAddress, in export: UInt32? = nil, now: Instant,
     checked: (objects: [NfsFh4], since: Instant)? = nil
   ) {
-    let point = Point(time: now, checked: checked)
-    if let evicted = times.insert(point, forKey: Key(host: host, export: export)) {
+    let key = Key(host: host, export: export)
+    var point = Point(time: now, checked: checked)
+    // Another process's point may have come while this call was running.
+    if let checked, let previous = times[key] {
+      point.checked?.since = max(checked.since, previous.time)
+    }
+    if let evicted = times.insert(point, forKey: key) {
       forgotten = max(forgotten, evicted.value.time)
     }
   }

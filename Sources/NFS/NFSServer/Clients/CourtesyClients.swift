@@ -9,6 +9,8 @@ import VFS
 /// As with the kernel's server, such a courtesy client keeps everything or nothing. If it was
 /// dropped, it finds its client ID gone when it returns, and its reclaims are refused.
 public final class CourtesyClients<FileSystem: VirtualFileSystem>: StateAccess {
+  public typealias LostLock = (file: FileSystem.OpenFile, handle: NfsFh4, holder: HostAddress)
+
   public let serverState: ServerState<FileSystem>
   private let sessions: SessionService
   private let recovery: Recovery
@@ -41,15 +43,15 @@ public final class CourtesyClients<FileSystem: VirtualFileSystem>: StateAccess {
   /// - Returns: the files on which they had locks, each with the address of the client.
   public func expireLocks(
     where isOverdue: (FileSystem.OpenFile, _ silence: Duration) -> Bool
-  ) -> [(file: FileSystem.OpenFile, holder: HostAddress)] {
+  ) -> [LostLock] {
     let held = Dictionary(grouping: withState { $0.locks.held(opens: $0.opens) }, by: \.clientid)
     let now = now()
-    return held.flatMap { clientid, locks -> [(file: FileSystem.OpenFile, holder: HostAddress)] in
+    return held.flatMap { clientid, locks -> [LostLock] in
       guard let client = sessions.withTable({ $0.client(clientid) }),
         locks.contains(where: { isOverdue($0.file, now - client.renewed) }),
         sessions.endCourtesy(of: [clientid])
       else { return [] }
-      return locks.map { ($0.file, client.address) }
+      return locks.map { ($0.file, $0.handle, client.address) }
     }
   }
 

@@ -7,15 +7,13 @@ import Synchronization
 import VFS
 import XDR
 
-/// The reclaims that the MDS has accepted for exports whose filers do not reply yet.
+/// The reclaims on files of filers that the MDS has accepted, but not yet carried out.
 ///
-/// Linux holds back all calls to a server until it has reclaimed all its state there, so a delayed
-/// reclaim would stop the client's other exports too. The client therefore gets its stateid at
-/// once. The reclaim is carried out when the export has started, before any other call on that
-/// file. If it fails then, the stateid is unknown, and the client treats it as any revoked one.
-///
-/// The same goes for a file that its filer no longer has. After a refused reclaim, a program would
-/// get EBADF instead of the ESTALE of a direct mount.
+/// A filer may be out of reach or in its own grace period. Linux holds back all calls to a server
+/// until it has reclaimed all its state there, so a delayed reclaim would stop the client's other
+/// exports too, and outlast the MDS's grace period. The client therefore gets its stateid at once.
+/// The reclaim is carried out after the grace period, or before any other call on that file. If it
+/// fails then, the stateid is unknown, and the client treats it as any revoked one.
 final class DeferredReclaims: Sendable {
   struct Claim: Sendable {
     enum Request: Sendable {
@@ -124,7 +122,7 @@ final class DeferredReclaims: Sendable {
 }
 
 extension MetadataOperations {
-  /// Runs an operation of a COMPOUND that reclaims an open or a lock in a waiting export.
+  /// Runs an operation of a COMPOUND that reclaims an open or a lock on a file of a filer.
   /// - Returns: false if the COMPOUND is of another kind.
   func deferReclaim(
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Context,
@@ -133,6 +131,7 @@ extension MetadataOperations {
     guard let (file, export) = context.waiting else {
       // The PUTFH of a filer's handle never completes on an event loop.
       guard context.mayBlock, let file = Self.reclaimedFile(run.decoder),
+        mayDefer(on: file, context),
         let export = fileSystem.exportDeferringReclaims(on: file, for: context.caller)
       else { return false }
       try run.run(PUTFH.self, &encoder) { _ throws(Nfsstat4) in Void4() }
@@ -181,6 +180,12 @@ extension MetadataOperations {
     return true
   }
 
+  /// A promised stateid cannot continue one that the client has really got.
+  private func mayDefer(on file: NfsFh4, _ context: Context) -> Bool {
+    let client = context.ticket.clientid
+    return withState { $0.opens.anyOpenFile(of: file, for: client, in: $0.index) } == nil
+  }
+
   /// Returns the argument of a PUTFH that a reclaim follows.
   private static func reclaimedFile(_ arguments: XDRDecoder) -> NfsFh4? {
     var decoder = arguments
@@ -203,9 +208,10 @@ extension MetadataOperations {
     }
   }
 
-  /// Starts to carry out the deferred reclaims in the exports that no longer wait.
+  /// Starts to carry out the deferred reclaims when no more can come. A file takes no further claim
+  /// while one of its claims waits for the filer.
   func completeReclaims() {
-    guard admission.deferred.count > 0 else { return }
+    guard admission.deferred.count > 0, !admission.mayReclaimLocks else { return }
     for (export, files) in admission.deferred.all {
       serverState.scheduler.runOnExportThread(export) { [self] in
         for file in files where (try? completeReclaims(on: file, mayBlock: true)) == nil { return }

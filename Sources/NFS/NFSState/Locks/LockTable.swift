@@ -67,10 +67,12 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   }
 
   /// The files on which clients hold locks.
-  public func held(opens: OpenTable<OpenFile>) -> [(clientid: Clientid4, file: OpenFile)] {
+  public func held(opens: OpenTable<OpenFile>) -> [(
+    clientid: Clientid4, handle: NfsFh4, file: OpenFile
+  )] {
     locks.values.compactMap { lock in
       guard fileLocks[lock.file]?.holds(lock.holder) == true else { return nil }
-      return opens[lock.open].map { (lock.clientid, $0.openFile) }
+      return opens[lock.open].map { (lock.clientid, lock.file, $0.openFile) }
     }
   }
 

@@ -57,6 +57,8 @@ public struct GracePeriod: Sendable {
   private let isWhole: Bool
   /// The number of clients that have finished reclaiming.
   public private(set) var completedCount = 0
+  /// Whether it has ended before all clients had finished reclaiming.
+  public private(set) var hasMissedClients = false
 
   /// - Parameters:
   ///   - records: the clients that may reclaim.
@@ -156,6 +158,7 @@ public struct GracePeriod: Sendable {
   public mutating func advance(now: Instant) -> [ReclaimKey] {
     guard !isOver, now >= end else { return [] }
     defer {
+      hasMissedClients = hasMissedClients || pendingCount > 0
       pending = [:]
       names = []
       privilegedNames = []

@@ -65,6 +65,7 @@ public final class Recovery: Sendable {
 
   /// Whether the grace period is over.
   public var isGraceOver: Bool { ledger.withLock { $0.grace.isOver } }
+  public var hasMissedClients: Bool { ledger.withLock { $0.grace.hasMissedClients } }
 
   /// Whether a delegated file with this change attribute is known not to have changed unnoticed
   /// before or during the restart.

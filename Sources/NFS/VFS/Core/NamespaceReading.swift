@@ -27,8 +27,8 @@ public protocol NamespaceReading<Object, OpenFile>: FileSystemTypes {
   /// such export is served. Never blocks.
   func exportID(of handle: NfsFh4) -> UInt32
 
-  /// The ID of the export that a filehandle names, if it admits the caller, is of a remote server,
-  /// and cannot provide the file: it waits for that server, or the file is gone.
+  /// The ID of the export that a filehandle names, if it admits the caller and is of a remote
+  /// server, for which a reclaim might have to wait.
   func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32?
 
   /// LOOKUP (RFC 8881 §18.13). Crosses into exports. The implementation validates the name.

@@ -108,9 +108,15 @@ package struct FilerAttributes {
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   package func revalidate(_ object: FilerObject, maxAge: Duration) throws(Nfsstat4) {
     // Whatever uses the attributes afterwards renews them if they are not recent.
-    let since = MonotonicClock.now() - maxAge
+    let isStrict = object.type == .NF4DIR && object.isVolatile && !export.isOutOfReach
+    let since = MonotonicClock.now() - (isStrict ? .zero : maxAge)
     guard object.cached(since: since) == nil else { return }
     try export.requireReach()
+    guard !object.isBusy else {
+      // A reply that is on its way may be older than `since`.
+      if since > export.checkTime { object.inode.invalidate() }
+      return
+    }
     _ = try object.snapshot(since: max(since, export.recently))
   }
 
@@ -211,7 +217,7 @@ package struct FilerAttributes {
     if let mode = asked.modeUmask {
       // An ACL that new entries inherit replaces the umask (RFC 8275 §5).
       let flag = type == .NF4DIR ? ACE4.DIRECTORY_INHERIT_ACE : ACE4.FILE_INHERIT_ACE
-      let inherits = try directory.acl(directory.snapshot())?.contains { $0.flag & flag != 0 }
+      let inherits = try directory.currentACL()?.contains { $0.flag & flag != 0 }
       new.mode = inherits == true ? mode.mode : mode.mode & ~mode.umask
     }
     if new.mode == nil, new.acl == nil, type != .NF4LNK {

@@ -86,13 +86,14 @@ package struct FilerContents {
         open = try export.client.open(object.remote, access: access, as: user)
       } catch {
         guard ownerOverride, error == .NFS4ERR_ACCESS else { throw error }
-        open = AnonymousOpen(object.remote, access: access, user: user)
       }
     }
     if try !isGranted(access, to: user, object, since: since) {
-      guard ownerOverride, try export.attributes.isOwner(user, of: object) else {
-        throw .NFS4ERR_ACCESS
-      }
+      // A lock does not end with the right to open its file.
+      guard ownerOverride,
+        try export.attributes.isOwner(user, of: object)
+          || export.isInGrace && export.client.hasInheritedLocks(on: object.remote, of: user)
+      else { throw .NFS4ERR_ACCESS }
     }
     // Nothing keeps a removed file with NFSv3, so a peer that has its contents must keep those.
     if export.client.facts.version == .v3, object.lastSeen.status.linkCount == 0, !isWriting,
@@ -100,7 +101,15 @@ package struct FilerContents {
     {
       throw .NFS4ERR_STALE
     }
-    if open == nil { open = try keeper(of: object, as: user) }
+    if open == nil {
+      let reader = try keeper(of: object, as: user)
+      let isReclaim = ownerOverride && export.isInGrace
+      // If the mode allows no open, only that of an earlier run can keep a removed file.
+      let keeper = reader ?? (isReclaim ? export.client.keepInheritedOpens() : nil)
+      open =
+        isWriting || reader == nil && isReclaim
+        ? AnonymousOpen(object.remote, access: access, user: user, keeper: keeper) : reader
+    }
     return FilerFile(object, access: access, user: user, open: open)
   }
 

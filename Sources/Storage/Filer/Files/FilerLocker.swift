@@ -25,8 +25,7 @@ package struct FilerLocker {
   }
 
   /// Reports that a client has lost its locks on a file.
-  package func reportLoss(on file: FilerFile, because detail: String) {
-    let object = file.object
+  package func reportLoss(on object: FilerObject, because detail: String) {
     let subject =
       path(of: object) ?? export.lockedNames[object.remote]
       ?? "\(export.definition.pseudo), inode \(object.fileid)"
@@ -103,7 +102,7 @@ package struct FilerLocker {
     guard separatesOwners(of: file) else { return isLocked }
     let holder = file.object.state.withLock { $0.lastHolder }.value
     if isLocked, holder?.locks.isInherited == true { return true }
-    reportLoss(on: file, because: "the filer has not kept it during the restart of the MDS")
+    reportLoss(on: file.object, because: "the filer has not kept it during the restart of the MDS")
     // An empty file is usually a lock file. Its holder does no I/O on it, and so would not notice a
     // refusal. Granting the lock at least keeps the next client out while that holder continues.
     guard isLocked, let holder, (try? file.object.snapshot().status.size) == 0 else { return false }

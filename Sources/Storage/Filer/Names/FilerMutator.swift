@@ -211,6 +211,11 @@ package struct FilerMutator {
   private func find(
     _ name: [UInt8], in directory: FilerObject, _ expected: ExpectedEntry, as user: AuthsysParms
   ) throws(Nfsstat4) -> FilerObject? {
+    // The caller has just looked the name up, and another request would be no more certain.
+    if directory.isBusy {
+      if case .nothing = expected { return nil }
+      if case .object(let handle) = expected { return try? export.object(handle) }
+    }
     var object: FilerObject?
     do throws(Nfsstat4) {
       object = try export.names.lookup(name, in: directory, as: user, since: export.checkTime)

@@ -27,7 +27,7 @@ package struct FilerNames {
     // Checking the directory is worth a request only if the name is cached. Even an unchanged
     // directory does not keep a name for ever, because a volume may be mounted there.
     let oldest = export.checkTime - export.definition.revalidateTime
-    if let since,
+    if let since, !directory.isBusy || export.isOutOfReach,
       export.entries.handle(of: name, in: directory, epoch: directory.lastSeen.epoch, since: oldest)
         != nil
     {

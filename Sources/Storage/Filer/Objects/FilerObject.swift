@@ -68,8 +68,9 @@ package final class FilerObject: FileObject {
   /// The greatest age of cached attributes that the MDS normally acts on. See `Freshness`.
   static let cacheTime = Duration.seconds(1)
 
-  /// For how long `isVolatile` holds after a change.
-  private static let volatileTime = Duration.seconds(3600)
+  /// For how long `isVolatile` holds after a change. A volatile directory keeps all its entries
+  /// from the peers, which would slow down the jobs that follow an installation.
+  private static let volatileTime = (file: Duration.seconds(3600), directory: Duration.seconds(10))
 
   package let handle: NfsFh4
   package let type: NfsFtype4
@@ -113,11 +114,20 @@ package final class FilerObject: FileObject {
   /// Whether it is known to have no name.
   var isRemoved: Bool { state.withLock { $0.isUnlinked || $0.snapshot.status.linkCount == 0 } }
 
-  /// Whether another client has recently changed or replaced the file, and so is likely to do that
-  /// again. Peers then leave each open to the MDS, unless the operator has accepted late changes.
+  /// Whether another client has recently changed or replaced the object, and so is likely to do
+  /// that again. Peers then leave each open to the MDS, unless the operator has accepted late
+  /// changes.
   var isVolatile: Bool {
-    guard type == .NF4REG, let time = state.withLock({ $0.changedByOthersAt }) else { return false }
-    return MonotonicClock.now() - time < Self.volatileTime && !export.acceptsLateChanges
+    guard let time = state.withLock({ $0.changedByOthersAt }) else { return false }
+    let limit = type == .NF4REG ? Self.volatileTime.file : Self.volatileTime.directory
+    return MonotonicClock.now() - time < limit && !export.acceptsLateChanges
+  }
+
+  /// Whether it is a directory that the MDS is changing, or has changed since its last attributes.
+  /// New attributes would probably be out of date when they arrive.
+  var isBusy: Bool {
+    let seen = lastSeen.ticket.serial
+    return type == .NF4DIR && inode.state.withLock { $0.changeCount > 0 || $0.ownSerial > seen }
   }
 
   /// Returns the cached attributes if they are no older than `since` or the MDS's last change.
@@ -237,6 +247,17 @@ package final class FilerObject: FileObject {
   /// - Throws: I/O errors.
   func acl(_ snapshot: Snapshot) throws(Nfsstat4) -> [Nfsace4]? {
     if let known = cachedACL(snapshot) { return known }
+    return try fetchACL(after: snapshot)
+  }
+
+  /// Like `acl`, with recent attributes. One request renews both.
+  func currentACL() throws(Nfsstat4) -> [Nfsace4]? {
+    guard export.client.facts.hasACLs else { return nil }
+    if let seen = cached(since: export.recently) { return try acl(seen) }
+    return try isBusy ? fetchACL(after: lastSeen) : acl(snapshot())
+  }
+
+  private func fetchACL(after snapshot: Snapshot) throws(Nfsstat4) -> [Nfsace4]? {
     awaitTick()
     do throws(Nfsstat4) {
       return try export.readers.attempt(on: self) { user throws(Nfsstat4) in

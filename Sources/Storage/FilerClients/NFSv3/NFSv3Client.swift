@@ -546,7 +546,14 @@ final class NFSv3Client: FilerClient {
     return try lockManager.conflict(with: lock, for: lockManager.stranger(on: file, as: user))
   }
 
-  func releaseInheritedLocks() { lockManager?.releaseInherited() }
+  @discardableResult
+  func releaseInheritedLocks() -> [NfsFh4] { lockManager?.releaseInherited() ?? [] }
+
+  func hasInheritedLocks(on file: NfsFh4, of user: User) -> Bool {
+    lockManager?.inherited.contains { $0.key.file == file && $0.user.uid == user.uid } ?? false
+  }
+
+  func keepInheritedOpens() -> (any Sendable)? { nil }
 }
 
 /// The progress of reading or writing one range in parts, each of which may turn out short.

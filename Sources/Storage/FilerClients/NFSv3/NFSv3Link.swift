@@ -79,6 +79,8 @@ final class NFSv3Link: Sendable {
   /// The calls in flight, for all threads together. Linux's client allows more, but filers that
   /// limit them for each connection do so at 128.
   private static let callLimit = 64
+  /// The bytes that the slowest expected link carries within `retransmissionDelay`.
+  private static let bytesPerDelay = 4 << 20
   private static let addressLimit = 8
 
   let options: FilerOptions
@@ -89,6 +91,7 @@ final class NFSv3Link: Sendable {
   private let state = Mutex(State())
   private let nextXid = Atomic<UInt32>(.random(in: 0...(.max)))
   private let replyCount = Atomic<Int>(0)
+  private let bytesInFlight = Atomic<Int>(0)
   private let slots = DispatchSemaphore(value: callLimit)
   private let executor = Executor()
   private let hasEnded = Atomic<Bool>(false)
@@ -216,10 +219,14 @@ final class NFSv3Link: Sendable {
     let outcome = Outcome<ByteBuffer>()
     let heard = connection.lastHeard?.byteCount
     options.meter.requests.add(1, ordering: .relaxed)
-    let timeout = TimeAmount(environment.retransmissionDelay)
+    let size = request.arguments.reduce(0) { $0 + $1.readableBytes }
+    // On a slow link, a call does not leave before those ahead of it.
+    let ahead = bytesInFlight.add(size, ordering: .relaxed).oldValue
+    let timeout = TimeAmount(environment.retransmissionDelay * (1 + ahead / Self.bytesPerDelay))
     let sentAt = MonotonicClock.now()
     connection.send(call, payload: request.arguments, timeout: timeout).whenComplete { result in
       self.slots.signal()
+      self.bytesInFlight.subtract(size, ordering: .relaxed)
       switch result {
       case .success(let bytes):
         self.noteReply()

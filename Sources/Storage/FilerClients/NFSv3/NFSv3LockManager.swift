@@ -199,7 +199,14 @@ final class NFSv3LockManager: Sendable {
     for owner in owners { try perform(for: owner, effort) { _ in } }
   }
 
-  func releaseInherited() {
+  /// The locks of the previous run that no owner has taken over.
+  var inherited: [NFSv3LockRecord] {
+    state.withLock { $0.entries.values.filter(\.isReserved).map(\.owner) }.map(\.now.record)
+      .filter { !$0.locks.isEmpty }
+  }
+
+  func releaseInherited() -> [NfsFh4] {
+    let files = inherited.map(\.key.file)
     schedule { state in
       for (key, entry) in state.entries where entry.isReserved {
         state.entries[key]?.isReserved = false
@@ -207,6 +214,7 @@ final class NFSv3LockManager: Sendable {
         state.due.insert(key)
       }
     }
+    return files
   }
 
   // MARK: Locking

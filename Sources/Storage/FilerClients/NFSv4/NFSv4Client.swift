@@ -451,7 +451,14 @@ final class NFSv4Client: FilerClient {
       with: .init(range, isExclusive: isExclusive), on: file, owner: Array("test".utf8), as: user)
   }
 
-  func releaseInheritedLocks() { locks?.releaseInherited() }
+  @discardableResult
+  func releaseInheritedLocks() -> [NfsFh4] { locks?.releaseInherited() ?? [] }
+
+  func hasInheritedLocks(on file: NfsFh4, of user: User) -> Bool {
+    locks?.isInherited(file, by: user) ?? false
+  }
+
+  func keepInheritedOpens() -> (any Sendable)? { locks.map(NFSv4LockTable.Pin.init) }
 }
 
 extension FilerDirectoryChange {

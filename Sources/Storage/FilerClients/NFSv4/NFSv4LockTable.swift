@@ -18,6 +18,21 @@ final class NFSv4LockTable: Sendable {
     var file: NfsFh4
   }
 
+  /// Keeps the client IDs of earlier runs, and so their opens.
+  final class Pin: Sendable {
+    private let locks: NFSv4LockTable
+
+    init(_ locks: NFSv4LockTable) {
+      self.locks = locks
+      locks.pinCount.add(1, ordering: .sequentiallyConsistent)
+    }
+
+    deinit {
+      let count = locks.pinCount.subtract(1, ordering: .sequentiallyConsistent).newValue
+      if count == 0 { locks.retireUnused() }
+    }
+  }
+
   /// The maximum number of pairs of an owner and a file. Further ones are refused.
   static let limit = NFSv4StateTable.openLimit
 
@@ -34,6 +49,7 @@ final class NFSv4LockTable: Sendable {
   /// The keys for which `locks(of:through:)` is running.
   private let busy = Mutex<Set<Key>>([])
   private let isInGrace = Atomic(true)
+  private let pinCount = Atomic(0)
 
   /// Resumes the stored client IDs in the background.
   init(beside main: NFSv4StateTable, _ runs: NFSv4StoredClient.Runs, lease: UInt32?) {
@@ -168,16 +184,28 @@ final class NFSv4LockTable: Sendable {
     }
   }
 
-  func releaseInherited() {
+  func isInherited(_ file: NfsFh4, by user: AuthsysParms) -> Bool {
+    locks.withLock { $0.filter { $0.key.file == file }.map(\.value.lock) }
+      .contains { $0.open.user.uid == user.uid && $0.record?.ranges.isEmpty == false }
+  }
+
+  func releaseInherited() -> [NfsFh4] {
     isInGrace.store(false, ordering: .sequentiallyConsistent)
-    for lock in locks.withLock({ $0.values.map(\.lock) }) { remove(lock) { $0 == 0 } }
+    let unheld = locks.withLock { $0.values.filter { $0.holderCount == 0 }.map(\.lock) }
+    let files = unheld.filter { $0.record?.ranges.isEmpty == false }.map(\.file)
+    for lock in unheld { remove(lock) { $0 == 0 } }
+    retireUnused()
+    return files
+  }
+
+  private func retireUnused() {
     for table in tables { table.queue.async { self.retireIfUnused(table) } }
   }
 
   /// Makes the filer drop the client ID of an earlier run, once nothing depends on it. It blocks.
   private func retireIfUnused(_ table: NFSv4StateTable) {
     guard table.isInherited, !isInGrace.load(ordering: .sequentiallyConsistent),
-      kept(in: table).isEmpty,
+      pinCount.load(ordering: .sequentiallyConsistent) == 0, kept(in: table).isEmpty,
       table.session.call(.state, { _ in NFSv4Job([], as: NFSv4Session.machine) }).status == .NFS4_OK
     else { return }
     table.session.shutDown(keepsState: false)

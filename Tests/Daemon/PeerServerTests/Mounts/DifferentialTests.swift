@@ -49,7 +49,6 @@ import Testing
     let paths: (tree: String, mirror: String)
     let clients: [(tested: any HistoryClient, twin: any HistoryClient)]
     let variant: MountHistory.Variant
-    let filer: (any HistoryFiler)? = nil
     let reference: any HistoryClient
     private let mounts: [RawMount]
     /// The files that a stopped MDS has left open in this process: inode numbers by descriptor.
@@ -107,7 +106,6 @@ import Testing
 
     func inject(_ fault: MountHistory.Fault) throws {
       switch fault {
-      case .restartFiler: Issue.record("this cluster has no filer")
       case .restartPeer(let node): try cluster.peers[node].restart()
       case .restartMDS:
         try cluster.mds.stop()

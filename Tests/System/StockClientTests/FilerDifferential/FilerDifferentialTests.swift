@@ -291,6 +291,45 @@ struct FilerDifferentialTests {
     }
   }
 
+  @Test("a lock outlasts the right to open its file, and a restart of both the MDS and the filer")
+  func locksAfterRestarts() async {
+    await TwinSite.each { site in
+      let twins = try await Twins(
+        site, files: "make('file', b'old'); make('shared', b'old', 0o666)")
+      let owner = try await twins.program(on: .node(1))
+      let colleague = try await twins.program(on: .node(1), as: Twins.colleague, "colleague")
+      let login = try await twins.program(on: .login)
+      try await owner.run("fd = os.open('file', O_RDWR); fcntl.lockf(fd, LOCK_EX)")
+      try await colleague.run("fd = os.open('shared', O_RDWR); fcntl.flock(fd, LOCK_EX)")
+      try await owner.run("os.chmod('shared', 0o600)")
+      try await site.restartMDS(signal: SIGKILL)
+      try await owner.run("write('after', b'x'); time.sleep(3)")
+      try await login.run("is_locked('shared')", gives: "True")
+      guard TestLength.isLong else { return }
+      try await site.bed.restartMDS(signal: SIGKILL) {
+        try await site.bed.filer.guest.check(
+          "set -e; rpc.nfsd 0; rpc.nfsd --grace-time 40 8; sm-notify -f")
+      }
+      try await owner.run("put(fd, b'new')")
+      try await login.run("is_locked('file')", gives: "True")
+    }
+  }
+
+  @Test("every change that another client makes to a busy directory is seen at once")
+  func busyDirectory() async {
+    await TwinSite.each { site in
+      let twins = try await Twins(site, files: "make('spool/0', b'')")
+      let node = try await twins.program(on: .node(1))
+      let login = try await twins.program(on: .login)
+      try await node.run("len(os.listdir('spool'))", gives: "1")
+      for number in 1...4 {
+        try await login.run("write('spool/\(number)', b'')")
+        if number == 1 { try await twins.allowLateChange() }
+        try await node.run("len(os.listdir('spool'))", gives: "\(number + 1)")
+      }
+    }
+  }
+
   @Test("whatever a job holds outlasts a kill of the MDS")
   func heldFilesAfterKill() async {
     await TwinSite.each {
@@ -328,6 +367,8 @@ enum HeldFiles {
       "mode0", "fd = os.open(path, O_RDWR); os.fchmod(fd, 0); fcntl.lockf(fd, LOCK_EX)",
       "put(fd, b'b'); " + reading
     ),
+    ("mode4", "fd = os.open(path, O_RDWR); os.fchmod(fd, 0o444)", "put(fd, b'b'); " + reading),
+    ("mode00", "fd = os.open(path, O_RDWR); os.fchmod(fd, 0)", "put(fd, b'b'); " + reading),
     ("cwd", "os.chdir(os.path.dirname(path))", "write('new', b'x'); sorted(os.listdir('.'))"),
   ]
   private static let reading = "forget(fd); digest(os.pread(fd, 4 << 20, 0))"
@@ -344,6 +385,10 @@ enum HeldFiles {
   /// - Parameter isComplete: whether each combination has a small and a large file, which peers
   ///   treat differently. Otherwise the sizes alternate.
   static func compare(at site: TwinSite, signal: Int32, isComplete: Bool) async throws {
+    // The lock of "mode0" preserves all opens of the earlier run, which would hide other faults.
+    let ways = Self.ways.filter {
+      $0.name != "mode0" || signal == SIGTERM || site.variant != .v4Plain
+    }
     var cases: [(path: String, size: Int, way: Way, fate: Fate)] = []
     for fate in fates {
       for way in ways where way.name != "cwd" || fate.name != "removed-here" {
@@ -368,6 +413,8 @@ enum HeldFiles {
     }
     try await twins.allowLateChange()
     try await site.restartMDS(signal: signal)
+    // This ends after the grace period, when the MDS releases what its earlier run has left.
+    try await others[.node(2)]?.run("write('after', b'x'); time.sleep(3)")
     for (held, job) in zip(cases, jobs) {
       try await job.run(held.way.use, gives: nil)
       guard ["kept", "moved"].contains(held.fate.name) else { continue }

@@ -251,7 +251,9 @@ struct FilerHistory {
       let prefix = refresh(directory, place)
       switch pick(Array(0..<12)) {
       case 0 where place.volume == 1 && snapshotCount > 0:
-        let code = pick(["survey(\(old))", "write(\(old) + '/\(name)', b'x')"])
+        // With NFSv3, Linux itself gives EACCES if it has the name cached, and otherwise EROFS.
+        let kept = "\(old) + '/\(name)'"
+        let code = pick(["survey(\(old))", "os.path.exists(\(kept)); write(\(kept), b'x')"])
         try await step(code, by: \.owner, place)
       case 0, 1: try await step(prefix + pick(reads), by: \.owner, place)
       case 2:
