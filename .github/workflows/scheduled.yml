@@ -53,7 +53,7 @@ jobs:
           - name: histories
             command: >-
               P2PNFS_TEST_SECONDS=300 Tools/test --all
-              --filter 'DifferentialTests|IntruderTests|MountHistoryTests|CoherenceTests/search'
+              --filter '\bDifferentialTests|FilerDifferentialTests/history|IntruderTests|MountHistoryTests|CoherenceTests/search'
           - name: fuzzers
             command: Tools/fuzz
           - name: soak

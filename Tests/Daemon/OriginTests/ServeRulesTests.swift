@@ -226,6 +226,18 @@ import VFS
     #expect(asked.withLock { $0 } == ["d/f.so 7", "secret 7"])
   }
 
+  @Test("the admissions to a class are forgotten once no file has that class")
+  func unusedClasses() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    let list = try ServeRules(ExportTree(fixture.leader())).distributed
+    list.queue.sync {}
+    for id: UInt64 in [7, 8] { list.recordAdmission(of: 1, to: id, in: 1) }
+    let source = Distributed.Source(handle: [1], path: [97], inode: 1, changed: 0)
+    list.apply(Distributed(id: 9, export: 1, source: source, privateChange: 0, permissionClass: 7))
+    list.forgetUnusedClasses()
+    #expect(list.mayKeep(9, 1) && !list.wasAdmitted(1, to: 8))
+  }
+
   @Test("a leader serves while the distributed files load, and peers keep their blocks meanwhile")
   func slowJournal() throws {
     let fixture = try TreeFixture(on: .tmpfs)

@@ -299,6 +299,8 @@ struct FilerDifferentialTests {
       let owner = try await twins.program(on: .node(1))
       let colleague = try await twins.program(on: .node(1), as: Twins.colleague, "colleague")
       let login = try await twins.program(on: .login)
+      // Under a delegation, a direct mount would lose the lock at the change of the mode.
+      try await login.run("kept = os.open('shared', O_RDWR)")
       try await owner.run("fd = os.open('file', O_RDWR); fcntl.lockf(fd, LOCK_EX)")
       try await colleague.run("fd = os.open('shared', O_RDWR); fcntl.flock(fd, LOCK_EX)")
       try await owner.run("os.chmod('shared', 0o600)")

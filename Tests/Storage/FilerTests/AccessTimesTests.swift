@@ -1,0 +1,26 @@
+import Testing
+
+@testable import Backends
+@testable import Filer
+@testable import ScriptedFilers
+@testable import TestBackends
+
+@Suite struct AccessTimesTests {
+  @Test("a file costs one READ a day, however many nodes report it and whatever the filer does")
+  func oneReadADay() async throws {
+    try await Backend.nfsv3.run { mds in
+      mds.definition.updatesAccessTimes = true
+      let filer = try #require(mds.v3)
+      for name in ["a", "b", "c"] { try mds.place(name, "one") }
+      let files = try ["a", "b", "c"].map { try #require(try mds.walk($0).filer) }
+      let times = AccessTimes()
+      let calls = filer.calls {
+        for _ in 0..<20 {
+          for file in files { times.recordUse(of: file) }
+          times.flush()
+        }
+      }
+      #expect(calls.count { $0 == "READ" } == files.count)
+    }
+  }
+}
