@@ -6,7 +6,7 @@ import Support
 
 /// Limits the slots of a client's session that wait for one filer, so that the others remain for
 /// its calls to other exports. One user of one export gets three quarters of that share. A
-/// user without any call may exceed it by a quarter, so that busy users cannot keep others out.
+/// user with few calls may exceed it by a quarter, so that busy users cannot keep others out.
 ///
 /// Further calls queue while the share turns over quickly. The caller rejects each with
 /// NFS4ERR_DELAY after `timeLimit`, which frees its slot.
@@ -51,7 +51,7 @@ struct FilerShares<Call: Sendable>: Sendable {
       let own = running.filter {
         $0.ticket.export == ticket.export && $0.ticket.user == ticket.user
       }
-      let limit = own.isEmpty ? ticket.limit * 5 / 4 : ticket.limit
+      let limit = own.count < max(1, ticket.limit / 8) ? ticket.limit * 5 / 4 : ticket.limit
       guard running.count < limit else { return running.first?.since }
       return own.count < max(1, ticket.limit * 3 / 4) ? nil : own.first?.since
     }

@@ -239,7 +239,8 @@ final class MetadataMaintenance: Sendable {
       operations.withState({ $0.locks.count }) > 0
     else { return }
     for lost in operations.courtesy.expireLocks(where: { $0.hasOverdueLocks(after: $1) }) {
-      let detail = "its holder, \(lost.holder), has not renewed its lease"
+      let holder = IPAddress(bytes: lost.holder).map { "\($0)" } ?? "a client"
+      let detail = "its holder, \(holder), has not renewed its lease"
       guard !lost.file.reportLostLock(because: detail) else { continue }
       // Finding the path may block on the disk.
       walks.async { [self, handle = lost.handle] in

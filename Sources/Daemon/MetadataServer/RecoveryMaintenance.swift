@@ -56,7 +56,7 @@ final class RecoveryMaintenance: Sendable {
     endGrace()
     operations.fileSystem.maintain(
       mayReclaim: operations.admission.mayReclaimLocks,
-      areClientsMissing: operations.recovery.hasMissedClients,
+      hasMissedLocks: { operations.admission.hasMissedLocks },
       isInGrace: operations.admission.isInGrace)
     rounds.begin()
     checkDelegatedFiles()

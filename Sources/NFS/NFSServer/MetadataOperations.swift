@@ -108,7 +108,9 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       serverState: serverState, sessions: sessions, recovery: recovery, directories: directories)
     barrier = ChangeBarrier(
       serverState: serverState, admission: admission, directories: directories)
-    courtesy = CourtesyClients(serverState: serverState, sessions: sessions, recovery: recovery)
+    courtesy = CourtesyClients(
+      serverState: serverState, sessions: sessions, recovery: recovery, deferred: admission.deferred
+    )
     permissions = PermissionChecker(
       serverState: serverState, admission: admission, courtesy: courtesy)
     attributeProvider = AttributeProvider(

@@ -139,14 +139,14 @@ public final class ExportTree: VirtualFileSystem, Sendable {
   /// once a second.
   /// - Parameters:
   ///   - mayReclaim: whether a client may still reclaim locks of the previous run.
-  ///   - areClientsMissing: whether a client of the previous run has not finished reclaiming.
+  ///   - hasMissedLocks: whether a client has failed to reclaim a lock, or may have.
   ///   - isInGrace: whether an export's opens may be reclaimed although its locks may not.
   public func maintain(
-    mayReclaim: Bool, areClientsMissing: Bool = false,
+    mayReclaim: Bool, hasMissedLocks: () -> Bool = { false },
     isInGrace: (_ export: UInt32) -> Bool = { _ in false }
   ) {
     disk.remoteLocks.save(mayReclaim: mayReclaim)
-    filers.expire(areClientsMissing: areClientsMissing) { mayReclaim || isInGrace($0) }
+    filers.expire(hasMissedLocks: hasMissedLocks) { mayReclaim || isInGrace($0) }
   }
 
   /// Forgets what the name service and the filers have said about users.

@@ -320,13 +320,13 @@ package final class FilerExport: Sendable {
   }
 
   /// Releases what only the previous run needed. Call it when the grace period has ended.
-  /// - Parameter areClientsMissing: false if all clients have reclaimed, so that the remaining
+  /// - Parameter hasMissedLocks: false if all clients have reclaimed, so that the remaining
   ///   locks are those that their holders have released during the restart.
-  func endGrace(areClientsMissing: Bool = false) {
+  func endGrace(hasMissedLocks: Bool = false) {
     guard mayReclaim.exchange(false, ordering: .acquiringAndReleasing) else { return }
     queue.async { [self] in
       let files = Set(client.releaseInheritedLocks())
-      for file in files where areClientsMissing {
+      for file in files where hasMissedLocks {
         options.reportLostLock(on: file, because: "no client has reclaimed it after a restart")
       }
     }

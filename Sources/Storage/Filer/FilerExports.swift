@@ -205,9 +205,9 @@ package final class FilerExports: Sendable {
   /// Releases what is unused. Call it about once a second. Never blocks.
   /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run in an
   ///   export.
-  package func expire(areClientsMissing: Bool, mayReclaim: (_ export: UInt32) -> Bool) {
+  package func expire(hasMissedLocks: () -> Bool, mayReclaim: (_ export: UInt32) -> Bool) {
     for export in served {
-      if !mayReclaim(export.id) { export.endGrace(areClientsMissing: areClientsMissing) }
+      if !mayReclaim(export.id) { export.endGrace(hasMissedLocks: hasMissedLocks()) }
       export.expire(now: MonotonicClock.now())
     }
   }

@@ -14,8 +14,13 @@ public final class CourtesyClients<FileSystem: VirtualFileSystem>: StateAccess {
   public let serverState: ServerState<FileSystem>
   private let sessions: SessionService
   private let recovery: Recovery
+  private let deferred: DeferredReclaims
 
-  init(serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery) {
+  init(
+    serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery,
+    deferred: DeferredReclaims
+  ) {
+    self.deferred = deferred
     self.serverState = serverState
     self.sessions = sessions
     self.recovery = recovery
@@ -25,6 +30,7 @@ public final class CourtesyClients<FileSystem: VirtualFileSystem>: StateAccess {
   func expire() {
     let lapsed = sessions.expire { client in
       let isPeer = client.member != nil && client.relay == nil
+      if deferred.hasClaims(of: client.clientid) { return SessionLimits.exclusiveCourtesyTime }
       return isPeer ? .zero : withState { $0.index.clients.courtesyTime(of: client.clientid) }
     }
     for client in lapsed { serverState.events?.courtesyBegan(client) }

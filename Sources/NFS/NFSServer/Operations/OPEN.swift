@@ -176,6 +176,9 @@ extension MetadataOperations {
     var replacements = 0
     while true {
       let found = try find(request, arguments, &context)
+      if context.promised == nil {
+        try completeReclaims(on: found.object.handle, mayBlock: context.mayBlock)
+      }
       do throws(Nfsstat4) {
         return (found, try openFile(found, request, owner: owner, context))
       } catch {
@@ -411,14 +414,14 @@ extension MetadataOperations {
       if added == 0, context.isReopening, held.opener == caller.principal {
         return opened(held.openFile, covers: held.access)
       }
-      if added != 0, held.opener == caller.principal {
+      if added != 0, held.opener == caller.principal, context.promised == nil {
         let file = try capabilities.writing.upgrade(
           held.openFile, adding: access(added), for: caller)
         return opened(file, covers: held.access | added)
       }
       if added != 0 {
-        // Another user shares this open-owner, so check that user's permissions for the combined
-        // access.
+        // Another user shares this open-owner, or a reclaim needs the owner's override, so check
+        // the permissions for the combined access.
         let both = held.access | added
         let file = try fileSystem.open(
           object, access: access(both), ownerOverride: found.isOwnerTrusted, for: caller)

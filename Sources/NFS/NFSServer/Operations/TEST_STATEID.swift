@@ -14,8 +14,9 @@ extension MetadataOperations {
     var rest = arguments.stateids[...]
     while !rest.isEmpty {
       let next = rest.prefix(Self.testBatchSize)
+      let isPromised = next.map(admission.deferred.hasPromised)
       statusCodes += withState { state in
-        next.map { state.test($0, clientid: context.clientid) }
+        zip(next, isPromised).map { $1 ? .NFS4_OK : state.test($0, clientid: context.clientid) }
       }
       rest = rest.dropFirst(next.count)
     }

@@ -60,7 +60,10 @@ final class DeferredReclaims: Sendable {
   private static let limit = 262_144
 
   private let files = Mutex<[NfsFh4: File]>([:])
+  /// The stateids of all claims in `files`.
+  private let promised = Mutex<Set<StateidOther>>([])
   private let claimCount = Atomic(0)
+  let hasLostLocks = Atomic(false)
 
   var count: Int { claimCount.load(ordering: .acquiring) }
 
@@ -69,6 +72,18 @@ final class DeferredReclaims: Sendable {
   }
 
   func hasClaims(on file: NfsFh4) -> Bool { count > 0 && files.withLock { $0[file] != nil } }
+
+  /// - Parameter file: nil for any.
+  func hasClaims(of client: Clientid4, on file: NfsFh4? = nil) -> Bool {
+    func isOwn(_ entry: File) -> Bool { entry.owners.keys.contains { $0.client == client } }
+    return files.withLock { files in
+      file.map { files[$0].map(isOwn) ?? false } ?? files.values.contains(where: isOwn)
+    }
+  }
+
+  func hasPromised(_ stateid: Stateid4) -> Bool {
+    count > 0 && promised.withLock { $0.contains(stateid.other) }
+  }
 
   /// The files with claims, by export.
   var all: [UInt32: [NfsFh4]] {
@@ -82,7 +97,7 @@ final class DeferredReclaims: Sendable {
     throws(Nfsstat4) -> Stateid4
   {
     try files.withLock { files throws(Nfsstat4) in
-      guard count < Self.limit, files[file]?.isBusy != true else { throw .NFS4ERR_DELAY }
+      guard count < Self.limit else { throw .NFS4ERR_DELAY }
       var other = claim.owner.flatMap { files[file]?.owners[$0] } ?? unused
       if case .lock(let lock) = claim.request, case .lockOwner(let known) = lock.locker {
         other = known.lockStateid.other
@@ -95,6 +110,7 @@ final class DeferredReclaims: Sendable {
       if let owner = claim.owner { entry.owners[owner] = other }
       entry.claims.append(claim)
       files[file] = entry
+      promised.withLock { _ = $0.insert(other) }
       claimCount.add(1, ordering: .releasing)
       return claim.stateid
     }
@@ -111,13 +127,16 @@ final class DeferredReclaims: Sendable {
     }
     guard let claims else { return false }
     let doneCount = claims.prefix(while: body).count
-    files.withLock { files in
+    defer { claimCount.subtract(doneCount, ordering: .releasing) }
+    return files.withLock { files in
       files[file]?.isBusy = false
       files[file]?.claims.removeFirst(doneCount)
-      if files[file]?.claims.isEmpty == true { files[file] = nil }
+      if let entry = files[file], entry.claims.isEmpty {
+        promised.withLock { $0.subtract(entry.seqids.keys) }
+        files[file] = nil
+      }
+      return files[file] == nil
     }
-    claimCount.subtract(doneCount, ordering: .releasing)
-    return doneCount == claims.count
   }
 }
 
@@ -183,7 +202,8 @@ extension MetadataOperations {
   /// A promised stateid cannot continue one that the client has really got.
   private func mayDefer(on file: NfsFh4, _ context: Context) -> Bool {
     let client = context.ticket.clientid
-    return withState { $0.opens.anyOpenFile(of: file, for: client, in: $0.index) } == nil
+    return admission.deferred.hasClaims(of: client, on: file)
+      || withState { $0.opens.anyOpenFile(of: file, for: client, in: $0.index) } == nil
   }
 
   /// Returns the argument of a PUTFH that a reclaim follows.
@@ -208,8 +228,7 @@ extension MetadataOperations {
     }
   }
 
-  /// Starts to carry out the deferred reclaims when no more can come. A file takes no further claim
-  /// while one of its claims waits for the filer.
+  /// Starts to carry out the deferred reclaims when no more can come.
   func completeReclaims() {
     guard admission.deferred.count > 0, !admission.mayReclaimLocks else { return }
     for (export, files) in admission.deferred.all {
@@ -235,7 +254,11 @@ extension MetadataOperations {
       }
       return true
     } catch {
-      return error != .NFS4ERR_DELAY && error != .NFS4ERR_GRACE
+      guard error != .NFS4ERR_DELAY, error != .NFS4ERR_GRACE else { return false }
+      if case .lock = claim.request {
+        admission.deferred.hasLostLocks.store(true, ordering: .releasing)
+      }
+      return true
     }
   }
 }

@@ -288,6 +288,11 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// Whether a client may still reclaim a lock.
   public var mayReclaimLocks: Bool { (try? recovery.admit(.share, by: nil)) == nil }
 
+  /// Whether a lock of the previous run may still be wanted although nobody has got it back.
+  public var hasMissedLocks: Bool {
+    recovery.hasMissedClients || deferred.hasLostLocks.load(ordering: .acquiring)
+  }
+
   /// Whether an export has state of the previous run that has yet to be restored.
   public func isInGrace(_ export: UInt32) -> Bool {
     !recovery.isGraceOver || deferred.hasClaims(in: export)

@@ -214,7 +214,9 @@ package struct FilerMutator {
     // The caller has just looked the name up, and another request would be no more certain.
     if directory.isBusy {
       if case .nothing = expected { return nil }
-      if case .object(let handle) = expected { return try? export.object(handle) }
+      if case .object(let handle) = expected, let known = try? export.object(handle) {
+        return known
+      }
     }
     var object: FilerObject?
     do throws(Nfsstat4) {
@@ -295,6 +297,9 @@ package struct FilerMutator {
       let found = effect.change.attributes,
       let after = try? directory.absorb(found, ticket, keepsEpoch: isOnlyChange)
     else { return ChangeInfo4(atomic: false, before: earlier, after: Versions.transient()) }
+    if let before, let atomic, atomic.before != before.status.change {
+      directory.state.withLock { $0.changedByOthersAt = begun.sentAt }
+    }
     if atomic?.after == found.change {
       export.entries.record(effect.names, in: directory, epoch: after.epoch, ticket: ticket)
     }

@@ -317,6 +317,29 @@ struct FilerDifferentialTests {
     }
   }
 
+  @Test("a filer sends the start of a file once, although its first reader gets it in pages")
+  func startOfFile() async {
+    await TwinSite.each { site in
+      let size = 2 << 20
+      let twins = try await Twins(site, files: "make('file', data(\(size)))")
+      var nodes: [Twins.Program] = []
+      for host in site.nodes { nodes.append(try await twins.program(on: host)) }
+      func sentBytes() async throws -> Int {
+        let line = try await site.bed.filer.guest.check("grep ^io /proc/net/rpc/nfsd")
+        return try #require(Int(line.split(separator: " ")[1]))
+      }
+      try await twins.allowLateChange()
+      let before = try await sentBytes()
+      let job = """
+        with open('file', 'rb', 0) as file:
+          forget(file.fileno())
+          while file.read(32 << 10): pass
+        """
+      for node in nodes + nodes { #expect(try await node[.tested].evaluate(job) == "done") }
+      #expect(try await sentBytes() - before < size * 11 / 10, "\(site.variant)")
+    }
+  }
+
   @Test("every change that another client makes to a busy directory is seen at once")
   func busyDirectory() async {
     await TwinSite.each { site in
