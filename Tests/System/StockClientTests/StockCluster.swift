@@ -211,9 +211,11 @@ struct UserShell {
 enum Look {
   static let find = "find . | sort"
   static let list = "ls -lR --time-style=full-iso"
+  /// It omits the atime of the file that was modified in 2037, because every read moves that.
   static let stat =
     "find . -print0 | sort -z | xargs -0 stat --printf "
     + "'%n: %F %A inode=%i links=%h owner=%u:%g=%U:%G size=%s blocks=%b time=%.X,%.Y,%.Z\\n'"
+    + " | sed 's/time=[0-9.]*,2145916799/time=,2145916799/'"
   static let checksums =
     "find . -type f -print0 | sort -z | xargs -0 -n 100 -P 4 stdbuf -oL md5sum | sort -k 2"
 }

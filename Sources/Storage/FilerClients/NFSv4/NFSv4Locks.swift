@@ -119,7 +119,17 @@ final class NFSv4Lock: NFSv4State {
         let near = state.ranges[state.ranges.indices(touching: range.bytes)]
         return (state.ranges.isEmpty, near.filter { $0.bytes.overlaps(range.bytes) })
       }
-      if let conflict = try send(range, isLocked: isLocked) { return conflict }
+      do throws(Nfsstat4) {
+        if let conflict = try send(range, isLocked: isLocked) { return conflict }
+      } catch {
+        // Linux 6.1 checks the file's present mode at each LOCK (nfsd4_lock), even if the owner
+        // has the range already, as it does when a client reclaims it from the MDS.
+        let isHeld = old.contains {
+          $0.isExclusive == range.isExclusive && range.bytes.clamped(to: $0.bytes) == range.bytes
+        }
+        guard error == .NFS4ERR_ACCESS, isLocked, isHeld else { throw error }
+        return nil
+      }
       guard isLocked || !old.isEmpty, let held = state.withLock({ $0.held }) else { return nil }
       do throws(Nfsstat4) {
         // A client reclaims all its ranges, so one is enough to prove that the filer has kept them.

@@ -187,6 +187,60 @@ extension FilerDifferentialTests {
       }
     }
 
+    @Test("locks outlast a restart of both the MDS and the filer, with a node that returns late")
+    func restartOfBoth() async {
+      let setup = TwinSite.Setup(
+        nodeCount: 2, leaseSeconds: 20, filerLeaseSeconds: 180, volumes: ["ext4"])
+      await TwinSite.each(setup, spoils: true) { site in
+        // With NFSv3, the direct mounts of these guests lose their locks too.
+        guard site.variant != .v3 else { return }
+        let twins = try await Twins(site, files: "make('file', b'old')")
+        var nodes: [Twins.Program] = []
+        for (byte, host) in site.nodes.enumerated() {
+          nodes.append(try await twins.program(on: host))
+          try await nodes[byte].run(
+            "file = os.open('file', O_RDWR); fcntl.lockf(file, LOCK_EX, 1, \(byte))")
+        }
+        let login = try await twins.program(on: .login)
+        try await login.run("is_locked('file')", gives: "True")
+        try await site.bed.cluster.nodes[1].cut()
+        try await site.bed.restartMDS(signal: SIGKILL) {
+          try await site.bed.filer.guest.check("set -e; rpc.nfsd 0; rpc.nfsd --grace-time 45 8")
+        }
+        let first = Task { [node = nodes[0]] in try await node.run("put(file, b'1')") }
+        try await Task.sleep(for: .seconds(5))
+        try await site.bed.cluster.nodes[1].restore()
+        try await nodes[1].run("put(file, b'2', 1)")
+        _ = try await first.value
+        try await login.run("[is_locked('file', 1, n) for n in (0, 1)]", gives: "[True, True]")
+      }
+    }
+
+    @Test("a lock outlasts an open by a new name while the MDS waits for another node's reclaims")
+    func openDuringGrace() async {
+      await TwinSite.each(.init(nodeCount: 2, volumes: ["ext4"]), spoils: true) { site in
+        let twins = try await Twins(site, files: "make('log', b'old'); make('other', b'old')")
+        let (node, late, login) = (
+          try await twins.program(on: .node(1)), try await twins.program(on: .node(2)),
+          try await twins.program(on: .login)
+        )
+        try await node.run("log = os.open('log', O_RDWR); fcntl.flock(log, LOCK_EX)")
+        try await late.run("fcntl.flock(os.open('other', O_RDWR), LOCK_EX)")
+        try await late.run("os.rename('log', 'log.1')")
+        try await twins.allowLateChange()
+        try await site.bed.cluster.nodes[1].cut()
+        try await site.bed.restartMDS(signal: SIGTERM) {}
+        let reader = Task {
+          try await node.run("os.statvfs('.'); time.sleep(1); len(read('log.1'))", gives: "3")
+        }
+        try await Task.sleep(for: .seconds(5))
+        try await site.bed.cluster.nodes[1].restore()
+        _ = try await reader.value
+        try await node.run("put(log, b'new')")
+        try await login.run("is_locked('log.1')", gives: "True")
+      }
+    }
+
     private static let shortLeases = TwinSite.Setup(
       nodeCount: 1, leaseSeconds: 20, filerLeaseSeconds: 20, volumes: ["ext4"])
 

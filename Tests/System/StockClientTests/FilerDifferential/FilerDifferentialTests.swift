@@ -291,7 +291,7 @@ struct FilerDifferentialTests {
     }
   }
 
-  @Test("a lock outlasts the right to open its file, and a restart of both the MDS and the filer")
+  @Test("a lock outlasts the right to open its file, also at a restart of the MDS")
   func locksAfterRestarts() async {
     await TwinSite.each { site in
       let twins = try await Twins(
@@ -300,20 +300,18 @@ struct FilerDifferentialTests {
       let colleague = try await twins.program(on: .node(1), as: Twins.colleague, "colleague")
       let login = try await twins.program(on: .login)
       // Under a delegation, a direct mount would lose the lock at the change of the mode.
-      try await login.run("kept = os.open('shared', O_RDWR)")
-      try await owner.run("fd = os.open('file', O_RDWR); fcntl.lockf(fd, LOCK_EX)")
+      try await login.run("kept = [os.open(name, O_RDWR) for name in ('file', 'shared')]")
+      try await owner.run(
+        """
+        fd, other = os.open('file', O_WRONLY), os.open('file', O_RDONLY)
+        fcntl.flock(fd, LOCK_EX); os.chmod('file', 0)
+        """)
       try await colleague.run("fd = os.open('shared', O_RDWR); fcntl.flock(fd, LOCK_EX)")
       try await owner.run("os.chmod('shared', 0o600)")
       try await site.restartMDS(signal: SIGKILL)
       try await owner.run("write('after', b'x'); time.sleep(3)")
       try await login.run("is_locked('shared')", gives: "True")
-      guard TestLength.isLong else { return }
-      try await site.bed.restartMDS(signal: SIGKILL) {
-        try await site.bed.filer.guest.check(
-          "set -e; rpc.nfsd 0; rpc.nfsd --grace-time 40 8; sm-notify -f")
-      }
       try await owner.run("put(fd, b'new')")
-      try await login.run("is_locked('file')", gives: "True")
     }
   }
 
