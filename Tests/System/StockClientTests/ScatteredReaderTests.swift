@@ -93,7 +93,8 @@ extension StockClients {
           print("cost of turn \(turn): \(requests) requests of \(plain), \(bytes >> 10) KiB")
           // With layouts, the first reader asks for one before each of its direct READs.
           let limit = turn == 9 ? 0.3 : turn == 0 && !mountsPeers ? 1.2 : 1.1
-          #expect(Double(requests) <= limit * plain, "[cost] turn \(turn)")
+          // A peer's reports of reads, for the access times, take a few further requests.
+          #expect(Double(requests) <= limit * plain + 8, "[cost] turn \(turn)")
           if turn < 2 { #expect(bytes < 4 * Self.rowCount * Self.rowBytes) }
         }
       }

@@ -319,7 +319,8 @@ struct FilerDifferentialTests {
   func startOfFile() async {
     await TwinSite.each { site in
       let size = 2 << 20
-      let twins = try await Twins(site, files: "make('file', data(\(size)))")
+      let twins = try await Twins(
+        site, files: "make('file', data(\(size))); make('other', data(\(size), 1))")
       var nodes: [Twins.Program] = []
       for host in site.nodes { nodes.append(try await twins.program(on: host)) }
       func sentBytes() async throws -> Int {
@@ -327,14 +328,21 @@ struct FilerDifferentialTests {
         return try #require(Int(line.split(separator: " ")[1]))
       }
       try await twins.allowLateChange()
+      // A client that has read one file whole gets whole blocks of the next.
+      _ = try await nodes[1][.tested].evaluate("len(read('other'))")
       let before = try await sentBytes()
       let job = """
         with open('file', 'rb', 0) as file:
           forget(file.fileno())
           while file.read(32 << 10): pass
         """
-      for node in nodes + nodes { #expect(try await node[.tested].evaluate(job) == "done") }
-      #expect(try await sentBytes() - before < size * 11 / 10, "\(site.variant)")
+      for (turn, node) in (nodes + nodes).enumerated() {
+        #expect(try await node[.tested].evaluate(job) == "done")
+        // The other peer learns of the pages by gossip.
+        if turn == 0 { try await Task.sleep(for: .seconds(5)) }
+      }
+      // The block in which a reader changes from pages to whole blocks is partly sent twice.
+      #expect(try await sentBytes() - before < size + (256 << 10), "\(site.variant)")
     }
   }
 
