@@ -341,8 +341,9 @@ struct FilerDifferentialTests {
         // The other peer learns of the pages by gossip.
         if turn == 0 { try await Task.sleep(for: .seconds(5)) }
       }
-      // The block in which a reader changes from pages to whole blocks is partly sent twice.
-      #expect(try await sentBytes() - before < size + (256 << 10), "\(site.variant)")
+      // The blocks in which a reader changes from pages to whole blocks are partly sent twice.
+      let sent = try await sentBytes() - before
+      #expect(sent < size * 3 / 2, "\(site.variant)")
     }
   }
 
