@@ -318,6 +318,8 @@ struct FilerDifferentialTests {
   @Test("a filer sends the start of a file once, although its first reader gets it in pages")
   func startOfFile() async {
     await TwinSite.each { site in
+      // Without delegations, the MDS reads a file again to detect hidden overwrites.
+      guard site.variant != .v4Plain else { return }
       let size = 2 << 20
       let twins = try await Twins(
         site, files: "make('file', data(\(size))); make('other', data(\(size), 1))")
@@ -341,9 +343,9 @@ struct FilerDifferentialTests {
         // The other peer learns of the pages by gossip.
         if turn == 0 { try await Task.sleep(for: .seconds(5)) }
       }
-      // The blocks in which a reader changes from pages to whole blocks are partly sent twice.
+      // The block in which a reader changes from pages to whole blocks is partly sent twice.
       let sent = try await sentBytes() - before
-      #expect(sent < size * 3 / 2, "\(site.variant)")
+      #expect(sent < size + (256 << 10), "\(site.variant)")
     }
   }
 
