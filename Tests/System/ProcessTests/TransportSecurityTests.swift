@@ -45,9 +45,10 @@ extension ProcessTests {
         // The later READs find the grant and the block in RAM.
         for _ in 0..<3 { #expect(try reader.read().count == 64) }
         let file = try reader.atMDS.open("second")
+        // A file gets a signed grant only if its access time is up to date.
+        #expect(try reader.atMDS.read(file.handle).count == 64)
         let signed = try #require(try reader.atMDS.layout(of: file)).file.handle
         #expect(try reader.atPeer.read(signed, file.stateid).count == 64)
-        #expect(try reader.atMDS.read(file.handle).count == 64)
 
         let atMDS = try Self.client(of: cluster.mdsNode, usesTLS: false)
         #expect(try nfsStatus { try atMDS.open("large") } == .NFS4ERR_ACCESS)
