@@ -90,20 +90,20 @@ struct FilerDifferentialTests {
     await TwinSite.each { site in
       let twins = try await Twins(
         site, volume: "btrfs",
-        files: "os.mkdir('.snapshot')\nfor n in range(4): make(f'work/{n}', data(9000, n))",
+        files: "os.mkdir('.snapshot')\nfor n in range(4): make(f'live/{n}', data(9000, n))",
         finish: "sh('btrfs subvolume snapshot -r . .snapshot/daily')")
       for (index, host) in site.nodes.enumerated() {
         let node = try await twins.program(on: host)
-        let look = "sh('ls -lR .snapshot/daily/work && cat .snapshot/daily/work/* > /dev/null')"
-        let rights = "[os.access(p + 'work' + f, os.W_OK) for f in ('', '/3')]"
+        let look = "sh('ls -lR .snapshot/daily/live && cat .snapshot/daily/live/* > /dev/null')"
+        let rights = "[os.access(p + 'live' + f, os.W_OK) for f in ('', '/3')]"
         try await node.run(look)
         try await node.run("p = '.snapshot/daily/'; " + rights, gives: "[False, False]")
         try await node.run("p = ''; " + rights, gives: "[True, True]")
         try await node.run(
-          "sh('cd work && mkdir d\(index) && cp 2 d\(index) && cp 2 3 && rm \(index)')")
-        try await node.run("os.mkdir('.snapshot/daily/work/new')", gives: nil)
-        try await node.run("write('.snapshot/daily/work/3', b'new')", gives: nil)
-        try await node.run("read('.snapshot/daily/work/3') == data(9000, 3)", gives: "True")
+          "sh('cd live && mkdir d\(index) && cp 2 d\(index) && cp 2 3 && rm \(index)')")
+        try await node.run("os.mkdir('.snapshot/daily/live/new')", gives: nil)
+        try await node.run("write('.snapshot/daily/live/3', b'new')", gives: nil)
+        try await node.run("read('.snapshot/daily/live/3') == data(9000, 3)", gives: "True")
       }
       try await twins.compareTrees()
     }
