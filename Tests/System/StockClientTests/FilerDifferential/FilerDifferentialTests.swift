@@ -159,10 +159,12 @@ struct FilerDifferentialTests {
       for _ in 0..<3 {
         try await first.run("os.listdir('.'), os.listdir('volume')", gives: "(['volume'], [])")
       }
+      // If two mounts of BusyBox 1.35 pick one loop device, the loser tries it a million times.
       try await twins.filer.run(
         """
         disk = f'/run/lab/{os.getpid()}.disk'
-        sh(f'''set -e; mkfs.ext4 -q {disk} 16M; busybox mount -t ext4 -o loop {disk} volume
+        sh(f'''set -e; mkfs.ext4 -q {disk} 16M
+          flock /run/loop.lock busybox mount -t ext4 -o loop {disk} volume
           rmdir volume/lost+found; echo old > volume/old; chmod 777 volume; exportfs -f''')
         """)
       try await twins.allowLateChange()
