@@ -28,6 +28,8 @@ final class CompoundRunner: Sendable {
   private static let retryWait = (limit: TimeAmount.seconds(15), step: TimeAmount.milliseconds(20))
 
   let sharing: SharingMonitor
+  /// That of the MDS's listener.
+  let budget = ConnectionBudget()
   private let waiting = DelayedRequests<Job>()
   private let shares = TableLock(FilerShares<Job>())
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
@@ -166,9 +168,14 @@ final class CompoundRunner: Sendable {
     }
     let caller = job.work.run.caller
     // A peer's own session has half the slots of a client's.
+    var limit = Int(sessions.limits.maxSlots) / (caller.member == nil ? 2 : 4)
+    // The connection of a client that mounts the MDS is not read while it uses all its budget.
+    if caller.member == nil, caller.relay == nil {
+      limit = min(limit, max(1, budget.callsPerConnection * 3 / 4))
+    }
     let ticket = FilerShares<Job>.Ticket(
       .init(client: job.work.clientid, filer: filer), export: export, user: caller.principal,
-      limit: Int(sessions.limits.maxSlots) / (caller.member == nil ? 2 : 4))
+      limit: limit)
     switch shares.withLock({ $0.enter(job, ticket, now: clock.now) }) {
     case .run(let ticket): submit(job, with: ticket)
     case .rejected: advance(job, on: queue, .silent)

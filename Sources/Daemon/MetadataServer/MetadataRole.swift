@@ -160,7 +160,8 @@ public struct MetadataRole: Service {
         host: settings.listen.host, port: settings.listen.port, secondPort: settings.secondPort,
         group: group, service: service,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
-        problems: problems, security: credentials, kerberos: kerberos, logger: logger)
+        budget: service.runner.budget, problems: problems, security: credentials,
+        kerberos: kerberos, logger: logger)
     } catch {
       throw StartError.listen(settings.listen, or: settings.secondPort, error)
     }

@@ -32,10 +32,12 @@ final class ByteBudget: Sendable {
   /// Whether more than half of the budget is in use.
   var isPressed: Bool { usedBytes > limitBytes / 2 }
 
+  /// The size to which a holder may grow now.
+  var shareBytes: Int { (limitBytes - usedBytes) / 16 }
+
   /// Whether a holder may take `more` bytes. One that holds nothing may do so if enough are free.
   func admits(holding held: Int, more: Int) -> Bool {
-    let free = limitBytes - usedBytes
-    return more <= free && (held == 0 || held + more <= free / 16)
+    more <= limitBytes - usedBytes && (held == 0 || held + more <= shareBytes)
   }
 
   /// Records a change in one holder's usage, without enforcing the limit.

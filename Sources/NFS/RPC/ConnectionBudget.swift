@@ -28,6 +28,9 @@ public final class ConnectionBudget: Sendable {
     requests = ByteBudget(limitBytes: limit / 2)
   }
 
+  /// How many calls a connection that is not a member's may now have in progress, at least.
+  public var callsPerConnection: Int { max(1, replies.shareBytes / Self.callBytes) }
+
   /// The bytes that connections use now. Each call in progress counts as 1 MiB.
   public var heldBytes: Int { replies.usedBytes + requests.usedBytes }
 }

@@ -116,10 +116,13 @@ extension FilerDifferentialTests {
         on: .node(1), .tested, volume: "local", directory: ".", as: Twins.owner)
     }
 
-    @Test("a node can use a healthy export while its writers wait for a filer")
-    func healthyExport() async {
+    @Test(
+      "a node can use a healthy export while its writers wait for a filer",
+      arguments: [true, false])
+    func healthyExport(mountsPeer: Bool) async {
       let setup = TwinSite.Setup(
-        nodeCount: 1, volumes: ["one", "two", "three"], hasLocalExport: true)
+        nodeCount: 1, volumes: ["one", "two", "three"], hasLocalExport: true,
+        mountsPeers: mountsPeer)
       let writers = """
         results, stop = [], threading.Event()
         def writer(n):
@@ -340,6 +343,42 @@ extension FilerDifferentialTests {
         }
         site.line.conditions = Wiretap.Conditions()
         try await creator.run("sh('rm -r small')")
+        try await twins.compareTrees()
+      }
+    }
+
+    @Test("a third user and a healthy export work while two users of a node fill a slow link")
+    func busyWriters() async {
+      let setup = TwinSite.Setup(nodeCount: 1, volumes: ["ext4"], hasLocalExport: true)
+      await TwinSite.each(setup, isAlone: true) { site in
+        let twins = try await Twins(site, files: "os.chmod('.', 0o777)")
+        let healthy = try await Self.localProcess(at: site)
+        var users: [Twins.Program] = []
+        for id: UInt32 in 4201...4203 {
+          users.append(try await twins.program(on: .node(1), as: Guest.User(uid: id, gid: id)))
+        }
+        for user in users.prefix(2) { try await user.run("large = data(36 << 20)") }
+        let creations = """
+          waits = []
+          for n in range(12):
+            time.sleep(1); start = time.monotonic(); open(f'small{n}', 'w').close()
+            waits.append(round(time.monotonic() - start, 1))
+          waits
+          """
+        site.line.conditions = Wiretap.Conditions(megabitsPerSecond: 20)
+        for side in TwinSite.Side.allCases {
+          let start = ContinuousClock.now
+          let writes = users.prefix(2).map { user in
+            Task { try await user[side].evaluate("write(str(os.getuid()), large)") }
+          }
+          async let local = healthy.evaluate(creations)
+          let waits = try await users[2][side].evaluate(creations)
+          for write in writes { #expect(try await write.value == "done", "\(side)") }
+          print(
+            "\(site.variant.rawValue), \(side): the writes take \(ContinuousClock.now - start), "
+              + "the third user waits \(waits) s, and the other export \(try await local) s")
+        }
+        site.line.conditions = Wiretap.Conditions()
         try await twins.compareTrees()
       }
     }
