@@ -25,8 +25,10 @@ public struct LoneReaders: Sendable {
     /// A client bypasses its page cache. Each of its processes would read the file again, and each
     /// refused layout would send a whole read(2) of any size to the MDS.
     case unbuffered
-    /// The client or the file's filer is far, so the link is the limit and must carry one copy.
+    /// The client is far, so the link is the limit and must carry one copy.
     case far
+    /// The file is at a filer, which would have to send it again, because the MDS keeps no copy.
+    case filer
   }
 
   /// A version of a file, with its size in bytes.
@@ -78,8 +80,8 @@ public struct LoneReaders: Sendable {
 
   /// The MDS's traffic to other hosts, in MB/s, up to which it serves a lone reader.
   public var loadLimit = Policy.fields.directLoad.default
-  /// The IDs of the exports whose filers are far.
-  public var farExports: Set<UInt32> = []
+  /// The IDs of the exports of filers.
+  public var filerExports: Set<UInt32> = []
   private var farHosts = BoundedCache<HostAddress, Bool>(capacity: 8192)
   private var streams = BoundedCache<File, Stream>(capacity: 65_536)
   private var lastFetches = BoundedCache<HostAddress, Instant>(capacity: 8192)
@@ -113,7 +115,8 @@ public struct LoneReaders: Sendable {
     _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
   ) -> Verdict {
     guard file.size >= Self.fileBytes, loadLimit > 0 else { return .ineligible }
-    if farHosts[host] != nil || farExports.contains(file.version.file.export) { return .far }
+    if filerExports.contains(file.version.file.export) { return .filer }
+    if farHosts[host] != nil { return .far }
     if let stream = streams[file] {
       guard stream.verdict == .direct else { return stream.verdict }
       let hasLeft = stream.byteCount <= Self.headerBytes && now - stream.since > Self.headerMemory

@@ -94,7 +94,8 @@ package final class MetadataCluster: ClusterSource {
       return meter.roundTrip.map { .init(export: export.id, roundTrip: $0) }
     }
     farFilers.withLock { $0 = far }
-    service.operations.loneReaders.withLock { $0.farExports = Set(far.map(\.export)) }
+    let filers = service.operations.fileSystem.exports.filter { $0.filerTraffic != nil }.map(\.id)
+    service.operations.loneReaders.withLock { $0.filerExports = Set(filers) }
     service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
     service.sharing.tick(now: now)
     tickTuning(now)

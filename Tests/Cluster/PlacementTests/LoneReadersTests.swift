@@ -42,8 +42,8 @@ private struct Origin {
     #expect([origin.ask(), origin.ask(1, by: 2)] == [.far, .direct])
     origin.readers.setFar(false, host: [10, 0, 0, 1])
     #expect(origin.ask(2) == .direct)
-    origin.readers.farExports = [FileID(high: 1, low: 3).export]
-    #expect(origin.ask(3) == .far)
+    origin.readers.filerExports = [FileID(high: 1, low: 3).export]
+    #expect(origin.ask(3) == .filer)
   }
 
   @Test("a fast reader reads each file directly once, also after a pause at its header")

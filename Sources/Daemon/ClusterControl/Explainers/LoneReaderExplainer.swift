@@ -41,7 +41,8 @@ struct LoneReaderExplainer {
     case .repeated: cause = "it has been read once already"
     case .slow: cause = "its first reader read slowly or in small pieces"
     case .unbuffered: cause = "a client has opened it with O_DIRECT"
-    case .far: cause = "its first reader or its filer is far from the MDS"
+    case .far: cause = "its first reader is far from the MDS"
+    case .filer: cause = "the filer would then have to send it twice"
     case .busy: cause = "the MDS was busy (\(load))"
     case .fetching: cause = "its first reader's peer was fetching other large files"
     }
