@@ -114,6 +114,8 @@ public final class ClientSession: Sendable {
   public var connection: RPCConnection? { state.withLock { $0.connection } }
   /// The number of requests that wait for a connection or a slot.
   public var waitingCount: Int { state.withLock { $0.machine.waiting.count } }
+  /// See ``ClientStateMachine/slotLimit``.
+  public var slotLimit: Int { state.withLock { $0.machine.slotLimit } }
   /// The flags of the latest successful SEQUENCE (RFC 8881 §18.46.3).
   public var statusFlags: Seq4Status { state.withLock { $0.statusFlags } }
   /// Whether `shutDown` was called.
@@ -283,6 +285,7 @@ public final class ClientSession: Sendable {
       case .success(let bytes): CallOutcome.decode(bytes, to: sequence)
       case .failure(RPCCallError.closed): (.connectionClosed, nil)
       case .failure(RPCCallError.tooManyCalls): (.notSent, nil)
+      case .failure(RPCCallError.refused(.authError)): (.denied, nil)
       case .failure(let error): (.rpcFailed("\(error)"), nil)
       }
     let (directive, delegate) = state.withLock { state in

@@ -21,6 +21,8 @@ public struct ClientStateMachine<Request: SessionRequest> {
     /// The arguments of the call's SEQUENCE, which also identify the call.
     public let sequence: SEQUENCE4args
     let minorversion: UInt32
+    /// Whether an earlier transmission may have reached the server.
+    var isRepeated = false
 
     /// Encodes the COMPOUND: SEQUENCE, followed by the operations that `build` appends.
     public func encode(_ build: (inout CompoundBuilder) -> Void) -> ByteBuffer {
@@ -105,6 +107,9 @@ public struct ClientStateMachine<Request: SessionRequest> {
   /// The calls that have not completed, in slot order.
   public var outstanding: [Call] { calls.compactMap { $0 } }
 
+  /// The number of slots that new requests may use. It follows the server's target.
+  public var slotLimit: Int { slots.limit }
+
   /// Puts a request into a slot, ahead of the queue. Returns nil without a session or a free slot.
   public mutating func begin(_ request: Request) -> Call? {
     guard let sessionid, let use = slots.take() else { return nil }
@@ -131,7 +136,8 @@ public struct ClientStateMachine<Request: SessionRequest> {
     let needsReply = parameters.recovery == .sameSlot && request?.isRepeatable == false
     let sequence = SEQUENCE4args(
       sessionid: sessionid, sequenceid: use.sequenceid, slotid: use.slotid,
-      highestSlotid: parameters.claimsAllSlots ? UInt32(slots.count - 1) : slots.highestInUse,
+      highestSlotid: max(
+        parameters.claimsAllSlots ? UInt32(slots.limit - 1) : 0, slots.highestInUse),
       cachethis: parameters.cachesReplies || needsReply)
     let call = Call(request: request, sequence: sequence, minorversion: parameters.minorversion)
     calls[Int(use.slotid)] = call
@@ -145,12 +151,18 @@ public struct ClientStateMachine<Request: SessionRequest> {
     guard sequence.slotid < calls.count, let call = calls[Int(sequence.slotid)],
       call.sequence == sequence
     else { return .ignore }
+    calls[Int(sequence.slotid)]?.isRepeated = true
+    if case .accepted(_, _, let target) = outcome { slots.setTarget(highest: target) }
     switch (outcome, parameters.recovery) {
-    case (.accepted(let flags, .NFS4ERR_RETRY_UNCACHED_REP), .retransmit):
+    case (.denied, .sameSlot) where !call.isRepeated && call.request != nil:
+      return fail(call, .status(.NFS4ERR_ACCESS, operation: "RPC"))
+    case (.denied, _):
+      return handle(.rpcFailed("the server has rejected the credential"), of: sequence)
+    case (.accepted(let flags, .NFS4ERR_RETRY_UNCACHED_REP, _), .retransmit):
       // The first transmission was executed, but its results are lost.
       requeue(call)
       return .complete(nil, flags)
-    case (.accepted(let flags, _), _):
+    case (.accepted(let flags, _, _), _):
       release(call, wasUsed: true)
       return .complete(call.request, flags)
     case (.refused(let status), _):

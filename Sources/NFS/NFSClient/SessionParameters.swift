@@ -46,7 +46,7 @@ public struct SessionParameters: Sendable {
   public var callbackSecurity = CallbackSecParms4.sys(AuthsysParms(uid: 0, gid: 0))
   /// Whether the server is asked to cache every reply (`sa_cachethis`).
   public var cachesReplies = false
-  /// Whether `sa_highest_slotid` is always the session's last slot, not the highest one in use.
+  /// Whether `sa_highest_slotid` is at least the server's target, however few slots are in use.
   public var claimsAllSlots = false
   /// How the client recovers a request whose reply was lost.
   public var recovery = Recovery.retransmit

@@ -19,13 +19,18 @@ struct SlotTable: Sendable {
   private var used: UInt64 = 0
   /// One bit for each slot that is in doubt.
   private var inDoubt: UInt64 = 0
+  /// The number of slots that new requests may use.
+  private(set) var limit: Int
 
   /// - Parameter count: the number of slots that the server granted. At most 64 are used.
   init(count: Int) {
     sequenceids = Array(repeating: 0, count: min(max(1, count), UInt64.bitWidth))
+    limit = sequenceids.count
   }
 
   var count: Int { sequenceids.count }
+
+  mutating func setTarget(highest: UInt32) { limit = min(count, Int(highest) + 1) }
 
   /// The highest slot that is not free.
   var highestInUse: UInt32 { UInt32(max(0, UInt64.bitWidth - 1 - used.leadingZeroBitCount)) }
@@ -33,7 +38,7 @@ struct SlotTable: Sendable {
   /// Allocates the lowest free slot, or returns nil if none is free.
   mutating func take() -> Use? {
     let index = (~used).trailingZeroBitCount
-    guard index < count else { return nil }
+    guard index < limit else { return nil }
     used |= 1 << index
     return use(of: index)
   }

@@ -48,7 +48,7 @@ final class NFSv4BulkLane: Sendable {
   }
 
   private func sendWaiting(in session: NFSv4Session) {
-    let limit = max(1, Int(session.view.limits.maxrequests) / 2)
+    let limit = max(1, session.slots.slotLimit / 2)
     func next() -> ClientSession.Request? {
       state.withLock { state in
         guard state.runningCount < limit, var request = state.waiting.popFirst() else { return nil }
