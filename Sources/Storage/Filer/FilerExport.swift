@@ -89,11 +89,11 @@ package final class FilerExport: Sendable {
     let lockedNames = LockedNames(LockJournal("filer-locked-names-\(suffix)", in: store))
     options.describe = { lockedNames[$0] }
     let rule = definition.clients.first ?? ClientOptions()
-    let anonymous = AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID)
+    readers = KnownReaders(anonymous: AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID))
     let client = try options.connect()
     var watcher: (any FilerClient)?
     do throws(StorageError) {
-      let (root, limits) = try Self.describeRoot(of: client, as: anonymous)
+      let (root, limits) = try Self.describeRoot(of: client, as: readers)
       if definition.filerMayDelegate { watcher = options.delegatingClient(beside: client) }
       objects = ObjectTable(
         exportID: definition.exportID, key: context.key,
@@ -115,7 +115,6 @@ package final class FilerExport: Sendable {
     id = definition.exportID
     rules = Mutex(definition)
     hmac = HMAC(key: context.key)
-    readers = KnownReaders(anonymous: anonymous)
     traffic = FilerTraffic(source: "\(address)", meter: options.meter)
     host = address.host
     self.options = options
@@ -136,19 +135,22 @@ package final class FilerExport: Sendable {
     return UInt32(truncatingIfNeeded: stableHash(directory + "\(root.fileid)".utf8))
   }
 
-  private static func describeRoot(of client: any FilerClient, as user: AuthsysParms)
+  private static func describeRoot(of client: any FilerClient, as readers: KnownReaders)
     throws(StorageError) -> (FilerStatus, limits: FileAttributes)
   {
     do throws(Nfsstat4) {
       let root = client.facts.root
-      guard let status = FilerStatus(try client.attributes(of: [root], as: user)[0].get()),
-        status.type == .NF4DIR
-      else { throw .NFS4ERR_NOTDIR }
-      return (status, (try? client.fileSystem(of: root, as: user)) ?? FileAttributes())
+      return try readers.attempt(on: nil) { user throws(Nfsstat4) in
+        guard let status = FilerStatus(try client.attributes(of: [root], as: user)[0].get()),
+          status.type == .NF4DIR
+        else { throw .NFS4ERR_NOTDIR }
+        return (status, (try? client.fileSystem(of: root, as: user)) ?? FileAttributes())
+      }
     } catch {
       throw StorageError(
-        "the filer does not show the directory (\(error)); check its path and its export there"
-          + (error == .NFS4ERR_ACCESS ? "; \(FilerOptions.securityAdvice)" : ""),
+        "the filer does not show the directory (\(error)); "
+          + (error == .NFS4ERR_ACCESS
+            ? FilerOptions.attributesAdvice : "check its path and its export there"),
         error == .NFS4ERR_DELAY ? .outage : .other)
     }
   }
@@ -278,7 +280,7 @@ package final class FilerExport: Sendable {
     trial.environment = context.environment
     let other = try trial.connect()
     defer { other.shutDown(keepsLocks: false) }
-    let root = try Self.describeRoot(of: other, as: readers.likeliest(for: nil)).0
+    let root = try Self.describeRoot(of: other, as: readers).0
     guard Self.generation(of: root, at: new, other) == objects.generation else { return false }
     options.route.adopt(new)
     client.reconnect()
@@ -342,6 +344,8 @@ package final class FilerExport: Sendable {
         leftovers.sweep(in: self)
         guard isResponsive else { return }
         if isWatcherDue.exchange(false, ordering: .relaxed) { replaceWatcher() }
+        versions.delegations?.probe(every: definition.revalidateTime)
+        versions.save()
         accessTimes.flush()
       }
     }

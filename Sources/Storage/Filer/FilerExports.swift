@@ -187,7 +187,6 @@ package final class FilerExports: Sendable {
         "connected to a filer",
         metadata: [
           "filer": "\(address)", "version": "\(facts.version.rawValue)", "acls": "\(facts.hasACLs)",
-          "locks": "\(facts.hasLocks)",
         ])
     }
   }

@@ -120,16 +120,18 @@ package protocol FilerClient: AnyObject, Sendable {
   /// The operations that only NFSv4.2 has; nil for other versions.
   var extensions: (any FilerExtensions)? { get }
 
-  /// Asks for a read delegation, which lasts until it is recalled or the result is released.
-  /// - Returns: nil if the filer grants none. Any write delegation has ended in both cases.
-  func readDelegation(of file: NfsFh4, as user: User) throws(Nfsstat4) -> (any FilerDelegation)?
+  /// Asks for read delegations in one round trip. Any write delegation has ended with each reply.
+  func readDelegations(of files: [NfsFh4], as user: User) -> [Result<DelegationReply, Nfsstat4>]
 
   // MARK: Locks
+
+  /// Returns why no lock can be taken; nil if one can. A service that was missing is called again.
+  func obstacleToLocks() -> LockObstacle?
 
   /// Returns a lock-owner's locks on an open file. Releasing the result releases them.
   /// - Parameter id: identifies the owner, also across restarts of the MDS. If the previous run
   ///   left locks of this owner on the file, the result takes them over.
-  /// - Throws: NFS4ERR_NOTSUPP unless `facts.hasLocks`.
+  /// - Throws: NFS4ERR_NOTSUPP if there is an obstacle to locks.
   func locks(of id: UInt64, through open: any FilerOpen) throws(Nfsstat4) -> any FilerLocks
 
   /// Returns any owner's lock that conflicts with the given one.
@@ -193,6 +195,20 @@ package protocol FilerDelegation: AnyObject, Sendable {
   /// False before the filer lets a writer proceed, and while the lease may have run out. Never
   /// blocks.
   var isValid: Bool { get }
+}
+
+/// A filer's reply to a request for a read delegation.
+package enum DelegationReply: Sendable {
+  /// It lasts until it is recalled or released. It is nil if it had to be returned at once.
+  case granted((any FilerDelegation)?)
+  /// The filer has granted none, although it can call back.
+  case declined
+  /// The filer cannot call back, so it would grant none in any case.
+  case impossible
+
+  package var delegation: (any FilerDelegation)? {
+    if case .granted(let delegation) = self { delegation } else { nil }
+  }
 }
 
 /// The optional operations of NFSv4.2 (RFC 7862, RFC 8276). Each can fail with NFS4ERR_NOTSUPP.

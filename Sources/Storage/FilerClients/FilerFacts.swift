@@ -9,15 +9,19 @@ package struct FilerFacts: Sendable {
   package var root: NfsFh4
   /// Whether `FilerClient.acls` can return an ACL.
   package var hasACLs: Bool
-  /// Why the MDS cannot take locks there, with the remedy; nil if it can.
-  package var obstacleToLocks: String?
   /// Whether a client that holds a write delegation can change a file and none of its attributes
   /// (RFC 9754 §5).
   package var delegatesTimestamps = false
   /// For how long the filer keeps the locks of a silent client; nil with NFSv3.
   package var leaseTime: Duration?
+}
 
-  package var hasLocks: Bool { obstacleToLocks == nil }
+/// Why the MDS cannot take locks at a filer.
+package struct LockObstacle: Sendable {
+  /// It includes the remedy.
+  package var reason: String
+  /// Whether a service has not replied in time, so that a direct mount would wait for it.
+  package var isSilence = false
 }
 
 extension Problem.Kind {

@@ -33,8 +33,15 @@ package struct FilerOptions: Sendable {
 
   /// The remedy for a filer that refuses the MDS although it exports the directory to it.
   package static let securityAdvice =
-    "it needs sec=sys, because Kerberos to a filer is not supported; if it requires TLS, set "
-    + "'filer_ca_file', and for mutual TLS 'filer_cert_file' and 'filer_key_file'"
+    "it needs sec=sys, because Kerberos to a filer is not supported; if it requires RPC-with-TLS "
+    + "(xprtsec), set 'filer_ca_file', and for mutual TLS 'filer_cert_file' and 'filer_key_file'; "
+    + "if it requires a TLS tunnel, as Amazon EFS can, run that on this host, and name its local "
+    + "end in 'filer' and 'filer_port'"
+
+  /// The remedy for a filer that withholds the attributes of the exported directory.
+  package static let attributesAdvice =
+    "its ACL must let the anonymous user read its attributes, unless the filer admits the MDS as "
+    + "root (no_root_squash or maproot)"
 
   var logger: Logger { problems.logger }
 

@@ -89,10 +89,22 @@ extension NFSv3Client {
         }
         let client = try filer.client()
         let open = client.open(client.facts.root, access: .read, as: user)
-        #expect(!client.facts.hasACLs && client.facts.obstacleToLocks?.contains(text) == true)
+        #expect(!client.facts.hasACLs && client.obstacleToLocks()?.reason.contains(text) == true)
         #expect(try client.acls(of: [open.file], as: user)[0].get().acl == nil)
         #expect(status { try client.locks(of: 1, through: open) } == .NFS4ERR_NOTSUPP)
       }
+    }
+  }
+
+  @Test("a GETACL without a reply does not switch ACLs off")
+  func lostACLProbe() async throws {
+    try await ScriptedNFSv3Filer.run { filer in
+      filer.with { $0.faults = [("GETACL", .loseReply)] }
+      let client = try filer.client()
+      #expect(client.facts.hasACLs)
+      filer.with { $0.faults = [("GETACL", .dropCall)] }
+      let error = #expect(throws: StorageError.self) { try filer.client(setupLimit: .seconds(1)) }
+      #expect(error?.cause == .outage)
     }
   }
 

@@ -302,7 +302,7 @@ extension NFSv4Client {
         },
       ]
       for end in endings {
-        let delegation = try client.readDelegation(of: file, as: ann)
+        let delegation = try client.readDelegations(of: [file], as: ann)[0].get().delegation
         try check(delegation?.isValid, true)
         try check(filer.with { $0.states.values.map(\.isDelegation) }, [true])
         try end()
@@ -310,8 +310,39 @@ extension NFSv4Client {
         try client.table.settle()
         try check(filer.reaches { $0.states.isEmpty }, true)
       }
-      try check(client.readDelegation(of: file, as: ann)?.isValid, true)
+      try check(client.readDelegations(of: [file], as: ann)[0].get().delegation?.isValid, true)
       try check(filer.reaches { $0.states.isEmpty }, true)
+    }
+  }
+
+  @Test("a credential that the filer rejects fails only that user's calls")
+  func rejectedCredential() async throws {
+    try await ScriptedNFSv4Filer.run { filer in
+      let client = try filer.client()
+      let (root, connection) = (client.facts.root, client.table.session.slots.connection)
+      filer.with { $0.rejectedUser = bob.uid }
+      for _ in 0..<3 {
+        try check(status { try client.access(to: [root], as: bob)[0].get() }, .NFS4ERR_ACCESS)
+        try check(status { try client.access(to: [root], as: ann)[0].get() }, .NFS4_OK)
+      }
+      try check(client.table.session.slots.connection === connection, true)
+      try check(filer.problems.counts.isEmpty, true)
+    }
+  }
+
+  @Test("the slots in use follow the filer's target")
+  func slotTarget() async throws {
+    try await ScriptedNFSv4Filer.run { filer in
+      let file = filer.with { $0.add("f") }
+      let client = try filer.client()
+      let ranges = (0..<8).map { FilerRange(file: file, open: nil, offset: $0, count: 1) }
+      for target: UInt32 in [0, 1] {
+        filer.with { $0.targetSlot = target }
+        _ = try client.attributes(of: [file], as: ann)[0].get()
+        filer.with { $0.claimedSlots = [] }
+        for result in client.read(ranges, as: ann) { _ = try result.get() }
+        try check(filer.with { $0.claimedSlots }.max(), target)
+      }
     }
   }
 
@@ -329,7 +360,7 @@ extension NFSv4Client {
         _ = try? client.make("d\(round)")
         _ = try? client.link(file, as: name("l"), in: root, as: ann)
         _ = try? client.remove(name("l"), in: root, isDirectory: false, as: ann)
-        _ = try? client.readDelegation(of: file, as: ann)
+        _ = client.readDelegations(of: [file, file], as: ann)
         _ = try? client.contents(of: file)
         guard let open = try? client.open(file, access: both, as: ann) else { continue }
         _ = try? client.write(data, at: 0, stability: .UNSTABLE4, through: open)

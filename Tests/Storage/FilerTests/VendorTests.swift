@@ -1,10 +1,11 @@
-import Backends
 import Exports
 import NFSv4
 import NIOCore
 import Testing
 import VFS
 
+@testable import Backends
+@testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
 @testable import TestTree
@@ -132,15 +133,73 @@ import VFS
   }
 
   @Test(
-    "peers get a private file as a user who has read it, and never as root",
+    "if the filer squashes root, peers get a private file as a user who has read it",
     arguments: Backend.filers)
   func backgroundUser(backend: Backend) async throws {
     try await backend.run { mds in
-      mds.filer?.withTree { _ = $0.add("f", .init(data: bytes("one"), mode: 0o600)) }
+      mds.filer?.withTree { tree in
+        tree.squashesRoot = true
+        tree.add("f", .init(data: bytes("one"), mode: 0o600))
+      }
       let object = try mds.walk("f", as: bob)
       let version = try mds.tree.version(of: object)
       #expect(status { try mds.readForPeer(object, version) } == .NFS4ERR_ACCESS)
       #expect(try mds.read("f", as: alice) == "one" && mds.readForPeer(object, version) == "one")
+    }
+  }
+
+  @Test(
+    "if the filer admits root, the MDS finds and reads a group's file before any member",
+    arguments: Backend.filers)
+  func admittedRoot(backend: Backend) async throws {
+    try await backend.run { mds in
+      mds.filer?.withTree { tree in
+        let directory = tree.add("d", .init(type: .NF4DIR, mode: 0o750))
+        tree.add("f", .init(data: bytes("one"), mode: 0o640), in: directory)
+      }
+      let root = try #require(try mds.walk("", as: bob).filer)
+      let names = root.export.names
+      let handle = try names.find(bytes("f"), in: names.find(bytes("d"), in: root)).handle
+      let object = try mds.tree.objectUnchecked(handle)
+      #expect(try mds.readForPeer(object, mds.tree.version(of: object)) == "one")
+      #expect(try mds.tree.shared.publicPath(of: object) { nil } == nil)
+      #expect(status { try mds.read("d/f", as: caller(1234, 1234)) } == .NFS4ERR_ACCESS)
+    }
+  }
+
+  @Test("an export starts although only root and a group get the attributes of its directory")
+  func guardedRoot() async throws {
+    try await Backend.nfsv4.run { mds in
+      mds.v4?.with { server in
+        server.guardsAttributes = true
+        server.tree.nodes[ScriptedTree.root].mode = 0o770
+        server.add("f", .init(data: bytes("one")))
+      }
+      let content = try mds.read("f", as: alice)
+      #expect(content == "one")
+      mds.filer?.withTree { $0.squashesRoot = true }
+      let error = #expect(throws: StorageError.self) { try mds.v4?.client() }
+      #expect(error?.description.contains("ACL") == true)
+      #expect(error?.description.contains("Kerberos") == false)
+    }
+  }
+
+  @Test("a listing goes on although its cookie verifier is forgotten or outdated")
+  func cookieVerifier() async throws {
+    try await Backend.nfsv4.run { mds in
+      mds.v4?.with { $0.checksVerifiers = true }
+      for number in 10..<40 { try mds.place("\(number)", "") }
+      let all = try mds.list()
+      mds.stop()
+      var rest: [String] = []
+      _ = try mds.tree.readDirectory(
+        mds.walk(""), after: all[11].cookie, mask: Bitmap4(), for: rootCaller
+      ) { entry in
+        mds.filer?.withTree { $0.change(ScriptedTree.root) { _ in } }
+        rest.append(text(entry.name))
+        return true
+      }
+      #expect(rest == (22..<40).map(String.init))
     }
   }
 
@@ -357,6 +416,21 @@ import VFS
       let next = try mds.locking.makeLockHolder(on: file, owner: 1)
       #expect(try next.lock(range, isExclusive: true) == nil)
       #expect(try mds.locking.lockedFile(of: next, for: file) != nil)
+    }
+  }
+
+  @Test("locks work once a late lock service has registered, without a restart of the MDS")
+  func lateLockService() async throws {
+    try await Backend.nfsv3.run { mds in
+      mds.v3?.with { $0.missingPrograms = [100_021] }
+      try mds.place("f", "one")
+      let file = try mds.open("f")
+      #expect(
+        status { try mds.locking.makeLockHolder(on: file, owner: 1) } == .NFS4ERR_LOCK_NOTSUPP)
+      mds.v3?.with { $0.missingPrograms = [] }
+      let holder = try mds.locking.makeLockHolder(on: file, owner: 1)
+      #expect(try holder.lock(range, isExclusive: true) == nil)
+      withExtendedLifetime(holder) { #expect(mds.v3?.with { $0.locks.count } == 1) }
     }
   }
 

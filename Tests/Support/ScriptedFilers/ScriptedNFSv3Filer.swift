@@ -86,7 +86,7 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
 
   func client(
     _ name: String = "a", readTimeout: Duration = .seconds(600),
-    retransmissionDelay: Duration = .seconds(600)
+    retransmissionDelay: Duration = .seconds(600), setupLimit: Duration = .seconds(600)
   ) throws(StorageError) -> NFSv3Client {
     var options = FilerOptions(
       address: FilerAddress(host: "filer", path: "/export", port: port), clientName: name,
@@ -94,6 +94,7 @@ final class ScriptedNFSv3Filer: ScriptedFiler, @unchecked Sendable {
       group: MultiThreadedEventLoopGroup.singleton, readTimeout: readTimeout, problems: problems)
     options.environment = environment
     options.environment.retransmissionDelay = retransmissionDelay
+    options.environment.setupLimit = setupLimit
     return try NFSv3Client(options)
   }
 

@@ -114,6 +114,9 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
   }
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
+    if let user = try? AuthsysParms(xdr: call.cred.body), user.uid == with({ $0.rejectedUser }) {
+      return connection.reply(to: call, .authError(.AUTH_BADCRED))
+    }
     let reply = condition.withLock {
       defer { condition.broadcast() }
       server.tree.user = (try? AuthsysParms(xdr: call.cred.body)) ?? server.tree.user

@@ -31,7 +31,17 @@ struct ScriptedNFSv4Server {
   var refusesAnonymous = false
   var cachesReplies = true
   var forcesDelegations = false
+  var grantsDelegations = true
   var delegatesTimestamps = false
+  /// Whether a listing resumes only with the directory's present cookie verifier, as nfs-ganesha's
+  /// does with `UseCookieVerifier`.
+  var checksVerifiers = false
+  /// Whether attributes need the right to read the object, as with TrueNAS's restricted ACL.
+  var guardsAttributes = false
+  /// A user whose credential it rejects at the level of RPC.
+  var rejectedUser: UInt32?
+  /// It has two slots.
+  var targetSlot: UInt32 = 1
   var hasACLs = true
   /// The names of users and groups. If there are any, it refuses numbers.
   var owners: [UInt32: OwnerName] = [:]
@@ -52,6 +62,8 @@ struct ScriptedNFSv4Server {
   private(set) var clients: [[UInt8]: (id: Clientid4, verifier: Verifier4, isConfirmed: Bool)] = [:]
   private(set) var executions: [NfsOpnum4: Int] = [:]
   private(set) var requestCount = 0
+  /// The slots that clients have used or claimed.
+  var claimedSlots: Set<UInt32> = []
   /// The clients that have sent a lone SEQUENCE.
   private(set) var renewers: Set<Clientid4> = []
   /// The grace period lasts until these clients have finished reclaiming.
@@ -143,13 +155,14 @@ struct ScriptedNFSv4Server {
             return reply
           }
           sequence = new
+          claimedSlots.formUnion([new.slotid, new.highestSlotid])
           current.client = session.client
           if header.operationCount == 1 { renewers.insert(session.client) }
           let isRevoked = states.values.contains { $0.client == session.client && $0.isRevoked }
           body =
             SEQUENCE4resok(
               sessionid: new.sessionid, sequenceid: new.sequenceid, slotid: new.slotid,
-              highestSlotid: 1, targetHighestSlotid: 1,
+              highestSlotid: 1, targetHighestSlotid: targetSlot,
               statusFlags: Seq4Status(rawValue: isRevoked ? 0x20 : 0)
             ).xdr
         } else {
@@ -301,7 +314,8 @@ struct ScriptedNFSv4Server {
     var state = State(client: current.client, node: current.node, owner: arguments.owner.owner)
     current.stateid = stateid(for: state)
     var delegation = OpenDelegation4.none
-    if forcesDelegations || arguments.shareAccess & 0xFF00 == OPEN4.SHARE_ACCESS_WANT_READ_DELEG {
+    let isWanted = arguments.shareAccess & 0xFF00 == OPEN4.SHARE_ACCESS_WANT_READ_DELEG
+    if forcesDelegations || isWanted && grantsDelegations {
       state.owner = [0]
       state.isDelegation = true
       let ace = Nfsace4(type: 0, flag: 0, accessMask: 0, who: [])
@@ -370,7 +384,9 @@ struct ScriptedNFSv4Server {
     case .OP_LOOKUP: current.node = try tree.lookup(input.bytes(limit: 255), in: current.node)
     case .OP_LOOKUPP: current.node = try tree.lookup(Array("..".utf8), in: current.node)
     case .OP_READLINK: return READLINK4resok(link: tree.nodes[current.node].data)
-    case .OP_GETATTR: return try attributes(of: current.node, Bitmap4(from: &input))
+    case .OP_GETATTR:
+      if guardsAttributes { try tree.require(4, to: current.node) }
+      return try attributes(of: current.node, Bitmap4(from: &input))
     case .OP_ACCESS:
       let asked = try ACCESS4args(from: &input).access
       return ACCESS4resok(
@@ -383,6 +399,10 @@ struct ScriptedNFSv4Server {
       return new.present
     case .OP_READDIR:
       let arguments = try READDIR4args(from: &input)
+      let verifier = checksVerifiers ? tree.changeAttribute(current.node) : 5
+      guard !checksVerifiers || arguments.cookie == 0 || arguments.cookieverf == verifier else {
+        throw Nfsstat4.NFS4ERR_BAD_COOKIE
+      }
       let all = try tree.list(current.node).filter { $0.cookie > arguments.cookie }
       let entries = all.prefix(8).map { name, node, cookie in
         var failed = FileAttributes()
@@ -392,7 +412,7 @@ struct ScriptedNFSv4Server {
         }
         return Entry4(cookie: cookie, name: name, attrs: values ?? Fattr4(failed))
       }
-      return READDIR4resok(cookieverf: 5, entries: entries, eof: all.count <= 8)
+      return READDIR4resok(cookieverf: verifier, entries: entries, eof: all.count <= 8)
     case .OP_CREATE:
       let arguments = try CREATE4args(from: &input)
       let new = try decode(arguments.createattrs)

@@ -5,7 +5,7 @@ import ONCRPC
 
 /// The file system of a scripted filer, in memory. The exported directory is /a/b/c.
 ///
-/// It checks permissions, squashes no user, and drops a file with its last name even if it is open.
+/// It checks permissions, and drops a file with its last name even if it is open.
 struct ScriptedTree {
   struct Node {
     var type = NfsFtype4.NF4REG
@@ -48,8 +48,11 @@ struct ScriptedTree {
   var handleBytes = NFS4.FHSIZE
   /// The fileid of all regular files, as when each has that of a removed one.
   var reusedFileid: UInt64?
+  var squashesRoot = false
   /// The caller of the current request.
-  var user = AuthsysParms(uid: 0, gid: 0)
+  var user = AuthsysParms(uid: 0, gid: 0) {
+    didSet { if squashesRoot, user.uid == 0 { user = AuthsysParms(uid: 65534, gid: 65534) } }
+  }
   var nodes = [Node(type: .NF4DIR)]
   /// The number of entries that calls have added or removed.
   private(set) var entryChangeCount = 0

@@ -1,5 +1,6 @@
 import Exports
 import FilerClients
+import Kerberos
 import Logging
 import NFSv4
 import NIOCore
@@ -43,8 +44,39 @@ final class FilerProbe {
 
   deinit { client.shutDown(keepsLocks: false) }
 
-  /// The configured version of NFS, or else the newest that works.
-  var version: FilerSettings.Version? { .init(rawValue: client.facts.version.rawValue) }
+  /// Returns the configured version of NFS, or else the newest that works. That is NFSv3 if only
+  /// its numbers keep the owners of files.
+  /// - Throws: why the directory cannot be served, with the remedy.
+  static func bestVersion(for filer: FilerSettings) throws(StorageError) -> FilerSettings.Version? {
+    let probe = try FilerProbe(filer)
+    let newest = FilerSettings.Version(rawValue: probe.client.facts.version.rawValue)
+    guard filer.version == nil, probe.unknownOwner != nil else { return newest }
+    var older = filer
+    older.version = .v3
+    return (try? FilerProbe(older)) == nil ? newest : .v3
+  }
+
+  /// An owner or group of the directory or its first entries that would become nobody.
+  private var unknownOwner: String? {
+    let root = client.facts.root
+    let entries = try? client.readDirectory(root, after: 0, verifier: 0, as: Self.root).entries
+    let top = try? client.attributes(of: [root], as: Self.root)[0].get()
+    var seen = Set<OwnerName>()
+    for found in [top].compactMap({ $0 }) + (entries ?? []).map(\.attributes) {
+      for (owner, isGroup) in [(found.owner, false), (found.ownerGroup, true)] {
+        guard let owner, case .name(let name) = owner, !Self.isAnonymous(owner),
+          seen.insert(owner).inserted, IDMap.id(of: name, isGroup: isGroup) == nil
+        else { continue }
+        return String(decoding: name, as: UTF8.self)
+      }
+    }
+    return nil
+  }
+
+  private static func isAnonymous(_ owner: OwnerName?) -> Bool {
+    guard case .name(let name) = owner else { return owner == .id(65534) }
+    return ["nobody@", "nogroup@"].contains { name.starts(with: $0.utf8) }
+  }
 
   /// Says what an export's filer allows, and what peers can serve of a sample of its files. The
   /// result is empty for a local export.
@@ -62,13 +94,13 @@ final class FilerProbe {
     let top = try? client.attributes(of: [client.facts.root], as: Self.root)[0].get()
     let sample = TreeSample(
       of: export, root: entry(named: "", top ?? FileAttributes(), handle: client.facts.root),
-      showsACLs: client.facts.hasACLs, timeLimit: timeLimit)
+      timeLimit: timeLimit)
     let lines: [String?] = [
       "It is served from \(filer.source) with NFSv\(client.facts.version.rawValue).",
       filer.version == nil
         ? "Set 'filer_version: \(client.facts.version.rawValue)', because filehandles become stale "
           + "if a later start chooses another version." : nil,
-      squashing(in: export), acls, locks, delegations,
+      squashing(in: export), owners, acls, locks, delegations,
     ]
     return lines.compactMap { $0 } + sample.lines
   }
@@ -95,10 +127,7 @@ final class FilerProbe {
 
   private func testRoot(on handle: NfsFh4, _ found: FileAttributes) {
     // A squashed root is usually nobody, so access to nobody's files proves nothing.
-    let isAnonymous = [found.owner, found.ownerGroup].contains { owner in
-      guard case .name(let name) = owner else { return owner == .id(65534) }
-      return ["nobody@", "nogroup@"].contains { name.starts(with: $0.utf8) }
-    }
+    let isAnonymous = [found.owner, found.ownerGroup].contains(where: Self.isAnonymous)
     guard let mode = found.mode, found.type != .NF4LNK, !isAnonymous else { return }
     func may(_ right: Access4) -> Bool? {
       (try? client.access(to: [handle], as: Self.root)[0].get())?.0.contains(right)
@@ -119,18 +148,28 @@ final class FilerProbe {
     }
   }
 
+  private var owners: String? {
+    unknownOwner.map {
+      "Warning: this host does not know the owner \($0.debugDescription), so such files seem to "
+        + "belong to nobody. Set the filer's domain as Domain in /etc/idmapd.conf, let the filer "
+        + "send numbers, or use NFSv3 (--filer-version 3 --force)."
+    }
+  }
+
   private var acls: String {
-    client.facts.hasACLs ? "The filer shows its ACLs." : "The filer does not show ACLs."
+    client.facts.hasACLs
+      ? "The filer shows its ACLs."
+      : "The filer does not show ACLs. It still decides who may read each file."
   }
 
   private var locks: String {
     if filer.hasLocalLocks { return "Locks exclude only this server's clients (local_locks)." }
     // With NFSv4, the only obstacle is that the probe has no state_dir.
-    guard client.facts.version == .v3, let obstacle = client.facts.obstacleToLocks else {
+    guard client.facts.version == .v3, let obstacle = client.obstacleToLocks() else {
       return "Locks are taken at the filer, so they also exclude its other clients."
     }
-    return "Warning: locks are refused, because \(obstacle). Then restart p2pnfs-mds. If only this "
-      + "server's clients lock there, set 'local_locks: true' instead."
+    return "Warning: locks are refused, because \(obstacle.reason). If only this server's "
+      + "clients lock there, set 'local_locks: true' instead."
   }
 
   private var delegations: String? {
@@ -138,8 +177,7 @@ final class FilerProbe {
       return nil
     }
     if other !== client { other.shutDown(keepsLocks: false) }
-    return "The filer delegates timestamps, which can hide overwrites, so this server may read "
-      + "files again to be sure of them. To avoid that, set fs.leases-enable=0 on the filer, and "
-      + "then 'filer_delegates: false' on the export."
+    return "The filer can hide overwrites, so this server takes read delegations of the files that "
+      + "peers cache, unless it finds that the filer grants none."
   }
 }

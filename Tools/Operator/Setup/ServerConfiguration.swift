@@ -85,7 +85,7 @@ public struct ServerConfiguration: Sendable {
       guard var filer = exports[index].filer else { continue }
       filer.version = filer.version ?? current.first { $0.path == filer.source }?.filer?.version
       do {
-        exports[index].filer?.version = try FilerProbe(filer).version
+        exports[index].filer?.version = try FilerProbe.bestVersion(for: filer)
       } catch {
         throw SetupError("cannot serve \(filer.source): \(error). Nothing was changed.")
       }

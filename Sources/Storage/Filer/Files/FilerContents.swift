@@ -5,13 +5,15 @@ import NIOCore
 import ONCRPC
 import Support
 import Synchronization
-import Telemetry
 import VFS
 
 /// Opens, reads and writes a filer's files. See `FileReading` and `FileWriting`.
 ///
 /// The MDS caches no contents. Writes and commits pass through, so their stability is the filer's.
 package struct FilerContents {
+  /// How much later than its bytes a file's delegation may arrive. It is read again otherwise.
+  private static let protectionLag = Duration.milliseconds(100)
+
   let export: FilerExport
 
   // MARK: Opening
@@ -197,7 +199,12 @@ package struct FilerContents {
     let object = file.object
     func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
       let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
-      try protect(object, as: user, isOpen: file.user != nil)
+      if isExposed(object),
+        let error = export.versions.delegations?.protect(
+          [object], as: user, isOpen: file.user != nil)[0]
+      {
+        throw error
+      }
       let ticket = Ticket()
       let range = FilerRange(
         file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
@@ -236,39 +243,35 @@ package struct FilerContents {
     }
     for run in runs { run.whole.object.awaitTick() }
     let objects = runs.map(\.whole.object)
-    let protections = protect(objects)
     let ranges = runs.map(\.whole).map {
       FilerRange(
         file: $0.object.remote, open: nil, offset: $0.range.lowerBound, count: $0.range.count)
     }
-    let ticket = Ticket()
     // A READ as the anonymous user saves asking for that user's rights.
     let anonymous = mustBePublic ? export.commonRights.anonymousUsers : []
     let reader = anonymous.first ?? export.readers.likeliest(for: first)
-    let received = TableLock<[Result<FilerData, Nfsstat4>]>([])
-    let reads: @Sendable () -> Void = { [export] in
-      let replies = export.client.read(ranges, as: reader)
-      received.withLock { $0 = replies }
-    }
     let checks: @Sendable () -> Void = { [export] in
       if anonymous.count > 1 { export.commonRights.prepare(objects) }
       FilerObject.fetchACLs(of: objects)
     }
-    concurrently(mustBePublic ? [reads, checks] : [reads])
-    let replies = received.withLock { $0 }
+    let (replies, ticket, refusals) = protectAndRead(
+      ranges, of: objects, as: reader, beside: mustBePublic ? [checks] : [])
     return runs.indices.flatMap { index in
       let bytes = Result { () throws(Nfsstat4) in
-        try protections[index].get()
         let part = runs[index].whole
+        let refusal = refusals[part.object.remote]
+        if let refusal, refusal != .NFS4ERR_ACCESS { throw refusal }
         if mustBePublic {
           try requirePublic(
             part.object, wasReadByAll: anonymous.count == 1 && (try? replies[index].get()) != nil)
         }
-        guard case .failure(.NFS4ERR_ACCESS) = replies[index] else {
-          return try confirm(replies[index].get(), ticket, of: part)
-        }
+        var isRefused = refusal != nil
+        if case .failure(.NFS4ERR_ACCESS) = replies[index] { isRefused = true }
+        guard isRefused else { return try confirm(replies[index].get(), ticket, of: part) }
         return try export.readers.attempt(on: part.object) { user throws(Nfsstat4) in
-          try confirm(export.client.read([ranges[index]], as: user)[0].get(), ticket, of: part)
+          let again = protectAndRead([ranges[index]], of: [part.object], as: user)
+          if let refusal = again.refusals.values.first { throw refusal }
+          return try confirm(again.replies[0].get(), again.ticket, of: part)
         }
       }
       var rest = (try? bytes.get()) ?? ByteBuffer()
@@ -306,36 +309,47 @@ package struct FilerContents {
     return data.bytes
   }
 
-  /// Protects several files in one round trip.
-  private func protect(_ objects: [FilerObject]) -> [Result<Void, Nfsstat4>] {
-    let results = TableLock(objects.map { _ in Result<Void, Nfsstat4>.success(()) })
-    guard export.versions.delegations != nil else { return results.withLock { $0 } }
-    concurrently(
-      objects.enumerated().map { index, object in
-        { @Sendable [export] in
-          let result = Result { () throws(Nfsstat4) in
-            try export.readers.attempt(on: object) { user throws(Nfsstat4) in
-              try export.contents.protect(object, as: user, isOpen: false)
-            }
-          }
-          results.withLock { $0[index] = result }
-        }
-      })
-    return results.withLock { $0 }
+  private func isExposed(_ object: FilerObject) -> Bool {
+    guard let delegations = export.versions.delegations, case let seen = object.lastSeen else {
+      return false
+    }
+    return seen.isSettled && delegations.isExposed(seen.status)
   }
 
-  /// Ensures that any later change of a file gives it another version.
-  private func protect(_ object: FilerObject, as user: AuthsysParms, isOpen: Bool) throws(Nfsstat4)
-  {
-    guard let delegations = export.versions.delegations, case let seen = object.lastSeen,
-      seen.isSettled
-    else { return }
-    let lifetime = max(FilerObject.cacheTime, export.definition.revalidateTime)
-    guard
-      try !delegations.protect(object, seen.status, as: user, isOpen: isOpen, lifetime: lifetime)
-    else { return }
-    export.problems.report(
-      Problem(.filerFilesRehashed, subject: export.definition.pseudo), for: .seconds(60))
+  /// Reads ranges, and ensures that any later change of their files gives them other versions.
+  ///
+  /// A far filer gets both kinds of call at once. To slip in between, a writer would have to take a
+  /// delegation and return it unasked, because Linux grants no other one soon after a recall.
+  /// - Parameter others: work that shares the round trip.
+  /// - Returns: also the errors for the files that are not protected, by the filer's handles.
+  private func protectAndRead(
+    _ ranges: [FilerRange], of objects: [FilerObject], as user: AuthsysParms,
+    beside others: [@Sendable () -> Void] = []
+  ) -> (replies: [Result<FilerData, Nfsstat4>], ticket: Ticket, refusals: [NfsFh4: Nfsstat4]) {
+    var seen = Set<NfsFh4>()
+    let exposed = objects.filter { seen.insert($0.remote).inserted && isExposed($0) }
+    let protected = TableLock<(errors: [Nfsstat4?], at: Instant)>(([], .zero))
+    let received = TableLock<(replies: [Result<FilerData, Nfsstat4>], ticket: Ticket, at: Instant)>(
+      ([], Ticket(), .zero))
+    let protect: @Sendable () -> Void = { [export] in
+      let errors = export.versions.delegations?.protect(exposed, as: user, isOpen: false) ?? []
+      protected.withLock { $0 = (errors, MonotonicClock.now()) }
+    }
+    let read: @Sendable () -> Void = { [export] in
+      let ticket = Ticket()
+      let replies = export.client.read(ranges, as: user)
+      received.withLock { $0 = (replies, ticket, MonotonicClock.now()) }
+    }
+    let overlaps = !exposed.isEmpty && export.meter.isFar
+    if !exposed.isEmpty, !overlaps { protect() }
+    concurrently((overlaps ? [protect, read] : [read]) + others)
+    let (errors, protectedAt) = protected.withLock { $0 }
+    if protectedAt > received.withLock({ $0.at }) + Self.protectionLag { read() }
+    let (replies, ticket, _) = received.withLock { $0 }
+    let refusals = zip(exposed, errors).compactMap { object, error in
+      error.map { (object.remote, $0) }
+    }
+    return (replies, ticket, Dictionary(uniqueKeysWithValues: refusals))
   }
 
   /// - Throws: the errors of `FileReading.seek`.

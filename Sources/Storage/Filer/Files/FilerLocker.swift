@@ -77,10 +77,10 @@ package struct FilerLocker {
 
   private func requireLocks() throws(Nfsstat4) {
     try export.requireReach()
-    guard let obstacle = export.client.facts.obstacleToLocks else { return }
+    guard let obstacle = export.client.obstacleToLocks() else { return }
     export.problems.report(
-      Problem(.filerLocksRefused, subject: export.definition.pseudo, detail: obstacle))
-    throw .NFS4ERR_LOCK_NOTSUPP
+      Problem(.filerLocksRefused, subject: export.definition.pseudo, detail: obstacle.reason))
+    throw obstacle.isSilence ? .NFS4ERR_DELAY : .NFS4ERR_LOCK_NOTSUPP
   }
 
   /// - Throws: the errors of `ByteRangeLocking.conflict`.

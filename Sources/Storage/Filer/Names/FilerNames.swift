@@ -328,7 +328,17 @@ package struct FilerNames {
     var before = directory.lastSeen
     let ticket = Ticket()
     func read(as user: AuthsysParms) throws(Nfsstat4) -> FilerListing {
-      try export.client.readDirectory(directory.remote, after: cookie, verifier: verifier, as: user)
+      let (client, remote) = (export.client, directory.remote)
+      do throws(Nfsstat4) {
+        return try client.readDirectory(remote, after: cookie, verifier: verifier, as: user)
+      } catch {
+        guard cookie != 0, error == .NFS4ERR_BAD_COOKIE || error == .NFS4ERR_NOT_SAME else {
+          throw error
+        }
+      }
+      // The verifier is forgotten or outdated. Linux's client then starts again too.
+      let new = try client.readDirectory(remote, after: 0, verifier: 0, as: user).verifier
+      return try client.readDirectory(remote, after: cookie, verifier: new, as: user)
     }
     let listing =
       if let user { try read(as: user) } else { try export.readers.attempt(on: directory, read) }

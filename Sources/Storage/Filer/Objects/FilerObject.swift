@@ -240,7 +240,7 @@ package final class FilerObject: FileObject {
 
   /// The change attribute that clients and peers see.
   func change(_ snapshot: Snapshot) -> Changeid4 {
-    snapshot.isSettled ? export.versions.change(of: snapshot.status) : snapshot.transient
+    snapshot.isSettled ? export.versions.change(of: self, snapshot.status) : snapshot.transient
   }
 
   /// Returns the ACL that belongs to a snapshot, or a newer one; nil if the filer does not show it.

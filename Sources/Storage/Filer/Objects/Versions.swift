@@ -1,9 +1,7 @@
 import Exports
-import FilerClients
 import Linux
 import NFSv4
 import NIOCore
-import ONCRPC
 import Support
 import Synchronization
 import Telemetry
@@ -19,6 +17,12 @@ final class Versions: Sendable {
     var counts: [UInt64: UInt64] = [:]
     /// How often all versions have ended, because `counts` was full.
     var period: UInt64 = 0
+    var grants: ReadDelegations.Grants?
+
+    mutating func endAll() {
+      counts = [:]
+      period += 1
+    }
   }
 
   /// The document is rewritten as a whole. When it is full, peers check all their files again.
@@ -40,7 +44,9 @@ final class Versions: Sendable {
   init(
     delegations: ReadDelegations?, store: any StateStore, document: String, problems: ProblemTracker
   ) throws(StorageError) {
-    ended = Mutex(try store.readJSON(Ended.self, from: document) ?? Ended())
+    let stored = try store.readJSON(Ended.self, from: document) ?? Ended()
+    if let grants = stored.grants { delegations?.resume(grants) }
+    ended = Mutex(stored)
     watcher = Mutex(delegations)
     self.store = store
     self.document = document
@@ -54,7 +60,11 @@ final class Versions: Sendable {
   /// return after such a change.
   /// - Returns: the previous watcher.
   func watch(with delegations: ReadDelegations?) -> ReadDelegations? {
-    ended.withLock { $0 = Ended(period: $0.period + 1) }
+    ended.withLock { ended in
+      ended.endAll()
+      ended.grants?.lastingTokens = [:]
+      if let grants = ended.grants { delegations?.resume(grants) }
+    }
     isStored.store(false, ordering: .releasing)
     save()
     return watcher.withLock { exchange(&$0, with: delegations) }
@@ -83,18 +93,19 @@ final class Versions: Sendable {
   func isOld(_ status: FilerStatus) -> Bool { status.changed.seconds < startSeconds }
 
   /// Returns the change attribute of a settled object.
-  func change(of status: FilerStatus) -> Changeid4 {
+  func change(of object: FilerObject, _ status: FilerStatus) -> Changeid4 {
     let fingerprint = status.fingerprint
     let (count, period) = ended.withLock { ($0.counts[fingerprint] ?? 0, $0.period) }
     var bytes = ByteBuffer()
-    bytes.writeMultipleIntegers(fingerprint, count, period, delegations?.token(of: status) ?? 0)
+    let token = delegations?.token(of: object, status) ?? 0
+    bytes.writeMultipleIntegers(fingerprint, count, period, token)
     return status.packedChangeTime &+ xxh3Hash64(bytes, seed: 0) >> 34
   }
 
   /// Gives an object with these attributes another change attribute. Call `save` afterwards.
   func end(_ status: FilerStatus) {
     ended.withLock { ended in
-      if ended.counts.count >= Self.endedLimit { ended = Ended(period: ended.period + 1) }
+      if ended.counts.count >= Self.endedLimit { ended.endAll() }
       ended.counts[status.fingerprint, default: 0] += 1
     }
     isStored.store(false, ordering: .releasing)
@@ -105,7 +116,11 @@ final class Versions: Sendable {
   @discardableResult
   func save() -> Bool {
     saving.withLock { _ in
-      guard !isStored.exchange(true, ordering: .acquiringAndReleasing) else { return true }
+      let grants = delegations?.takeChangedGrants()
+      if let grants { ended.withLock { $0.grants = grants } }
+      guard !isStored.exchange(true, ordering: .acquiringAndReleasing) || grants != nil else {
+        return true
+      }
       do {
         try store.writeJSON(ended.withLock { $0 }, to: document)
         return true
@@ -129,114 +144,4 @@ final class Versions: Sendable {
       TableSize("filer_delegations", delegations?.count ?? 0),
     ]
   }
-}
-
-/// Ends the versions of files that may have changed without a trace.
-///
-/// A client of Linux 7.2 that holds a write delegation can overwrite a file and leave all of its
-/// attributes as they were (RFC 9754 §5). Once contents have been read, their version therefore
-/// lasts only while the MDS holds a read delegation, or else for `revalidate_seconds`. Peers then
-/// ask for new digests, and keep the blocks that are equal.
-final class ReadDelegations: Sendable {
-  private struct Entry: Sendable {
-    /// The part of the change attribute that this class decides.
-    var token: UInt64
-    /// Set once contents have been read under that token, with when they were last known to be
-    /// unchanged and for how long that suffices.
-    var proof: (delegation: (any FilerDelegation)?, at: Instant, lifetime: Duration)?
-  }
-
-  private struct State: Sendable {
-    /// By `FilerStatus.fingerprint`.
-    var entries = BoundedCache<UInt64, Entry>(capacity: 65_536)
-    /// The token of all other files. The previous run's delegations are gone, so it is random.
-    var token = UInt64.random(in: 0...(.max))
-  }
-
-  /// For how long the delegation of an unused file is kept.
-  private static let idleTime = Duration.seconds(3600)
-
-  /// An NFSv4.2 client of the filer, whose handles are the same in all versions of NFS.
-  let client: any FilerClient
-  private let meter: FilerMeter
-  private let state = Mutex(State())
-
-  init(client: any FilerClient, meter: FilerMeter) {
-    self.client = client
-    self.meter = meter
-  }
-
-  var count: Int { state.withLock { $0.entries.count } }
-
-  func token(of status: FilerStatus) -> UInt64 {
-    guard status.type == .NF4REG else { return 0 }
-    return state.withLock { current(status.fingerprint, &$0)?.token ?? $0.token }
-  }
-
-  private func current(_ key: UInt64, _ state: inout State) -> Entry? {
-    guard let entry = state.entries.use(key) else { return nil }
-    guard let proof = entry.proof else { return entry }
-    let now = MonotonicClock.now()
-    if proof.delegation?.isValid == true {
-      state.entries.update(key) { $0.proof?.at = now }
-      return entry
-    }
-    // An outage takes the delegation, and must not stop the readers of the file.
-    if proof.delegation == nil || meter.isOutOfReach, now < proof.at + proof.lifetime {
-      return entry
-    }
-    state.entries[key] = Entry(token: .random(in: 0...(.max)))
-    return state.entries[key]
-  }
-
-  /// Call this before reading a settled file.
-  /// - Parameters:
-  ///   - isOpen: whether the user has opened the file, and may read it despite a refusal.
-  ///   - lifetime: for how long the version lasts without a delegation.
-  /// - Returns: false if the filer has just declined to delegate the file.
-  /// - Throws: the filer's refusal to open the file, or an I/O error.
-  func protect(
-    _ object: FilerObject, _ status: FilerStatus, as user: AuthsysParms, isOpen: Bool,
-    lifetime: Duration
-  ) throws(Nfsstat4) -> Bool {
-    let key = status.fingerprint
-    guard state.withLock({ current(key, &$0)?.proof == nil }) else { return true }
-    var delegation: (any FilerDelegation)?
-    do throws(Nfsstat4) {
-      delegation = try client.readDelegation(of: object.remote, as: user)
-    } catch {
-      guard isOpen, error != .NFS4ERR_DELAY else { throw error }
-    }
-    state.withLock { state in
-      var entry = current(key, &state) ?? Entry(token: state.token)
-      entry.proof = entry.proof ?? (delegation, MonotonicClock.now(), lifetime)
-      // The evicted file must not return to a token that it has had.
-      if state.entries.insert(entry, forKey: key) != nil { state.token = .random(in: 0...(.max)) }
-    }
-    return delegation != nil
-  }
-
-  /// Returns a file's delegation, because the MDS is about to change the file itself.
-  func release(_ status: FilerStatus) {
-    state.withLock { state in
-      guard state.entries[status.fingerprint] != nil else { return }
-      state.entries[status.fingerprint] = Entry(token: .random(in: 0...(.max)))
-    }
-  }
-
-  func expire(now: Instant) {
-    state.withLock { state in
-      let count = state.entries.count
-      state.entries.expire(unusedFor: Self.idleTime, now: now)
-      if state.entries.count != count { state.token = .random(in: 0...(.max)) }
-    }
-  }
-}
-
-extension Problem.Kind {
-  static let filerFilesRehashed = Problem.Kind(
-    "filer_files_rehashed",
-    summary: "a filer can hide overwrites, so the MDS reads files again to be sure of them",
-    remedy: "set fs.leases-enable=0 on the filer and 'filer_delegates: false' on the export, and "
-      + "then reload the MDS")
 }

@@ -5,8 +5,9 @@ import Synchronization
 
 /// The callers as whom the MDS works in the background.
 ///
-/// A filer squashes root, so the MDS reads for peers as a user whom the filer has recently allowed
-/// to read such an object. That gives no user any rights: each is still admitted separately.
+/// A filer may squash root, so the MDS reads for peers as a user whom the filer has recently
+/// allowed to read such an object. It tries the anonymous user next, and root last. That gives no
+/// user any rights: each is still admitted separately.
 final class KnownReaders: Sendable {
   private struct Key: Hashable, Sendable {
     var owner: OwnerName?
@@ -18,7 +19,7 @@ final class KnownReaders: Sendable {
 
   /// The number of users for each key. More cover more ACLs, and cause more refused requests.
   private static let userLimit = 4
-  /// The user of last resort, as for `p2pnfs warm` in an export that nobody has used.
+  static let root = AuthsysParms(uid: 0, gid: 0)
   private let anonymous: AuthsysParms
   private let users = Mutex(BoundedCache<Key, [AuthsysParms]>(capacity: 65_536))
 
@@ -28,7 +29,10 @@ final class KnownReaders: Sendable {
 
   /// Records that a user may read or search an object.
   func record(_ user: AuthsysParms, for object: FilerObject) {
-    let keys = Self.keys(of: object)
+    record(user, under: Self.keys(of: object)[...])
+  }
+
+  private func record(_ user: AuthsysParms, under keys: ArraySlice<Key>) {
     users.withLock { users in
       for key in keys {
         let known = users.use(key) ?? []
@@ -47,7 +51,10 @@ final class KnownReaders: Sendable {
   {
     for user in candidates(for: object) {
       do throws(Nfsstat4) {
-        return try body(user)
+        let value = try body(user)
+        // Objects that look alike are then spared the refusals.
+        if user == Self.root, let object { record(user, under: Self.keys(of: object).dropLast()) }
+        return value
       } catch {
         guard error == .NFS4ERR_ACCESS || error == .NFS4ERR_PERM else { throw error }
       }
@@ -58,7 +65,7 @@ final class KnownReaders: Sendable {
   private func candidates(for object: FilerObject?) -> [AuthsysParms] {
     let keys = object.map(Self.keys) ?? [Key()]
     var seen = Set<AuthsysParms>()
-    return (users.withLock { users in keys.flatMap { users[$0] ?? [] } } + [anonymous])
+    return (users.withLock { users in keys.flatMap { users[$0] ?? [] } } + [anonymous, Self.root])
       .filter { seen.insert($0).inserted }
   }
 

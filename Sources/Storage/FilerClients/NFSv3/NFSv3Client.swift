@@ -2,6 +2,7 @@ import Exports
 import NFSv4
 import NIOCore
 import ONCRPC
+import Support
 import Synchronization
 import VFS
 import XDR
@@ -30,8 +31,9 @@ final class NFSv3Client: FilerClient {
   /// Carries the large READs and WRITEs. It connects with the first of them.
   private let bulk: NFSv3Link
   private let mount: NFSv3Mount
-  /// Nil if this client takes no locks.
-  private let lockManager: NFSv3LockManager?
+  private let lockManager: NFSv3LockManager
+  /// The result of the last call to the lock services. It is locked during the next one.
+  private let lockProbe: Mutex<(obstacle: LockObstacle?, endedAt: Instant)>
   private let hasReaddirPlus = Atomic<Bool>(true)
   private let writeVerifier = Mutex<(latest: Verifier4?, changes: UInt32)>((nil, 0))
 
@@ -39,7 +41,7 @@ final class NFSv3Client: FilerClient {
   var extensions: (any FilerExtensions)? { nil }
   var dataLossCount: UInt32 { writeVerifier.withLock { $0.changes } }
 
-  /// Connects, and finds the exported directory and its limits. It blocks for about five seconds
+  /// Connects, and finds the exported directory and its limits. It blocks for about ten seconds
   /// at most.
   init(_ options: FilerOptions) throws(StorageError) {
     let environment = options.environment
@@ -52,18 +54,19 @@ final class NFSv3Client: FilerClient {
     bulk = NFSv3Link(.nfs, at: .sameAs(link), options, environment, port: port)
     do {
       mount = try NFSv3Mount(over: link)
-      lockManager = mount.facts.hasLocks ? try NFSv3LockManager(beside: link) : nil
+      lockManager = try NFSv3LockManager(beside: link)
     } catch {
       link.close()
       throw error
     }
+    lockProbe = Mutex((mount.obstacleToLocks(over: link), MonotonicClock.now()))
     bulk.whenDisconnected { [weak lockManager] in lockManager?.suspect() }
   }
 
   deinit { shutDown(keepsLocks: true) }
 
   func shutDown(keepsLocks: Bool) {
-    lockManager?.shutDown(keepsLocks: keepsLocks)
+    lockManager.shutDown(keepsLocks: keepsLocks)
     link.close()
     bulk.close()
   }
@@ -416,7 +419,9 @@ final class NFSv3Client: FilerClient {
     Open(file, access: access, as: user)
   }
 
-  func readDelegation(of file: NfsFh4, as user: User) -> (any FilerDelegation)? { nil }
+  func readDelegations(of files: [NfsFh4], as _: User) -> [Result<DelegationReply, Nfsstat4>] {
+    files.map { _ in .success(.impossible) }
+  }
 
   func read(_ ranges: [FilerRange], as user: User) -> [Result<FilerData, Nfsstat4>] {
     var reads = ranges.map { NFSv3Transfer(at: $0.offset, count: $0.count) }
@@ -528,29 +533,40 @@ final class NFSv3Client: FilerClient {
       known.changes &+= 1
       return true
     }
-    if hasChanged { lockManager?.suspect(hasNewVerifier: true) }
+    if hasChanged { lockManager.suspect(hasNewVerifier: true) }
   }
 
   // MARK: Locks
 
+  func obstacleToLocks() -> LockObstacle? {
+    let start = MonotonicClock.now()
+    return lockProbe.withLock { probe in
+      // Callers that have waited for a probe share its result.
+      if probe.obstacle != nil, probe.endedAt <= start {
+        probe = (mount.obstacleToLocks(over: link), MonotonicClock.now())
+      }
+      return probe.obstacle
+    }
+  }
+
   func locks(of id: UInt64, through open: any FilerOpen) throws(Nfsstat4) -> any FilerLocks {
-    guard let lockManager else { throw .NFS4ERR_NOTSUPP }
+    guard lockProbe.withLock({ $0.obstacle == nil }) else { throw .NFS4ERR_NOTSUPP }
     return try lockManager.locks(of: id, through: open)
   }
 
   func conflict(with range: LockRange, isExclusive: Bool, on file: NfsFh4, as user: User)
     throws(Nfsstat4) -> RangeConflict?
   {
-    guard let lockManager else { throw .NFS4ERR_NOTSUPP }
+    guard lockProbe.withLock({ $0.obstacle == nil }) else { throw .NFS4ERR_NOTSUPP }
     let lock = try LockedRange(range, isExclusive: isExclusive)
     return try lockManager.conflict(with: lock, for: lockManager.stranger(on: file, as: user))
   }
 
   @discardableResult
-  func releaseInheritedLocks() -> [NfsFh4] { lockManager?.releaseInherited() ?? [] }
+  func releaseInheritedLocks() -> [NfsFh4] { lockManager.releaseInherited() }
 
   func hasInheritedLocks(on file: NfsFh4, of user: User) -> Bool {
-    lockManager?.inherited.contains { $0.key.file == file && $0.user.uid == user.uid } ?? false
+    lockManager.inherited.contains { $0.key.file == file && $0.user.uid == user.uid }
   }
 
   func keepInheritedOpens() -> (any Sendable)? { nil }

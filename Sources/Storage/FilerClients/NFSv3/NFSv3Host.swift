@@ -59,8 +59,7 @@ struct NFSv3Host: Sendable {
       guard isIPv6 else { return encoder.uint32s(6, 0) }
       for text in ["tcp6", "", ""] { encoder.opaque(text.utf8) }
     }
-    let probeEnd = NFSv3Link.deadline(in: environment.probeLimit)
-    let port = try call(request, port: rpcbindPort, until: min(deadline ?? probeEnd, probeEnd)) {
+    let port = try call(request, port: rpcbindPort, until: deadline) {
       guard isIPv6 else { return Int(try $0.uint32()) }
       return String(buffer: try $0.opaque3(limit: 128)).split(separator: ".").suffix(2)
         .reduce(0) { $0 << 8 | Int(UInt8($1) ?? 0) }

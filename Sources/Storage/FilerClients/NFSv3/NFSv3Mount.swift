@@ -16,6 +16,8 @@ struct NFSv3Mount: Sendable {
   private(set) var facts: FilerFacts
   /// The attributes of the root's file system that do not change, with its `fsid` if it is known.
   private(set) var limits = FileAttributes()
+  /// The port under which rpcbind must know NFS, if it may describe another server on that host.
+  private var doubtfulPort: Int?
   var readBytes: Int { Self.transferBytes(limits.maxread) }
   var writeBytes: Int { Self.transferBytes(limits.maxwrite) }
 
@@ -39,8 +41,7 @@ struct NFSv3Mount: Sendable {
       let requests = Self.limitRequests(root, as: Self.superuser)
       try Self.addLimits(link.send(requests, .once(deadline)), to: &limits)
       facts.hasACLs = try Self.hasACLs(root, link, until: deadline)
-      facts.obstacleToLocks = Self.obstacleToLocks(
-        at: host, nfsPort: sharesPort ? remote?.port : nil, until: deadline)
+      doubtfulPort = sharesPort ? remote?.port : nil
     } catch {
       throw error as? StorageError ?? Self.explain(error, of: service, options.address)
     }
@@ -129,47 +130,56 @@ struct NFSv3Mount: Sendable {
     limits.casePreserving = try reply.bool()
   }
 
+  /// - Throws: if the filer is slow or away, which proves nothing.
   private static func hasACLs(_ root: NfsFh4, _ link: NFSv3Link, until deadline: DispatchTime)
     throws -> Bool
   {
-    do {
-      let end = min(deadline, NFSv3Link.deadline(in: link.environment.probeLimit))
-      return try link.call(NFSv3ACL.get(root, as: superuser), .once(end)) {
-        try $0.nfsstat3()
-        try $0.postOpAttr()
-        return try NFSv3ACL.aces(from: &$0, isDirectory: true) != nil
+    for _ in 0..<2 {
+      do {
+        return try link.call(NFSv3ACL.get(root, as: superuser), .once(deadline)) {
+          try $0.nfsstat3()
+          try $0.postOpAttr()
+          return try NFSv3ACL.aces(from: &$0, isDirectory: true) != nil
+        }
+      } catch Nfsstat4.NFS4ERR_DELAY {
+        throw Nfsstat4.NFS4ERR_DELAY
+      } catch NFSv3Link.Failure.unreachable {
+        try link.call(NFSv3Request(.nfs, 0), .once(deadline)) { _ in }
+      } catch {
+        return [.NFS4ERR_ACCESS, .NFS4ERR_PERM].contains(error as? Nfsstat4)
       }
-    } catch Nfsstat4.NFS4ERR_DELAY {
-      throw Nfsstat4.NFS4ERR_DELAY
-    } catch NFSv3Link.Failure.unreachable(let reason) {
-      // rclone 1.73 sends PROG_MISMATCH without its versions, which ends the connection.
-      link.options.logger.notice(
-        "a filer has not replied to GETACL, so the export has no ACLs",
-        metadata: ["filer": "\(link.options.address)", "error": "\(reason)"])
-      return false
-    } catch {
-      return [.NFS4ERR_ACCESS, .NFS4ERR_PERM].contains(error as? Nfsstat4)
     }
+    // rclone 1.73 sends PROG_MISMATCH without its versions, which ends the connection.
+    link.options.logger.notice(
+      "GETACL ends the connection to a filer, so the export has no ACLs",
+      metadata: ["filer": "\(link.options.address)"])
+    return false
   }
 
-  /// - Parameter nfsPort: the port under which rpcbind must know NFS, if that is in doubt.
-  private static func obstacleToLocks(
-    at host: NFSv3Host, nfsPort: Int?, until deadline: DispatchTime
-  ) -> String? {
+  /// Calls the services that locks need.
+  func obstacleToLocks(over link: NFSv3Link) -> LockObstacle? {
+    let (options, environment) = (link.options, link.environment)
+    let host = NFSv3Host(filer: link.latest?.remoteAddress?.ipAddress ?? "", options, environment)
+    let (start, deadline) = (MonotonicClock.now(), NFSv3Link.deadline(in: environment.setupLimit))
     func responds(_ program: NFSv3Program, at host: NFSv3Host) -> Bool {
       (try? host.call(NFSv3Request(program, 0), until: deadline) { _ in }) != nil
     }
-    guard nfsPort == nil || nfsPort == (try? host.port(of: .nfs, until: deadline)),
-      responds(.nlm, at: host)
-    else {
-      return "the filer's lock manager (NLM version 4 over TCP) does not reply; enable it, let "
-        + "the MDS reach its port and rpcbind's, or use NFSv4.1"
+    let reason: String
+    if doubtfulPort != nil && doubtfulPort != (try? host.port(of: .nfs, until: deadline))
+      || !responds(.nlm, at: host)
+    {
+      reason =
+        "the filer's lock manager (NLM version 4 over TCP) does not reply; enable it, let the MDS "
+        + "reach its port and rpcbind's, or use NFSv4.1"
+    } else if !responds(.nsm, at: NFSv3Host(options, environment)) {
+      reason =
+        "rpc.statd does not run on the MDS's host; start it (systemctl start rpc-statd), or use "
+        + "NFSv4.1"
+    } else {
+      return nil
     }
-    guard responds(.nsm, at: NFSv3Host(host.options, host.environment)) else {
-      return "rpc.statd does not run on the MDS's host; start it (systemctl start rpc-statd), or "
-        + "use NFSv4.1"
-    }
-    return nil
+    return LockObstacle(
+      reason: reason, isSilence: MonotonicClock.now() - start >= environment.probeLimit)
   }
 
   private static func explain(_ error: any Error, of service: NFSv3Program, _ filer: FilerAddress)

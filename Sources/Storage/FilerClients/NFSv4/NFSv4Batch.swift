@@ -172,7 +172,8 @@ private struct NFSv4Batch {
         return state.isAbandoned
       }
       flight.end.signal()
-      if isAbandoned, let reply = try? result.get().first { flight.jobs[0].job.late?(reply) }
+      guard isAbandoned, let replies = try? result.get() else { return }
+      for (reply, (_, job)) in zip(replies, flight.jobs) { job.late?(reply) }
     }
     if flight.isBulk {
       session.bulk.submit(request, in: session)

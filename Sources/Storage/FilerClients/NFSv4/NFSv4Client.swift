@@ -49,7 +49,6 @@ final class NFSv4Client: FilerClient {
     facts = FilerFacts(
       version: table.session.minorversion == 2 ? .v42 : .v41, root: found.handle,
       hasACLs: supported.contains(bit: FATTR4.ACL) && root.aclsupport != 0,
-      obstacleToLocks: locks == nil ? "the MDS has nowhere to store them; set state_dir" : nil,
       delegatesTimestamps: supported.contains(bit: FATTR4.TIME_DELEG_MODIFY),
       leaseTime: root.leaseTime.map { .seconds($0) })
   }
@@ -431,12 +430,20 @@ final class NFSv4Client: FilerClient {
 
   var extensions: (any FilerExtensions)? { facts.version == .v42 ? contents : nil }
 
-  func readDelegation(of file: NfsFh4, as user: User) throws(Nfsstat4) -> (any FilerDelegation)? {
-    try table.delegations.request(
-      for: NFSv4OpenState(file, .read, as: user, owner: table.makeOwner(), in: table))
+  func readDelegations(of files: [NfsFh4], as user: User) -> [Result<DelegationReply, Nfsstat4>] {
+    do {
+      return table.delegations.request(
+        for: try files.map { file throws(Nfsstat4) in
+          NFSv4OpenState(file, .read, as: user, owner: try table.makeOwner(), in: table)
+        })
+    } catch { return files.map { _ in .failure(error) } }
   }
 
   // MARK: Locks
+
+  func obstacleToLocks() -> LockObstacle? {
+    locks == nil ? LockObstacle(reason: "the MDS has nowhere to store them; set state_dir") : nil
+  }
 
   func locks(of id: UInt64, through open: any FilerOpen) throws(Nfsstat4) -> any FilerLocks {
     guard let locks else { throw .NFS4ERR_NOTSUPP }

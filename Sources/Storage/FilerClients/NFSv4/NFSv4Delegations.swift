@@ -51,28 +51,45 @@ final class NFSv4Delegations: CallbackHandler, Sendable {
 
   var count: Int { state.withLock { $0.held.count + $0.returning.count } }
 
-  /// Opens and closes a file in order to get a delegation, since Linux grants none otherwise.
-  func request(for open: NFSv4OpenState) throws(Nfsstat4) -> (any FilerDelegation)? {
-    let file = open.file
-    let known = state.withLock { state in state.byFile[file].flatMap { state.held[$0]?.delegation }
+  /// Opens and closes files in order to get delegations, since Linux grants none otherwise.
+  func request(for opens: [NFSv4OpenState]) -> [Result<DelegationReply, Nfsstat4>] {
+    let known = opens.map { open in
+      state.withLock { state in state.byFile[open.file].flatMap { state.held[$0]?.delegation } }
+        .flatMap { $0.isValid ? $0 : nil }
     }
-    if let known, known.isValid { return known }
-    var purgeCount = 0
-    let reply = session.call(.query) { view in
-      purgeCount = state.withLock { $0.purgeCount }
+    let missing = opens.indices.filter { known[$0] == nil }
+    var purgeCounts = opens.map { _ in 0 }
+    var replies = session.batch(missing.count, .query) { number, view in
+      let open = opens[missing[number]]
+      purgeCounts[missing[number]] = state.withLock { $0.purgeCount }
       let operation = NFSv4OpenState.operation(
         .fh, .read, owner: open.owner, in: view, want: OPEN4.SHARE_ACCESS_WANT_READ_DELEG)
       let close = NFSv4Operation(CLOSE.self, .init(seqid: 0, openStateid: .current))
-      var job = NFSv4Job([.put(file), operation], then: [close], as: open.user)
+      var job = NFSv4Job([.put(open.file), operation], then: [close], as: open.user)
       job.late = { try? open.adopt($0) }
       return job
+    }[...]
+    return opens.indices.map { index in
+      if let delegation = known[index] { return .success(.granted(delegation)) }
+      return Result { () throws(Nfsstat4) in
+        try accept(replies.removeFirst(), to: opens[index], purgeCount: purgeCounts[index])
+      }
     }
+  }
+
+  /// - Parameter purgeCount: its value when the request was sent.
+  private func accept(_ reply: NFSv4Reply, to open: NFSv4OpenState, purgeCount: Int)
+    throws(Nfsstat4) -> DelegationReply
+  {
+    let file = open.file
     open.release()
     let result = try reply.result(OPEN.self, at: 1)
     if reply.values.count < 3 {
       open.adopt(NFSv4Stateid(value: result.stateid, epoch: reply.epoch))
     }
-    guard let value = result.delegation.stateid else { return nil }
+    guard let value = result.delegation.stateid else {
+      return session.protectsDelegations ? .declined : .impossible
+    }
     let stateid = NFSv4Stateid(value: value, epoch: reply.epoch)
     let delegation = state.withLock { state -> Delegation? in
       guard case .read(let granted) = result.delegation, !granted.recall,
@@ -87,10 +104,10 @@ final class NFSv4Delegations: CallbackHandler, Sendable {
     }
     guard let delegation, !open.table.hasWriter(of: file) else {
       giveBack(stateid, of: file)
-      return nil
+      return .granted(nil)
     }
     session.keepAlive()
-    return delegation
+    return .granted(delegation)
   }
 
   func end(of file: NfsFh4) { if let other = state.withLock({ $0.byFile[file] }) { end(other) } }

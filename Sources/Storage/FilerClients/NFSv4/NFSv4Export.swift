@@ -107,6 +107,11 @@ struct NFSv4Export {
         [start] + lookups + [.handle] + (names.isEmpty ? [.get(mask)] : []),
         as: NFSv4Session.machine)
       let reply = session.call(.query, until: deadline) { _ in job }
+      if reply.status == .NFS4ERR_ACCESS, reply.values.count == steps.count + 2,
+        !reply.needsOtherSecurity
+      {
+        throw Failure("the filer does not show \(address); \(FilerOptions.attributesAdvice)")
+      }
       guard reply.status == .NFS4_OK,
         let handle = try? reply.result(GETFH.self, at: steps.count + 1).object.detached()
       else { throw failure(reply, at: address) }
