@@ -27,9 +27,12 @@ def hosts(network, deb):
     server, filer, *nodes = hosts
     filer.write("/etc/nfs.conf", "[nfsd]\ngrace-time=10\nlease-time=10\n")
     filer.write("/etc/exports", f"""/data {server.address}(rw,no_subtree_check)
+        /sw {server.address}(no_root_squash,no_subtree_check)
         /kerberos *(sec=krb5p,no_subtree_check)
         /foreign 192.0.2.1(no_subtree_check)\n""")
-    filer.run(f"""mkdir -m 755 /data /kerberos /foreign; cd /data
+    filer.run(f"""mkdir -m 755 /data /sw /kerberos /foreign; cd /data
+        mkdir -m 750 /sw/team; seq 99999 >/sw/team/tool; chmod 640 /sw/team/tool
+        chown -R 4201:4200 /sw/team
         mkdir -m 750 group; mkdir -m 777 out
         head -c {SIZE} /dev/urandom >sample; systemctl start nfs-server""")
     server.run(f"echo {filer.address} filer >>/etc/hosts")
@@ -61,7 +64,7 @@ def test_init_needs_no_mount_and_says_what_the_filer_allows(hosts):
     assert commands("2.", "filer.md") + "\n" in output
     before = server.output(STATE)
     server.run(f"{INIT}; p2pnfs init")
-    assert "differs" in refusal(server, INIT.replace("/data", "/data/out"))
+    assert "differs" in refusal(server, INIT.replace(" --writable", ""))
     assert server.output(STATE) == before and not problems(server)
     for node in nodes:
         # Doctor may fail, because this kernel cannot load the peer's nftables rules.
@@ -79,6 +82,22 @@ def test_status_shows_that_the_filer_sent_one_copy_for_two_nodes(hosts):
     assert SIZE <= sent <= SIZE + (256 << 10) and export["filer_requests"] > 0
     assert f"}} {sent}" in server.output("curl -s 127.0.0.1:9701/metrics | grep filer_read_bytes")
     print(server.output("p2pnfs status"))
+
+
+def test_a_second_export_is_added_and_can_be_warmed_before_any_job(hosts):
+    server, _, node, _ = hosts
+    server.run(f"cp {CONFIGURATION} /root/one.yml")
+    output = server.output(commands("Add another export", "filer.md"))
+    assert "Export /data (rw)" in output and "Export /sw (ro)" in output
+    wait_until(lambda: len(status(server)["filers"]) == 2, "both exports")
+    why = f"p2pnfs why /sw/team/tool --client {node.address} --user"
+    server.run("groupadd -g 4200 team; useradd -u 4202 -g team member; useradd -u 4203 other")
+    assert "may read" in server.output(f"{why} member")
+    assert "may not" in server.output(f"{why} other")
+    print(server.output("p2pnfs warm /sw/team"))
+    sent = {export["source"]: export["filer_read_bytes"] for export in status(server)["filers"]}
+    assert max(sent.values()) >= SIZE and min(sent.values()) >= 588_888
+    server.run(f"cp /root/one.yml {CONFIGURATION}; p2pnfs init")
 
 
 @pytest.mark.parametrize("reboots", [False, True])

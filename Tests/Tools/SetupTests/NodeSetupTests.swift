@@ -105,13 +105,22 @@ import Testing
       files.map { ServerSetup.steps(from: files[0].values, to: $0.settings).count } == [0, 0, 1])
   }
 
-  @Test("without visible ACLs, the sample counts every file as private")
-  func hiddenACLs() throws {
-    let export = try ServerFile(filer("filer:/data").text).settings.exports[0]
-    let file = TreeSample.Entry(name: "a", mode: 0o644, kind: .file(bytes: 1))
-    let root = TreeSample.Entry(name: "", mode: 0o755, kind: .directory { $0(file) || true })
-    let sample = TreeSample(of: export, root: root, showsACLs: false, timeLimit: .seconds(600))
-    #expect(sample.lines.first?.contains("cannot serve 1 of 1") == true)
+  @Test("a further export of a filer is added, and only --force changes one that is there")
+  func furtherExport() throws {
+    let first = try ServerFile(filer("filer:/projects").text + "# mine\nlog_level: debug\n")
+    let second = try ServerFile(filer("filer:/sw", version: .v3).text)
+    let both = try #require(try first.merging(second, force: false))
+    #expect(both.settings.exports == first.settings.exports + second.settings.exports)
+    #expect(both.text.hasSuffix("# mine\nlog_level: debug\n"))
+    #expect(try both.merging(second, force: false)?.text == both.text)
+    let changed = try ServerFile(filer("filer:/projects", port: 3000).text)
+    #expect(throws: SetupError.self) { try both.merging(changed, force: false) }
+    #expect(
+      try both.merging(changed, force: true)?.settings.exports
+        == changed.settings.exports + second.settings.exports)
+    // These replace the whole file.
+    #expect(try first.merging(second, force: true) == nil)
+    #expect(try first.merging(changed, force: true) == nil)
   }
 
   @Test("an export on an NFS mount gets the lines to write instead")

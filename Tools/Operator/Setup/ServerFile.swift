@@ -85,6 +85,40 @@ struct ServerFile {
     return result
   }
 
+  /// Returns this file with the filer's exports of another, unless that is to replace the whole
+  /// file.
+  /// - Parameter force: whether an export with the same source is replaced. If there is none, or no
+  ///   other export, the whole file is.
+  /// - Throws: ``SetupError``, or `ConfigurationError` if the exports cannot be combined.
+  func merging(_ other: ServerFile, force: Bool) throws -> ServerFile? {
+    let (own, added) = (settings.exports.map(\.path), other.settings.exports.map(\.path))
+    guard other.settings.exports.allSatisfy({ $0.filer != nil }), !own.allSatisfy(added.contains),
+      !force || own.contains(where: added.contains)
+    else { return nil }
+    var file = self
+    for (number, export) in other.settings.exports.enumerated() {
+      var wanted = file.settings
+      let index = wanted.exports.firstIndex { $0.path == export.path }
+      if let index, wanted.exports[index] == export { continue }
+      guard index == nil || force else {
+        throw SetupError(
+          "\(Self.path) has other settings for \(export.path). Nothing was changed. Edit the file, "
+            + "or add --force to replace that export.")
+      }
+      guard let new = other.keys(ofExport: number),
+        let place = file.keys(ofExport: index ?? wanted.exports.count - 1)?.indices
+      else { throw Self.handEdited("the export \(export.path)") }
+      var lines = file.lines
+      lines.replaceSubrange(
+        (index == nil ? place.upperBound : place.lowerBound - 1)..<place.upperBound,
+        with: other.lines[(new.startIndex - 1)..<new.endIndex])
+      if let index { wanted.exports[index] = export } else { wanted.exports.append(export) }
+      file = try ServerFile(lines.joined(separator: "\n"))
+      guard file.settings == wanted else { throw Self.handEdited("the export \(export.path)") }
+    }
+    return file
+  }
+
   /// The lines after an export's path; nil unless they are laid out as `init` writes them.
   private func keys(ofExport index: Int) -> ArraySlice<Substring>? {
     let list = lines.drop { !$0.hasPrefix("exports:") }

@@ -56,6 +56,10 @@ public struct ServerSetup {
     var file = try new.map { try ServerFile($0.text) } ?? ServerFile.installed()
     let running = await Self.runningValues(of: current ?? file)
     file = try withOptions(file, running: new == nil ? running : nil)
+    if new != nil, let merged = try current?.merging(file, force: force) {
+      file = merged
+      new = nil
+    }
     file = try withPorts(file, after: current?.settings, running: running)
     if imports { file = try Trial.beginning(file) }
     let server = file.settings

@@ -21,22 +21,19 @@ struct TreeSample {
   private typealias Counts = (files: Int, bytes: Double)
 
   private let export: ExportSettings
-  private let showsACLs: Bool
   private var unlistedCount = 0
   private var (all, excluded, closed): (Counts, Counts, Counts) = ((0, 0), (0, 0), (0, 0))
 
   /// Visits directories in random order, so that no single subtree fills the sample.
   /// - Parameter root: nil for the export's local directory.
-  /// - Parameter showsACLs: false if every file is private, because its ACL is unknown.
   init(
-    of export: ExportSettings, root: Entry? = nil, showsACLs: Bool = true,
+    of export: ExportSettings, root: Entry? = nil,
     entryLimit: Int = 20_000, timeLimit: Duration
   ) {
     self.export = export
-    self.showsACLs = showsACLs
     let deadline = ContinuousClock.now + timeLimit
     let root = root ?? Entry("", at: export.path, LocalHost.status(of: export.path) ?? stat())
-    var pending = [(path: "", entry: root, isAboveOpen: showsACLs)]
+    var pending = [(path: "", entry: root, isAboveOpen: true)]
     var remaining = entryLimit
     while remaining > 0, .now < deadline, let index = pending.indices.randomElement() {
       let (path, directory, isAboveOpen) = pending.remove(at: index)
@@ -86,7 +83,7 @@ struct TreeSample {
       unlistedCount > 0 ? unlisted : nil,
       refusal(
         closed,
-        (showsACLs ? "not every user may read them." : "their ACLs are unknown.")
+        "not every user may read them."
           + " With --private (serve.private) peers serve them, and "
           + "store them unencrypted on the nodes' cache disks."),
       refusal(excluded, "serve.include, serve.exclude or serve.max_size excludes them."),

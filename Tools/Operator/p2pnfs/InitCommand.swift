@@ -17,7 +17,8 @@ struct InitCommand: AsyncParsableCommand {
         p2pnfs init /srv/data --clients 10.0.0.0/24
 
       Given a filer's export, it connects to the filer, chooses a version of NFS, and says what \
-      the filer allows. It needs no mount. The clients can come from the filer's exports file.
+      the filer allows. It needs no mount. The clients can come from the filer's exports file. \
+      A further export of a filer is added to those in mds.yml.
 
         p2pnfs init filer:/data --clients 10.0.0.0/24
         p2pnfs init filer:/data --from-exports exports
@@ -71,7 +72,7 @@ struct InitCommand: AsyncParsableCommand {
   @Option(
     help: ArgumentHelp(
       "The version of NFS at the filer: 4.2, 4.1 or 3. (default: the current one, or the newest "
-        + "that works)", valueName: "VERSION"),
+        + "that works and keeps the owners of files)", valueName: "VERSION"),
     transform: { text in
       guard let version = FilerSettings.Version(rawValue: text) else {
         throw ValidationError("it must be 4.2, 4.1 or 3")
