@@ -55,6 +55,13 @@ struct DistanceCommand: AsyncParsableCommand {
   @Option(help: "The NFS version with which a direct mount and the MDS call the filer.")
   var nfs = Filer.Version.v4
 
+  @Flag(
+    inversion: .prefixedNo, help: "Whether the filer grants delegations, as it does by default.")
+  var delegations = true
+
+  @Option(help: "The export's filer_delegates.")
+  var filerDelegates: Bool?
+
   @Option(help: "The export's revalidate_seconds.")
   var revalidateSeconds: Int?
 
@@ -148,8 +155,9 @@ struct DistanceCommand: AsyncParsableCommand {
     let bed = try await DistanceTestBed(
       on: network, jobs: definitions,
       nodeCount: max(nodes + stages.count - 1, jobs.contains(.output) ? 2 : 1),
-      observer: calls?.observer)
+      delegates: delegations, observer: calls?.observer)
     var options = DistanceTestBed.Options(version: nfs, revalidateSeconds: revalidateSeconds)
+    options.filerDelegates = filerDelegates
     options.mountOptions = mountOptions
     options.readAheadKiB = readAhead
     var rows: [Row] = []

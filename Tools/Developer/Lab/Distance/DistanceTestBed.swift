@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// Stock clients, and a ``Filer`` without delegations at the far end of a ``Wiretap``.
+/// Stock clients, and a ``Filer`` at the far end of a ``Wiretap``.
 ///
 /// ```
 ///   storage: the filer, ◀── far link ──┬─ gateway: an MDS or a re-export
@@ -61,9 +61,11 @@ public final class DistanceTestBed: Sendable {
   private let nameCount = Atomic<Int>(0)
 
   /// Boots the guests and makes the files of the jobs. The link has no delay yet.
+  /// - Parameter delegates: false switches the filer's delegations off. The MDS is not told.
   /// - Throws: ``LabError`` if a guest does not come up, or a job fails on the filer.
   public init(
-    on network: Network, jobs: [DistanceJob], nodeCount: Int, observer: Wiretap.Observer? = nil
+    on network: Network, jobs: [DistanceJob], nodeCount: Int, delegates: Bool = true,
+    observer: Wiretap.Observer? = nil
   ) async throws {
     let storage = try await network.node("storage")
     link = try await Wiretap(on: storage, observer: observer)
@@ -76,7 +78,7 @@ public final class DistanceTestBed: Sendable {
     }
     async let clients = cluster.bootGuests(
       userland: .whole, sharesNodeAddress: true, memoryMiB: 512)
-    filer = try await Filer(on: storage, delegates: false)
+    filer = try await Filer(on: storage, delegates: delegates)
     outputs = try await Self.populate(filer, for: jobs)
     self.clients = try await clients
     self.storage = storage
@@ -126,6 +128,8 @@ public final class DistanceTestBed: Sendable {
     /// The version with which a direct mount or the MDS calls the filer.
     public var version = Filer.Version.v4
     public var revalidateSeconds: Int?
+    /// The export's `filer_delegates`; nil for the default.
+    public var filerDelegates: Bool?
     /// Further options for the clients' mounts, such as `nconnect=8`.
     public var mountOptions: String?
     /// The read-ahead of the clients' mounts. By default, a mount of a peer has that of
@@ -183,7 +187,7 @@ public final class DistanceTestBed: Sendable {
     var export = Export(
       path: "\(filer.guest.address):\(options.version == .v3 ? "/mnt" : "")/disk/data",
       pseudo: "/data", isWritable: true, servesMetadata: true,
-      overrides: ["filer_version: '\(options.version.rawValue)'", "filer_delegates: false"])
+      overrides: ["filer_version: '\(options.version.rawValue)'"])
     if setup == .disk {
       export.path = cluster.exportPath + "/" + newName("data")
       export.overrides = []
@@ -193,6 +197,7 @@ public final class DistanceTestBed: Sendable {
     }
     export.servesPrivate = true
     export.overrides += options.revalidateSeconds.map { ["revalidate_seconds: \($0)"] } ?? []
+    export.overrides += options.filerDelegates.map { ["filer_delegates: \($0)"] } ?? []
     try await cluster.mds.start { $0.exports = [export] }
     try await onEach(cluster.peers) { try await $0.start() }
     return cluster

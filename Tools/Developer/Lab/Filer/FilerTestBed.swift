@@ -100,7 +100,7 @@ public final class FilerTestBed: Sendable {
         path: "\(server):\(share.version == .v3 ? "/mnt" : "")/\(share.source)",
         pseudo: "/\(share)",
         isWritable: true, servesMetadata: share.mountsPeers,
-        overrides: ["filer_version: '\(share.version.rawValue)'", "filer_delegates: \(delegates)"]
+        overrides: ["filer_version: '\(share.version.rawValue)'"]
           + (share.revalidateSeconds.map { ["revalidate_seconds: \($0)"] } ?? []))
       export.servesPrivate = true
       return export
