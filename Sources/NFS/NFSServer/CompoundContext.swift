@@ -47,8 +47,9 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var registeredServer: UInt64?
   /// Whether the running operation is PROXY_REOPEN.
   var isReopening = false
-  /// The current filehandle, if its export waits and the COMPOUND reclaims state on it.
-  var waiting: (file: NfsFh4, export: UInt32)?
+  /// The current file if a reclaim on it is being deferred, and whether the client had such
+  /// reclaims on it already. See `DeferredReclaims`.
+  var waiting: (file: NfsFh4, export: UInt32, isFurther: Bool)?
   /// Set while a deferred reclaim is carried out: the stateid that its client already has.
   var promised: StateidOther?
   /// Set when a relayed client has been granted a lock.

@@ -328,6 +328,7 @@ package final class FilerExport: Sendable {
     guard mayReclaim.exchange(false, ordering: .acquiringAndReleasing) else { return }
     queue.async { [self] in
       let files = Set(client.releaseInheritedLocks())
+      locker.releaseUnclaimedRanges()
       for file in files where hasMissedLocks {
         options.reportLostLock(on: file, because: "no client has reclaimed it after a restart")
       }

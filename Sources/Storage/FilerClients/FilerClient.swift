@@ -188,6 +188,9 @@ package protocol FilerLocks: FilerOpen, RangeLockHolder {
 
   /// Whether the filer has held this owner's locks without a break since the previous run.
   var isInherited: Bool { get }
+
+  /// The owner's ranges, sorted. They include those of the previous run.
+  var ranges: [LockedRange] { get }
 }
 
 /// A read delegation. While it is valid, nobody has opened the file for writing.

@@ -91,13 +91,16 @@ final class DeferredReclaims: Sendable {
   }
 
   /// Records a claim, and returns the stateid that it will yield.
-  /// - Parameter unused: the stateid for a new owner.
-  /// - Throws: NFS4ERR_BAD_STATEID, or NFS4ERR_DELAY if the table is full.
-  func add(_ claim: Claim, on file: NfsFh4, in export: UInt32, unused: StateidOther)
-    throws(Nfsstat4) -> Stateid4
-  {
+  /// - Parameters:
+  ///   - unused: the stateid for a new owner.
+  ///   - isFurther: whether its client had claims on the file when the call began.
+  /// - Throws: NFS4ERR_BAD_STATEID; NFS4ERR_DELAY if the table is full, or if those claims have
+  ///   been carried out meanwhile.
+  func add(
+    _ claim: Claim, on file: NfsFh4, in export: UInt32, unused: StateidOther, isFurther: Bool
+  ) throws(Nfsstat4) -> Stateid4 {
     try files.withLock { files throws(Nfsstat4) in
-      guard count < Self.limit else { throw .NFS4ERR_DELAY }
+      guard count < Self.limit, !isFurther || files[file] != nil else { throw .NFS4ERR_DELAY }
       var other = claim.owner.flatMap { files[file]?.owners[$0] } ?? unused
       if case .lock(let lock) = claim.request, case .lockOwner(let known) = lock.locker {
         other = known.lockStateid.other
@@ -147,14 +150,15 @@ extension MetadataOperations {
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Context,
     _ encoder: inout XDREncoder
   ) throws(OperationFailure) -> Bool {
-    guard let (file, export) = context.waiting else {
+    guard let (file, export, isFurther) = context.waiting else {
       // The PUTFH of a filer's handle never completes on an event loop.
       guard context.mayBlock, let file = Self.reclaimedFile(run.decoder),
-        mayDefer(on: file, context),
+        case let isFurther = admission.deferred.hasClaims(of: context.ticket.clientid, on: file),
+        isFurther || !hasOpen(of: file, context),
         let export = fileSystem.exportDeferringReclaims(on: file, for: context.caller)
       else { return false }
       try run.run(PUTFH.self, &encoder) { _ throws(Nfsstat4) in Void4() }
-      context.waiting = (file.detached(), export)
+      context.waiting = (file.detached(), export, isFurther)
       return true
     }
     func add(_ request: DeferredReclaims.Claim.Request, isLock: Bool) throws(Nfsstat4) -> Stateid4 {
@@ -162,7 +166,8 @@ extension MetadataOperations {
         request: request, caller: context.caller, ticket: context.ticket,
         attributes: context.attributes)
       let unused = withState { $0.index.promiseStateid(isLock: isLock) }
-      return try admission.deferred.add(claim, on: file, in: export, unused: unused)
+      return try admission.deferred.add(
+        claim, on: file, in: export, unused: unused, isFurther: isFurther)
     }
     switch opnum {
     case .OP_OPEN:
@@ -200,10 +205,8 @@ extension MetadataOperations {
   }
 
   /// A promised stateid cannot continue one that the client has really got.
-  private func mayDefer(on file: NfsFh4, _ context: Context) -> Bool {
-    let client = context.ticket.clientid
-    return admission.deferred.hasClaims(of: client, on: file)
-      || withState { $0.opens.anyOpenFile(of: file, for: client, in: $0.index) } == nil
+  private func hasOpen(of file: NfsFh4, _ context: Context) -> Bool {
+    withState { $0.opens.anyOpenFile(of: file, for: context.ticket.clientid, in: $0.index) } != nil
   }
 
   /// Returns the argument of a PUTFH that a reclaim follows.

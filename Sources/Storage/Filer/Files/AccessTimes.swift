@@ -6,7 +6,7 @@ import Support
 import Synchronization
 
 /// Lets the filer know of the reads that peers serve, so that it keeps access times by its own
-/// policy. It reads one byte of a file in use, at most once a day.
+/// policy. It reads one byte of a file in use, or a link, at most once a day.
 ///
 /// The day is the filer's, whose clock shows only in an access time that a read has moved. One file
 /// of each batch is therefore read even if it does not seem due.
@@ -23,6 +23,9 @@ package final class AccessTimes: Sendable {
   /// While the filer is down, further files are left to their next report.
   private static let limit = 65_536
 
+  /// How late a peer can report a read.
+  private static let reportDelay = Duration.seconds(32)
+
   private let state = Mutex(State())
 
   var count: Int { state.withLock { $0.used.count } }
@@ -30,14 +33,29 @@ package final class AccessTimes: Sendable {
 
   /// Records that a client reads a file. Never blocks.
   package func recordUse(of object: FilerObject) {
-    guard object.export.definition.updatesAccessTimes else { return }
+    let (setAt, touchedAt) = object.state.withLock { ($0.accessTimeSetAt, $0.touchedAt) }
+    guard object.export.definition.updatesAccessTimes,
+      MonotonicClock.now() - (setAt ?? .distantPast) > Self.reportDelay,
+      object.type == .NF4REG
+        || Self.isOld(object, now: now) && touchedAt ?? .min <= now - Self.daySeconds
+    else { return }
     state.withLock { if $0.used.count < Self.limit { $0.used[ObjectIdentifier(object)] = object } }
   }
 
-  /// Records that the filer has just served a READ.
-  func recordRead(of object: FilerObject) {
+  /// Records that a client sets an access time, which its earlier reads must not advance.
+  func recordSetting(of object: FilerObject) {
+    object.state.withLock { $0.accessTimeSetAt = MonotonicClock.now() }
+    forgetUse(of: object)
+  }
+
+  private func forgetUse(of object: FilerObject) {
     withExtendedLifetime(state.withLock { $0.used.removeValue(forKey: ObjectIdentifier(object)) }) {
     }
+  }
+
+  /// Records that the filer has just served a READ or READLINK.
+  func recordRead(of object: FilerObject) {
+    forgetUse(of: object)
     let now = now
     // The filer keeps no access times, or has mounted the file system read-only.
     if Self.isOld(object, now: now) { object.state.withLock { $0.touchedAt = now } }
@@ -76,7 +94,12 @@ package final class AccessTimes: Sendable {
 
   private func touch(_ objects: [FilerObject]) {
     guard let export = objects.first?.export else { return }
-    for (user, objects) in Dictionary(grouping: objects, by: export.readers.likeliest) {
+    for link in objects where link.type == .NF4LNK && export.isResponsive {
+      _ = try? export.client.readLink(link.remote, as: export.readers.likeliest(for: link))
+      link.state.withLock { [now] in $0.touchedAt = now }
+    }
+    let files = objects.filter { $0.type == .NF4REG }
+    for (user, objects) in Dictionary(grouping: files, by: export.readers.likeliest) {
       let ticket = Ticket()
       let ranges = objects.map { FilerRange(file: $0.remote, open: nil, offset: 0, count: 1) }
       for (object, reply) in zip(objects, export.client.read(ranges, as: user)) {

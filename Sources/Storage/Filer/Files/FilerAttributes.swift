@@ -109,7 +109,11 @@ package struct FilerAttributes {
   package func revalidate(_ object: FilerObject, maxAge: Duration) throws(Nfsstat4) {
     // Whatever uses the attributes afterwards renews them if they are not recent.
     let isStrict = object.type == .NF4DIR && object.isVolatile && !export.isOutOfReach
-    let since = MonotonicClock.now() - (isStrict ? .zero : maxAge)
+    let now = MonotonicClock.now()
+    let since = now - (isStrict ? .zero : maxAge)
+    if object.type == .NF4DIR {
+      object.state.withLock { $0.pointAt = max($0.pointAt, now - maxAge) }
+    }
     guard object.cached(since: since) == nil else { return }
     try export.requireReach()
     guard !object.isBusy else {
@@ -171,6 +175,7 @@ package struct FilerAttributes {
       }
       let open = new.size == nil ? nil : try file?.writing()
       let before = object.summary
+      if new.timeAccessSet != nil { export.accessTimes.recordSetting(of: object) }
       var result = SetAttributesResult(status: .NFS4_OK, set: Bitmap4())
       try object.changing(modifies: false) { () throws(Nfsstat4) in
         try namingOwners(in: new) { new throws(Nfsstat4) in

@@ -91,11 +91,7 @@ package struct FilerContents {
       }
     }
     if try !isGranted(access, to: user, object, since: since) {
-      // A lock does not end with the right to open its file.
-      guard ownerOverride,
-        try export.attributes.isOwner(user, of: object)
-          || export.isInGrace && export.client.hasInheritedLocks(on: object.remote, of: user)
-      else { throw .NFS4ERR_ACCESS }
+      guard ownerOverride, try mayKeepOpen(object, user) else { throw .NFS4ERR_ACCESS }
     }
     // Nothing keeps a removed file with NFSv3, so a peer that has its contents must keep those.
     if export.client.facts.version == .v3, object.lastSeen.status.linkCount == 0, !isWriting,
@@ -113,6 +109,14 @@ package struct FilerContents {
         ? AnonymousOpen(object.remote, access: access, user: user, keeper: keeper) : reader
     }
     return FilerFile(object, access: access, user: user, open: open)
+  }
+
+  /// Whether a user keeps an open although the right to it has ended. The filer checks each write.
+  private func mayKeepOpen(_ object: FilerObject, _ user: AuthsysParms) throws(Nfsstat4) -> Bool {
+    if try export.attributes.isOwner(user, of: object) { return true }
+    guard export.isInGrace else { return false }
+    if export.client.hasInheritedLocks(on: object.remote, of: user) { return true }
+    return try isGranted(.read, to: user, object, since: export.recently)
   }
 
   /// Returns an open for reading that all readers of a file share.
@@ -143,7 +147,10 @@ package struct FilerContents {
     let rights = try export.verdicts.rights(of: user, to: object, since: since)
     // The right to execute does not cover an open for writing, which could truncate the file.
     guard access.contains(.write) else { return !rights.isDisjoint(with: [.READ, .EXECUTE]) }
-    return !rights.isDisjoint(with: [.MODIFY, .EXTEND])
+    // With NFSv3 no OPEN follows, and Linux's client requires both rights.
+    let writing: Access4 = [.MODIFY, .EXTEND]
+    let isV3 = export.client.facts.version == .v3
+    return (isV3 ? rights.isSuperset(of: writing) : !rights.isDisjoint(with: writing))
       && (rights.contains(.READ) || !access.contains(.read))
   }
 

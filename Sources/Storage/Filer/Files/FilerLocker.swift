@@ -67,12 +67,44 @@ package struct FilerLocker {
     // An earlier run may have left the owner's locks on a file whose mode allows no open now.
     let through = open ?? AnonymousOpen(object.remote, access: file.access, user: user)
     // The new holder shares the locks of a read-only one, unless they turn out to be lost.
-    let locks = try export.client.locks(of: owner, through: through)
+    let (locks, delegation) = try locksAndDelegation(of: owner, through: through)
     guard known?.isLost != true else { throw .NFS4ERR_IO }
-    let holder = FilerLockHolder(locks, on: object, id: owner)
+    let holder = FilerLockHolder(
+      locks, on: object, id: owner, delegation: delegation,
+      reclaims: known?.reclaims ?? (export.isInGrace ? FilerLockHolder.Reclaims() : nil))
     holder.hasLapsed.store(hasLapsed, ordering: .releasing)
     object.state.withLock { $0.holders[owner] = Weak(holder) }
     return holder
+  }
+
+  /// Linux 7.2 gives another client a write delegation although the MDS has a file open for
+  /// reading, and that client then ignores its shared locks. As for a direct mount, a read
+  /// delegation prevents that.
+  private func locksAndDelegation(of owner: UInt64, through open: any FilerOpen) throws(Nfsstat4)
+    -> (any FilerLocks, (any FilerDelegation)?)
+  {
+    let locks = TableLock(Result<any FilerLocks, Nfsstat4>.failure(.NFS4ERR_DELAY))
+    let delegation = TableLock<(any FilerDelegation)?>(nil)
+    let take: @Sendable () -> Void = { [export] in
+      let result = Result { () throws(Nfsstat4) in try export.client.locks(of: owner, through: open)
+      }
+      locks.withLock { $0 = result }
+    }
+    let protect: @Sendable () -> Void = { [export] in
+      let reply = export.client.readDelegations(of: [open.file], as: open.user)[0]
+      delegation.withLock { $0 = (try? reply.get())?.delegation }
+    }
+    concurrently(open.access.contains(.write) ? [take] : [take, protect])
+    return (try locks.withLock { $0 }.get(), delegation.withLock { $0 })
+  }
+
+  /// Unlocks the ranges that holders have released while the MDS was down. It blocks.
+  func releaseUnclaimedRanges() {
+    for object in export.objects.all {
+      for holder in object.state.withLock({ $0.holders }).values {
+        holder.value?.releaseUnclaimed()
+      }
+    }
   }
 
   private func requireLocks() throws(Nfsstat4) {
@@ -130,14 +162,25 @@ package struct FilerLocker {
 
 /// One owner's locks on a file of a filer.
 final class FilerLockHolder: RangeLockHolder {
+  /// The ranges that an owner has locked in this run; nil once the grace period has ended.
+  final class Reclaims: Sendable { let ranges = Mutex<[LockedRange]?>([]) }
+
   let locks: any FilerLocks
+  /// Nil if the owner can have no ranges of the previous run.
+  let reclaims: Reclaims?
+  private let delegation: (any FilerDelegation)?
   /// Set if others may have held the locks during a restart of the MDS.
   let hasLapsed = Atomic(false)
   private let object: FilerObject
   private let id: UInt64
 
-  init(_ locks: any FilerLocks, on object: FilerObject, id: UInt64) {
+  init(
+    _ locks: any FilerLocks, on object: FilerObject, id: UInt64, delegation: (any FilerDelegation)?,
+    reclaims: Reclaims?
+  ) {
     self.locks = locks
+    self.delegation = delegation
+    self.reclaims = reclaims
     self.object = object
     self.id = id
   }
@@ -160,6 +203,8 @@ final class FilerLockHolder: RangeLockHolder {
     guard !isExclusive || locks.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     // The file's mode may have forbidden an open for both reading and writing.
     let isExclusive = isExclusive || !locks.access.contains(.read)
+    let wanted = try LockedRange(range, isExclusive: isExclusive)
+    reclaims?.ranges.withLock { $0?.apply(wanted, isUnlock: false) }
     if let conflict = try locks.lock(range, isExclusive: isExclusive) { return conflict }
     object.state.withLock { $0.lastHolder = Weak(self) }
     // The holder must see what the previous one has written.
@@ -172,6 +217,16 @@ final class FilerLockHolder: RangeLockHolder {
   }
 
   func unlock(_ range: LockRange) throws(Nfsstat4) { try locks.unlock(range) }
+
+  fileprivate func releaseUnclaimed() {
+    reclaims?.ranges.withLock { ranges in
+      guard let claimed = ranges.take() else { return }
+      var rest = locks.ranges
+      for range in claimed { rest.apply(range, isUnlock: true) }
+      // After a failure, a range stays until its owner closes the file.
+      for range in rest { try? locks.unlock(range.range) }
+    }
+  }
 }
 
 /// Holds locks only in the MDS. That resolves the conflicts on one filehandle, so this class need

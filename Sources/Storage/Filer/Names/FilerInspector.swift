@@ -60,6 +60,8 @@ package struct FilerInspector {
     } catch {
       throw error == .NFS4ERR_STALE && object !== directory ? .NFS4ERR_NOENT : error
     }
+    // Peers follow links without telling the MDS.
+    if object.type == .NF4LNK { export.accessTimes.recordUse(of: object) }
     let isHere = seen.status.fsid == directory.inode.key.fsid
     // What the MDS learns about a file's rights later changes its class or its pack.
     let traits =

@@ -161,12 +161,14 @@ package struct FilerNames {
     guard link.type == .NF4LNK else { throw .NFS4ERR_WRONG_TYPE }
     if let known = link.state.withLock({ $0.linkText }) {
       _ = try link.snapshot(since: since)
+      export.accessTimes.recordUse(of: link)
       return known
     }
     let text = try export.readers.attempt(on: link) { user throws(Nfsstat4) in
       try export.client.readLink(link.remote, as: user)
     }
     link.state.withLock { $0.linkText = text }
+    export.accessTimes.recordRead(of: link)
     return text
   }
 
@@ -188,7 +190,7 @@ package struct FilerNames {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     let user = try export.user(caller)
     // The directory has been checked since the caller's last lock, and its entries must be too.
-    let since = max(export.recently, directory.lastSeen.ticket.sentAt - FilerObject.cacheTime)
+    let since = max(export.recently, directory.state.withLock { $0.pointAt })
     let rights = try export.verdicts.rights(of: user, to: directory, since: since)
     guard rights.contains(.READ) else { throw .NFS4ERR_ACCESS }
     let needsStatus = !mask.isSubset(of: Bitmap4(attributes: [FATTR4.RDATTR_ERROR]))

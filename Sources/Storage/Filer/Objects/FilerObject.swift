@@ -51,6 +51,10 @@ package final class FilerObject: FileObject {
     var isUnlinked = false
     /// When a read last failed to bring its access time up to date, by the filer's clock.
     var touchedAt: Int64?
+    /// When a client last set its access time.
+    var accessTimeSetAt: Instant?
+    /// For a directory, the latest point of consistency of a client that has used it.
+    var pointAt = Instant.distantPast
     /// The newest attributes in the replies to changes that have overlapped.
     var overlapped: Snapshot?
     var linkText: [UInt8]?

@@ -648,6 +648,7 @@ final class NFSv3Locks: FilerLocks {
   var descriptionID: ObjectIdentifier { ObjectIdentifier(owner) }
   var isLost: Bool { owner.now.isLost }
   var isInherited: Bool { owner.now.isInherited }
+  var ranges: [LockedRange] { owner.now.record.locks }
 
   func confirm(_ effort: NFSv3Link.Effort) throws(Nfsstat4) { try manager.confirm(owner, effort) }
 

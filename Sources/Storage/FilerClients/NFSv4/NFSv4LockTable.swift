@@ -131,7 +131,11 @@ final class NFSv4LockTable: Sendable {
       do { try lock.repair() } catch { if !lock.isLost { throw error } }
       if !lock.isLost, !lock.open.access.isSuperset(of: open.access.subtracting(.later)) {
         // An open of this run is shared with the file's readers.
-        if lock.table !== main { try lock.open.open(adding: open) }
+        do {
+          if lock.table !== main { try lock.open.open(adding: open) }
+        } catch .NFS4ERR_ACCESS where plain == nil {
+          // The locks that are held need no further access.
+        }
         try storeOpen(of: lock)
       }
       let isListed = locks.withLock { locks in

@@ -41,6 +41,7 @@ final class NFSv4Lock: NFSv4State {
   var table: NFSv4StateTable { open.table }
   var isLost: Bool { state.withLock { $0.isLost } }
   var isInherited: Bool { state.withLock { $0.isInherited && !$0.isLost } }
+  var ranges: [LockedRange] { state.withLock { $0.ranges } }
   /// The open under which the locks are held; nil once they have been released.
   var ownOpen: NFSv4Open? { state.withLock { $0.open } }
 
@@ -247,6 +248,7 @@ final class NFSv4Locks: FilerLocks {
   var user: AuthsysParms { open.user }
   var isLost: Bool { state.isLost }
   var isInherited: Bool { state.isInherited }
+  var ranges: [LockedRange] { state.ranges }
   var descriptionID: ObjectIdentifier { ObjectIdentifier(state) }
 
   func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict? {

@@ -28,6 +28,7 @@ struct FilerDifferentialTests {
     let files = """
       for n in range(\(cases.count)):
         for name in 'counter', 'lock.source', 'locks/lock.source': make(f'{n}/{name}', b'0')
+      make('sizes/file', b'1')
       """
     let increment = """
       def increment(n, kind, lock, replaces):
@@ -57,6 +58,12 @@ struct FilerDifferentialTests {
         }
         try await twins.filer.run("int(read('\(number)/counter')) # \(turn)", gives: "6")
       }
+      // A write leaves its directory unchanged, and another node has just listed that.
+      try await twins.program(on: .node(2)).run("[e.stat() for e in os.scandir('sizes')]; pass")
+      try await login.run("write('sizes/file', b'12345')")
+      try await node.run(
+        "lock_with('mkdir', 'lock')(); os.listdir('sizes'); os.stat('sizes/file').st_size",
+        gives: "5")
       try await twins.compareTrees()
     }
   }
@@ -297,23 +304,48 @@ struct FilerDifferentialTests {
   func locksAfterRestarts() async {
     await TwinSite.each { site in
       let twins = try await Twins(
-        site, files: "make('file', b'old'); make('shared', b'old', 0o666)")
+        site, files: "for n in 'file', 'shared', 'later', 'part', 'open': make(n, b'old', 0o666)")
       let owner = try await twins.program(on: .node(1))
       let colleague = try await twins.program(on: .node(1), as: Twins.colleague, "colleague")
       let login = try await twins.program(on: .login)
       // Under a delegation, a direct mount would lose the lock at the change of the mode.
-      try await login.run("kept = [os.open(name, O_RDWR) for name in ('file', 'shared')]")
+      try await login.run("kept = [os.open(name, O_RDWR) for name in ('file', 'shared', 'later')]")
       try await owner.run(
         """
         fd, other = os.open('file', O_WRONLY), os.open('file', O_RDONLY)
         fcntl.flock(fd, LOCK_EX); os.chmod('file', 0)
+        reader = os.open('later', O_RDONLY); fcntl.lockf(reader, LOCK_SH)
+        writer = os.open('later', O_RDWR); os.chmod('later', 0o444)
+        part = os.open('part', O_RDWR)
+        for byte in 0, 5: fcntl.lockf(part, LOCK_EX, 1, byte)
+        unlock = threading.Thread(target=fcntl.lockf, args=(part, LOCK_UN, 1, 5))
         """)
       try await colleague.run("fd = os.open('shared', O_RDWR); fcntl.flock(fd, LOCK_EX)")
-      try await owner.run("os.chmod('shared', 0o600)")
-      try await site.restartMDS(signal: SIGKILL)
-      try await owner.run("write('after', b'x'); time.sleep(3)")
+      try await colleague.run("unlocked = os.open('open', O_RDWR)")
+      try await owner.run("os.chmod('shared', 0o600); os.chmod('open', 0o644)")
+      try await site.restartMDS(signal: SIGKILL) { try await owner.run("unlock.start()") }
+      try await owner.run("unlock.join(); write('after', b'x'); time.sleep(3)")
       try await login.run("is_locked('shared')", gives: "True")
-      try await owner.run("put(fd, b'new')")
+      try await login.run("fcntl.lockf(kept[2], LOCK_EX | LOCK_NB)", gives: nil)
+      try await login.run(
+        """
+        for _ in range(120): is_locked('part', 1, 5) and time.sleep(0.5)
+        [is_locked('part', 1, byte) for byte in (0, 5)]
+        """, gives: "[True, False]")
+      try await owner.run("put(fd, b'new'); put(writer, b'new')")
+      try await colleague.run("forget(unlocked); os.pread(unlocked, 9, 0)", gives: "b'old'")
+    }
+  }
+
+  @Test("a shared lock on a read-only descriptor excludes the login node")
+  func sharedLock() async {
+    await TwinSite.each { site in
+      let twins = try await Twins(site, files: "make('empty', b''); make('file', b'old')")
+      let node = try await twins.program(on: .node(1))
+      try await node.run(
+        "for name in 'empty', 'file': fcntl.flock(os.open(name, O_RDONLY), LOCK_SH)")
+      try await twins.program(on: .login).run(
+        "is_locked('empty'), is_locked('file')", gives: "(True, True)")
     }
   }
 

@@ -166,8 +166,8 @@ final class TwinSite: Sendable {
   }
 
   /// Restarts the MDS, and waits until the nodes have recovered.
-  func restartMDS(signal: Int32) async throws {
-    try await bed.restartMDS(signal: signal) {}
+  func restartMDS(signal: Int32, meanwhile: () async throws -> Void = {}) async throws {
+    try await bed.restartMDS(signal: signal) { try await meanwhile() }
     // An idle client would notice the restart only with its next renewal.
     let script = "for path in /mnt/tested-*; do [ ! -d $path ] || stat -f $path; done"
     for job in try bed.clients.map({ try $0.start(script) }) {

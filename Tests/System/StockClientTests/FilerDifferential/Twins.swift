@@ -7,17 +7,19 @@ enum FilerDifference: String, CaseIterable {
   case lateChange = "late-change"
   case prefetchAtime = "prefetch-atime"
   case silentNode = "silent-node"
-  case firstLock = "first-lock"
+  case changedMode = "changed-mode"
+  case sharedLock = "shared-lock"
+  case aclFormat = "acl-format"
   case deviceNumbers = "device-numbers"
 
   /// How long ``lateChange`` lasts: the default of `revalidate_seconds`, and one second.
   static let lateness = Duration.seconds(4)
 
   /// Whether this difference explains two words of a result. ``lateChange`` explains none, because
-  /// a test waits for ``lateness`` instead. No test takes a ``firstLock``.
+  /// a test waits for ``lateness`` instead. No test meets the other three that explain none.
   func explains(control: Substring, tested: Substring) -> Bool {
     switch self {
-    case .lateChange, .firstLock: false
+    case .lateChange, .changedMode, .sharedLock, .aclFormat: false
     case .prefetchAtime: control.hasPrefix("atime=") && tested == "atime=recent"
     case .silentNode: control == "done" && tested == "EIO"
     case .deviceNumbers: control.hasPrefix("st_dev=") && tested.hasPrefix("st_dev=")
