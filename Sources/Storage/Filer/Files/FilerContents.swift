@@ -50,7 +50,12 @@ package struct FilerContents {
   }
 
   private func earlyOpen(of object: FilerObject, for caller: Caller) -> @Sendable () -> Void {
-    { [export] in _ = try? export.contents.keeper(of: object, as: export.user(caller)) }
+    { [export] in
+      concurrently([
+        { _ = try? export.contents.keeper(of: object, as: export.user(caller)) },
+        { export.commonRights.prepare(forLargeFilesAmong: [object]) },
+      ])
+    }
   }
 
   /// Looks up a file and opens it for reading. The LOOKUP brings its current attributes.

@@ -13,6 +13,9 @@ struct CommonRights {
   static let read: UInt32 = 4
   static let search: UInt32 = 1
 
+  /// The size up to which peers usually get a file in a bundle.
+  private static let bundledBytes: UInt64 = 64 << 10
+
   let export: FilerExport
 
   /// The users as whom the export's clients act once they are squashed.
@@ -80,6 +83,12 @@ struct CommonRights {
       }
     }
     concurrently(checks + [{ FilerObject.fetchACLs(of: open) }])
+  }
+
+  /// The same for some of the files that travel in no bundle, whose READ would answer for them.
+  func prepare(forLargeFilesAmong objects: [FilerObject]) {
+    let large = objects.filter { $0.type == .NF4REG && $0.lastSeen.status.size > Self.bundledBytes }
+    prepare(Array(large.prefix(16)))
   }
 }
 

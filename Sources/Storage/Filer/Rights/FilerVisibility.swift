@@ -287,6 +287,7 @@ package struct FilerVisibility {
         let own = Set(objects.map(ObjectIdentifier.init))
         wanted += export.entries.listed(in: directory)
           .filter { $0.type == .NF4REG && !own.contains(ObjectIdentifier($0)) }.prefix(256)
+        jobs.append { [wanted] in export.commonRights.prepare(forLargeFilesAmong: wanted) }
       }
     }
     concurrently(
