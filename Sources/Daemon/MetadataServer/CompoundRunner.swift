@@ -170,17 +170,17 @@ final class CompoundRunner: Sendable {
     // A peer's own session has half the slots of a client's.
     var limit = Int(sessions.limits.maxSlots) / (caller.member == nil ? 2 : 4)
     // The connection of a client that mounts the MDS is not read while it uses all its budget.
-    if caller.member == nil, caller.relay == nil {
-      limit = min(limit, max(1, budget.callsPerConnection * 3 / 4))
-    }
+    let hasBudget = caller.member == nil && caller.relay == nil
+    if hasBudget { limit = min(limit, max(1, budget.callsPerConnection * 3 / 4)) }
+    let isLarge = !hasBudget && job.call.arguments.readableBytes >= 128 << 10
     let ticket = FilerShares<Job>.Ticket(
       .init(client: job.work.clientid, filer: filer), export: export, user: caller.principal,
       limit: limit)
-    switch shares.withLock({ $0.enter(job, ticket, now: clock.now) }) {
+    switch shares.withLock({ $0.enter(job, ticket, isLarge: isLarge, now: clock.now) }) {
     case .run(let ticket): submit(job, with: ticket)
     case .rejected: advance(job, on: queue, .silent)
-    case .queued(let ticket):
-      loop.scheduleTask(in: TimeAmount(FilerShares<Job>.timeLimit)) { [self] in
+    case .queued(let ticket, let time):
+      loop.scheduleTask(in: TimeAmount(time)) { [self] in
         if let job = shares.withLock({ $0.cancel(ticket) }) { advance(job, on: queue, .silent) }
       }
     }

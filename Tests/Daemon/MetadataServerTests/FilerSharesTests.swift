@@ -11,14 +11,15 @@ import Testing
 
   /// Enters calls into a share of eight, and returns how many of them run, queue and are rejected.
   private mutating func enter(
-    _ count: Int, export: UInt32 = 1, user: UInt32 = 1, filer: String = "a", at now: Instant = .zero
+    _ count: Int, export: UInt32 = 1, user: UInt32 = 1, filer: String = "a", isLarge: Bool = false,
+    at now: Instant = .zero
   ) -> [Int] {
     let ticket = FilerShares<Int>.Ticket(
       .init(client: 1, filer: .init(host: filer, isOutOfReach: false)), export: export,
       user: .sys(uid: user, gid: 1, gids: []), limit: 8)
     var counts = [0, 0, 0]
     for call in 0..<count {
-      switch shares.enter(call, ticket, now: now) {
+      switch shares.enter(call, ticket, isLarge: isLarge, now: now) {
       case .run(let ticket):
         running.append(ticket)
         counts[0] += 1
@@ -27,6 +28,13 @@ import Testing
       }
     }
     return counts
+  }
+
+  @Test("some large calls queue behind slow ones, but not at a filer that has stopped")
+  mutating func largeCalls() {
+    #expect(enter(6) == [6, 0, 0] && enter(6, filer: "b") == [6, 0, 0])
+    #expect(enter(8, isLarge: true, at: .seconds(1)) == [0, 5, 3])
+    #expect(enter(8, filer: "b", isLarge: true, at: .seconds(6)) == [0, 0, 8])
   }
 
   @Test("a user leaves room for others, and all exports of a filer have one share")

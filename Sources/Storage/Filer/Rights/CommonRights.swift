@@ -13,8 +13,8 @@ struct CommonRights {
   static let read: UInt32 = 4
   static let search: UInt32 = 1
 
-  /// The size up to which peers usually get a file in a bundle.
-  private static let bundledBytes: UInt64 = 64 << 10
+  /// The size up to which peers get a file in a bundle.
+  private static let bundledBytes: UInt64 = 96 << 10
 
   let export: FilerExport
 
