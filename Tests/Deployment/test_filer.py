@@ -89,6 +89,7 @@ def test_a_second_export_is_added_and_can_be_warmed_before_any_job(hosts):
     server.run(f"cp {CONFIGURATION} /root/one.yml")
     output = server.output(commands("Add another export", "filer.md"))
     assert "Export /data (rw)" in output and "Export /sw (ro)" in output
+    assert "--export /sw --mount /mnt/sw" in output
     wait_until(lambda: len(status(server)["filers"]) == 2, "both exports")
     why = f"p2pnfs why /sw/team/tool --client {node.address} --user"
     server.run("groupadd -g 4200 team; useradd -u 4202 -g team member; useradd -u 4203 other")

@@ -394,7 +394,9 @@ extension MetadataOperations where FileSystem == ExportTree {
     if withState({ $0.index.files.isClosedToPeers(object.handle) }) {
       return "a client is writing it, or has written or locked it and still has it open"
     }
-    guard version.isSettled else { return "it was changed less than two seconds ago" }
+    guard version.isSettled else {
+      return "its last change has been known for less than two seconds"
+    }
     return fileSystem.shared.obstacle(toReading: object).map {
       $0 == .NFS4ERR_DELAY
         ? "a program on the server has it open for writing"

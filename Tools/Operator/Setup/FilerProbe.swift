@@ -143,7 +143,8 @@ final class FilerProbe {
     switch (mayRootRead, mayRootWrite) {
     case (false?, _): return "The filer squashes root." + effect
     case (true?, _), (nil, true?): return "The filer does not squash root."
-    case (nil, false?): return "The filer squashes root, or its export is read-only." + effect
+    case (nil, false?):
+      return "Root may not write at the filer, which squashes root or exports read-only." + effect
     case (nil, nil): return "The sampled files do not show whether the filer squashes root."
     }
   }

@@ -56,7 +56,9 @@ public struct ServerSetup {
     var file = try new.map { try ServerFile($0.text) } ?? ServerFile.installed()
     let running = await Self.runningValues(of: current ?? file)
     file = try withOptions(file, running: new == nil ? running : nil)
+    var named: String?
     if new != nil, let merged = try current?.merging(file, force: force) {
+      named = file.settings.exports.first?.pseudo
       file = merged
       new = nil
     }
@@ -123,7 +125,7 @@ public struct ServerSetup {
         'p2pnfs init --take-over' replaces the kernel's server.
         """)
     }
-    try printJoinCommand(file)
+    try printJoinCommand(file, export: named)
   }
 
   private static func importExports() throws -> ServerConfiguration {
@@ -244,7 +246,7 @@ public struct ServerSetup {
     return lines
   }
 
-  private func printJoinCommand(_ file: ServerFile) throws {
+  private func printJoinCommand(_ file: ServerFile, export: String?) throws {
     let server = file.settings
     let key = Data(try KeyFile.load(file: file.keyFile).first).base64EncodedString()
     let host = address ?? Self.joinHost(server, addresses: LocalHost.addresses().map { $0.address })
@@ -255,7 +257,7 @@ public struct ServerSetup {
 
       Run this as root on each node:
 
-        \(sudo)\(Self.joinCommand(server, host: host))
+        \(sudo)\(Self.joinCommand(server, host: host, export: export))
 
       Paste this cluster key at its prompt, and keep it secret:
 
@@ -297,12 +299,15 @@ public struct ServerSetup {
     return usable.min { distance($0) < distance($1) }?.description ?? localHostName
   }
 
-  static func joinCommand(_ server: MetadataServerSettings, host: String) -> String {
+  /// - Parameter export: the pseudo path to mount; nil for that of the only export.
+  static func joinCommand(_ server: MetadataServerSettings, host: String, export: String? = nil)
+    -> String
+  {
     let port = server.advertise?.port ?? server.listen.port
     let endpoint = Endpoint(host, defaultPort: port) ?? Endpoint(host: host, port: port)
     let isPlain = endpoint.port == 2049 && !endpoint.host.contains(":")
     var words = ["p2pnfs", "join", isPlain ? endpoint.host : endpoint.description]
-    if server.exports.count == 1, let path = server.exports.first?.pseudo {
+    if let path = export ?? (server.exports.count == 1 ? server.exports[0].pseudo : nil) {
       // During a trial, a node may have the kernel's server mounted under the export's name.
       let name = server.isTrial ? nil : path.split(separator: "/").last
       words += ["--export", path, "--mount", "/mnt/\(name ?? "p2pnfs")"]

@@ -78,7 +78,9 @@ struct TreeSample {
     }
     let unlisted =
       "The sample omits \(unlistedCount) \(unlistedCount == 1 ? "directory" : "directories") that "
-      + "root cannot list. Peers serve such files only with --private (serve.private)."
+      + "root cannot list."
+      + (export.serve.privateFiles
+        ? "" : " Peers serve such files only with --private (serve.private).")
     let lines: [String?] = [
       unlistedCount > 0 ? unlisted : nil,
       refusal(

@@ -134,6 +134,9 @@ struct FileSelection: Sendable {
     case .NFS4ERR_PERM: "it is outside the directories of --within"
     case .NFS4ERR_SYMLINK: "its symbolic links form a loop"
     case .NFS4ERR_DELAY: "its file system or filer is busy or does not reply; see 'p2pnfs status'"
+    case .NFS4ERR_ACCESS:
+      "the server cannot read it; if a filer or a remote file system squashes root, let a user who "
+        + "may read it do so on a node first"
     default: "the server cannot read it (\(status))"
     }
   }

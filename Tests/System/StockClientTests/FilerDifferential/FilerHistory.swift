@@ -79,6 +79,8 @@ struct FilerHistory {
       try await history.run()
     } catch {
       let steps = history.log.suffix(60).joined(separator: "\n")
+      // This shows whether the filer's trees differ too, or only what a host sees of them.
+      for twins in history.volumes { try? await twins.compareTrees() }
       throw LabError("seed \(seed), step \(history.log.count): \(error), after\n\(steps)")
     }
   }
@@ -191,7 +193,8 @@ struct FilerHistory {
       let paths = Self.directories.flatMap { directory in Self.names.map { "\(directory)/\($0)" } }
       let contents = "data(\(pick(Self.sizes)), \(log.count))"
       try await step(
-        "[attempt(write, p, \(contents)) for p in \(paths) if not os.path.exists(p)]", by: \.owner,
+        "[(p, attempt(write, p, \(contents))) for p in \(paths) if not os.path.exists(p)]",
+        by: \.owner,
         Place(volume: volume, host: host))
       if host == .login { noteChange(of: volume) }
     }
