@@ -301,7 +301,10 @@ struct FilerHistory {
     let results = try await program.results(of: code)
     let summary = code.replacing(#/^.attempt.refresh.*?; /#, with: "")
     log.append("\(program.label): \(summary): \(results.control)")
-    guard results.agree(allowing: nil) else { throw LabError("\(results)") }
+    let unlocksWithV3 = site.variant == .v3 && code.contains("LOCK_UN")
+    guard results.agree(allowing: unlocksWithV3 ? .nodeVersion : nil) else {
+      throw LabError("\(results)")
+    }
     return results.control
   }
 }

@@ -9,17 +9,18 @@ enum FilerDifference: String, CaseIterable {
   case silentNode = "silent-node"
   case changedMode = "changed-mode"
   case sharedLock = "shared-lock"
-  case aclFormat = "acl-format"
+  case nodeVersion = "node-version"
   case deviceNumbers = "device-numbers"
 
   /// How long ``lateChange`` lasts: the default of `revalidate_seconds`, and one second.
   static let lateness = Duration.seconds(4)
 
   /// Whether this difference explains two words of a result. ``lateChange`` explains none, because
-  /// a test waits for ``lateness`` instead. No test meets the other three that explain none.
+  /// a test waits for ``lateness`` instead. No test meets the other two that explain none.
   func explains(control: Substring, tested: Substring) -> Bool {
     switch self {
-    case .lateChange, .changedMode, .sharedLock, .aclFormat: false
+    case .lateChange, .changedMode, .sharedLock: false
+    case .nodeVersion: control == "ENOLCK" && tested == "done"
     case .prefetchAtime: control.hasPrefix("atime=") && tested == "atime=recent"
     case .silentNode: control == "done" && tested == "EIO"
     case .deviceNumbers: control.hasPrefix("st_dev=") && tested.hasPrefix("st_dev=")
