@@ -97,7 +97,7 @@ def test_a_second_export_is_added_and_can_be_warmed_before_any_job(hosts):
     assert "may not" in server.output(f"{why} other")
     print(server.output("p2pnfs warm /sw/team"))
     sent = {export["source"]: export["filer_read_bytes"] for export in status(server)["filers"]}
-    assert max(sent.values()) >= SIZE and min(sent.values()) >= 588_888
+    assert sent["filer:/sw"] == 588_888, "one copy for both nodes"
     server.run(f"cp /root/one.yml {CONFIGURATION}; p2pnfs init")
 
 

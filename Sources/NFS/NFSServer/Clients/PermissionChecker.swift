@@ -191,6 +191,15 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
 
   private func mayModify(_ object: FileSystem.Object, _ context: Context) throws(Nfsstat4) -> Bool {
     let wanted: Access4 = .MODIFY
-    return try fileSystem.access(to: object, wanted: wanted.rawValue, for: context.caller) != 0
+    if try fileSystem.access(to: object, wanted: wanted.rawValue, for: context.caller) != 0 {
+      return true
+    }
+    // If the mode does not explain the refusal, as in a snapshot, only the remote server knows the
+    // error. An owner could cause the same recalls with chmod(2).
+    guard fileSystem.revalidateTime(of: object) != nil,
+      try capabilities.writing.isOwner(context.caller, of: object)
+    else { return false }
+    let mode = try fileSystem.attributes(of: object, mask: Bitmap4(attributes: [FATTR4.MODE])).mode
+    return (mode ?? 0) & 0o200 != 0
   }
 }

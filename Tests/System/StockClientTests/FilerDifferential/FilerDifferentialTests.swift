@@ -108,6 +108,8 @@ struct FilerDifferentialTests {
         try await node.run("p = ''; " + rights, gives: "[True, True]")
         try await node.run(
           "sh('cd live && mkdir d\(index) && cp 2 d\(index) && cp 2 3 && rm \(index)')")
+        // By now the peer has the directory, so the MDS checks a change before it tries it.
+        try await node.run("time.sleep(1); " + look)
         try await node.run("os.mkdir('.snapshot/daily/live/new')", gives: nil)
         try await node.run("write('.snapshot/daily/live/3', b'new')", gives: nil)
         try await node.run("read('.snapshot/daily/live/3') == data(9000, 3)", gives: "True")

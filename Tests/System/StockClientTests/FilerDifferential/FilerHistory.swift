@@ -86,6 +86,11 @@ struct FilerHistory {
   }
 
   private mutating func run() async throws {
+    // With directory delegations, Linux 7.2 can keep a name that another client has renamed.
+    let setting = "/sys/module/nfsv4/parameters/directory_delegations"
+    for guest in site.bed.clients + [site.bed.login] {
+      try await guest.check("[ ! -e \(setting) ] || echo N > \(setting)")
+    }
     for (index, volume) in site.setup.volumes.enumerated() {
       let twins = try await Twins(site, volume: volume, cachesAttributes: false, files: Self.files)
       volumes.append(twins)
@@ -256,7 +261,8 @@ struct FilerHistory {
       case 0 where place.volume == 1 && snapshotCount > 0:
         // With NFSv3, Linux itself gives EACCES if it has the name cached, and otherwise EROFS.
         let kept = "\(old) + '/\(name)'"
-        let code = pick(["survey(\(old))", "os.path.exists(\(kept)); write(\(kept), b'x')"])
+        let isProtected = "attempt(lambda: os.stat(\(kept)).st_mode & 0o200) == 0"
+        let code = pick(["survey(\(old))", "\(isProtected) or write(\(kept), b'x')"])
         try await step(code, by: \.owner, place)
       case 0, 1: try await step(prefix + pick(reads), by: \.owner, place)
       case 2:

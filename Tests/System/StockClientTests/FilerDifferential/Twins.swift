@@ -8,6 +8,7 @@ enum FilerDifference: String, CaseIterable {
   case prefetchAtime = "prefetch-atime"
   case silentNode = "silent-node"
   case changedMode = "changed-mode"
+  case refusal
   case sharedLock = "shared-lock"
   case nodeVersion = "node-version"
   case deviceNumbers = "device-numbers"
@@ -16,10 +17,10 @@ enum FilerDifference: String, CaseIterable {
   static let lateness = Duration.seconds(4)
 
   /// Whether this difference explains two words of a result. ``lateChange`` explains none, because
-  /// a test waits for ``lateness`` instead. No test meets the other two that explain none.
+  /// a test waits for ``lateness`` instead. No test meets the other three that explain none.
   func explains(control: Substring, tested: Substring) -> Bool {
     switch self {
-    case .lateChange, .changedMode, .sharedLock: false
+    case .lateChange, .changedMode, .refusal, .sharedLock: false
     case .nodeVersion: control == "ENOLCK" && tested == "done"
     case .prefetchAtime: control.hasPrefix("atime=") && tested == "atime=recent"
     case .silentNode: control == "done" && tested == "EIO"
