@@ -216,6 +216,7 @@ import VFS
       #expect(try mds.names() == ["d"])
       let (live, kept) = try (mds.walk("d/f"), mds.walk(".snapshot/d/f"))
       #expect(try mds.attributes("d/f").fileid == mds.attributes(".snapshot/d/f").fileid)
+      #expect(try mds.permissionClass("d/f").id != mds.permissionClass(".snapshot/d/f").id)
       try mds.write("newer", to: mds.open("d/f"))
       try mds.create("d/g")
       #expect(try live.handle != kept.handle && mds.read("d/f") == "newer")

@@ -88,7 +88,7 @@ package struct FilerContents {
     let user = try isWriting ? export.writer(caller) : export.user(caller)
     var open: (any FilerOpen)?
     if isWriting {
-      export.versions.delegations?.release(object.lastSeen.status)
+      export.versions.delegations?.release(object)
       do throws(Nfsstat4) {
         open = try export.client.open(object.remote, access: access, as: user)
       } catch {
@@ -325,7 +325,7 @@ package struct FilerContents {
     guard let delegations = export.versions.delegations, case let seen = object.lastSeen else {
       return false
     }
-    return seen.isSettled && delegations.isExposed(seen.status)
+    return seen.isSettled && delegations.isExposed(object, seen.status)
   }
 
   /// Reads ranges, and ensures that any later change of their files gives them other versions.

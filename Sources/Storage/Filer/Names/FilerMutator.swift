@@ -258,7 +258,7 @@ package struct FilerMutator {
   ) throws(Nfsstat4) -> (Value, [ChangeInfo4]) {
     let before = directories.map { $0.cached(since: .distantPast) }
     for object in others {
-      export.versions.delegations?.release(object.lastSeen.status)
+      export.versions.delegations?.release(object)
       export.recentOpens.withLock { $0[object.remote] = nil }
     }
     let begun = (directories + others).map { $0.inode.beginChange() }

@@ -112,6 +112,12 @@ package final class FilerObject: FileObject {
 
   deinit { export.objects.forget(handle) }
 
+  /// Identifies the object in one state. A snapshot's copy can have the same attributes, and even
+  /// the same fsid and fileid.
+  func identity(in status: FilerStatus) -> UInt64 {
+    xxh3Hash64(remote.bytes, seed: status.fingerprint)
+  }
+
   /// The last attributes, however old.
   var lastSeen: Snapshot { state.withLock { $0.snapshot } }
 
@@ -325,7 +331,7 @@ package final class FilerObject: FileObject {
   func changing<Value>(
     modifies: Bool, _ body: () throws(Nfsstat4) -> (Value, FileAttributes?)
   ) throws(Nfsstat4) -> Value {
-    if type == .NF4REG { export.versions.delegations?.release(lastSeen.status) }
+    if type == .NF4REG { export.versions.delegations?.release(self) }
     let begun = inode.beginChange()
     let result = Result(catching: body)
     let ticket = inode.endChange(begun, isModified: modifies && (try? result.get()) != nil)

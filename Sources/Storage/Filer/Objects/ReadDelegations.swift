@@ -48,7 +48,7 @@ final class ReadDelegations: Sendable {
   }
 
   private struct State: Sendable {
-    /// By `FilerStatus.fingerprint`.
+    /// By `FilerObject.identity`.
     var entries = BoundedCache<UInt64, Entry>(capacity: 65_536)
     /// The token of all other files. The previous run's delegations are gone, so it is random.
     var token = UInt64.random(in: 0...(.max))
@@ -99,7 +99,7 @@ final class ReadDelegations: Sendable {
         state.surveys[key, default: Survey()].candidates[status.fileid] = Weak(object)
       }
       if lasting != nil { state.surveys.update(key) { $0.isDue = true } }
-      return current(status, &state)?.token ?? lasting ?? state.token
+      return current(object, status, &state)?.token ?? lasting ?? state.token
     }
   }
 
@@ -107,8 +107,9 @@ final class ReadDelegations: Sendable {
     status.changed.seconds < HostClock.coarse.seconds - idleSeconds
   }
 
-  private func current(_ status: FilerStatus, _ state: inout State) -> Entry? {
-    let key = status.fingerprint
+  private func current(_ object: FilerObject, _ status: FilerStatus, _ state: inout State) -> Entry?
+  {
+    let key = object.identity(in: status)
     guard let entry = state.entries.use(key) else { return nil }
     guard let proof = entry.proof, state.grants.lastingTokens[status.fileSystem] == nil else {
       return entry
@@ -127,9 +128,10 @@ final class ReadDelegations: Sendable {
   }
 
   /// Whether `protect` must be called before a settled file is read.
-  func isExposed(_ status: FilerStatus) -> Bool {
+  func isExposed(_ object: FilerObject, _ status: FilerStatus) -> Bool {
     state.withLock { state in
-      state.grants.lastingTokens[status.fileSystem] == nil && current(status, &state)?.proof == nil
+      state.grants.lastingTokens[status.fileSystem] == nil
+        && current(object, status, &state)?.proof == nil
     }
   }
 
@@ -150,16 +152,17 @@ final class ReadDelegations: Sendable {
     record(replies, statuses)
     // On a slow link, a version must still outlast the READ that follows.
     let start = max(sentAt, MonotonicClock.now() - lifetime / 3)
-    return zip(statuses, replies).map { status, reply in
+    return objects.indices.map { index in
+      let (object, status, reply) = (objects[index], statuses[index], replies[index])
       if case .failure(let error) = reply, !isOpen || error == .NFS4ERR_DELAY { return error }
       let delegation = (try? reply.get())?.delegation
       state.withLock { state in
         guard state.grants.lastingTokens[status.fileSystem] == nil else { return }
-        var entry = current(status, &state) ?? Entry(token: state.token)
+        var entry = current(object, status, &state) ?? Entry(token: state.token)
         isRehashed = isRehashed || entry.hasLapsed && delegation == nil
         entry.proof = entry.proof ?? (delegation, start, lifetime)
         // The evicted file must not return to a token that it has had.
-        if state.entries.insert(entry, forKey: status.fingerprint) != nil {
+        if state.entries.insert(entry, forKey: object.identity(in: status)) != nil {
           state.token = .random(in: 0...(.max))
         }
       }
@@ -168,10 +171,11 @@ final class ReadDelegations: Sendable {
   }
 
   /// Returns a file's delegation, because the MDS is about to change the file itself.
-  func release(_ status: FilerStatus) {
+  func release(_ object: FilerObject) {
+    let key = object.identity(in: object.lastSeen.status)
     state.withLock { state in
-      guard state.entries[status.fingerprint] != nil else { return }
-      state.entries[status.fingerprint] = Entry(token: .random(in: 0...(.max)))
+      guard state.entries[key] != nil else { return }
+      state.entries[key] = Entry(token: .random(in: 0...(.max)))
     }
   }
 

@@ -178,7 +178,7 @@ package struct FilerVisibility {
       guard try common.confirm(directory, seen) & CommonRights.search == 0 else { continue }
       // A guard keeps its digest when its entries change, or all classes below it would change too.
       let status = seen.status
-      let numbers = [status.fsid.major, status.fsid.minor, status.fileid]
+      let numbers = [xxh3Hash64(directory.remote.bytes, seed: 0)]
       found.append((directory, digest(numbers, status, acl: try directory.acl(seen))))
     }
     return found
@@ -193,7 +193,8 @@ package struct FilerVisibility {
     let isPublic =
       guards.isEmpty && !export.definition.requiresKerberos
       && export.commonRights.presumed(object, seen) & needed == needed
-    let id = digest([seen.status.fingerprint, isPublic ? 1 : 0] + guards, seen.status, acl: nil)
+    let id = digest(
+      [object.identity(in: seen.status), isPublic ? 1 : 0] + guards, seen.status, acl: nil)
     return PermissionClass(id: id, isPublic: isPublic)
   }
 
