@@ -1,4 +1,5 @@
 import Dispatch
+import Exports
 import NFSClient
 import NFSv4
 import Support
@@ -159,9 +160,12 @@ final class NFSv4Delegations: CallbackHandler, Sendable {
   private func send(_ entries: [Entry], _ build: (NfsFh4, Stateid4) -> [NFSv4Operation])
     -> [NFSv4Reply]
   {
-    session.batch(entries.count, .state) { index, view throws(Nfsstat4) in
-      let stateid = try entries[index].stateid.stateid(in: view)
-      return NFSv4Job(build(entries[index].file, stateid), as: NFSv4Session.machine)
+    // No job waits for these.
+    FilerMeter.$isPrefetching.withValue(true) {
+      session.batch(entries.count, .state) { index, view throws(Nfsstat4) in
+        let stateid = try entries[index].stateid.stateid(in: view)
+        return NFSv4Job(build(entries[index].file, stateid), as: NFSv4Session.machine)
+      }
     }
   }
 
