@@ -66,7 +66,7 @@ import Testing
     try await withCluster(peerCount: 2) { cluster, _ in
       let job = try await run(JobRequest(action: .warm, paths: ["/data"]), in: cluster)
       let totalBytes = Self.paths.count * Self.fileBytes
-      #expect(job.isComplete && job.peers.map(\.bytesDone) == [totalBytes, totalBytes])
+      #expect(job.isComplete && job.peers.map(\.bytesDone) == [totalBytes, totalBytes], "\(job)")
       #expect(try cluster.mds.counter("blocks") < Self.paths.count / 4)
       for peer in cluster.peers {
         let client = try RawClient(peer.nfsConnection())
