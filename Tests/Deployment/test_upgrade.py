@@ -97,6 +97,7 @@ class Cluster:
         self.versions = {}
         # The files that both nodes have read.
         self.cached = []
+        self.storage_is_filer = storage is not None
         for host in *servers, *nodes:
             self.install(host, self.old)
         for host in servers:
@@ -232,7 +233,9 @@ class Cluster:
 
         before, served = traffic(), counter(node, "read_bytes")
         self.read(node, self.cached)
-        assert traffic() - before < FILE_BYTES / 2
+        # Version 0.1.0 fetches the start of a filer's file in pages, and later in whole blocks.
+        has_old = self.storage_is_filer and self.old.version in self.versions.values()
+        assert traffic() - before < ((len(self.cached) if has_old else 0) + 1) * FILE_BYTES / 2
         assert counter(node, "read_bytes") - served >= len(self.cached) * FILE_BYTES
         assert counter(node, "fetch_errors") == 0 == status(node)["detail"]["cache"]["corrupt"]
 
