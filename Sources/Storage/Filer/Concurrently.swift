@@ -1,5 +1,6 @@
 import Dispatch
 import Exports
+import Support
 import Synchronization
 
 /// The threads that `concurrently` has started and that are still running, in all exports. Dispatch
@@ -34,4 +35,18 @@ package func concurrently(_ jobs: [@Sendable () -> Void]) {
   }
   work()
   group.wait()
+}
+
+/// The same for a job whose result is needed, and for others beside it.
+func concurrently<Value: Sendable>(
+  beside others: [@Sendable () -> Void], _ job: @escaping @Sendable () -> Value
+) -> Value {
+  let result = TableLock<Value?>(nil)
+  let first: @Sendable () -> Void = {
+    let value = job()
+    result.withLock { $0 = value }
+  }
+  concurrently([first] + others)
+  guard let value = result.withLock({ $0 }) else { preconditionFailure("every job runs") }
+  return value
 }

@@ -65,18 +65,15 @@ package struct FilerContents {
   {
     let since = openTime
     let user = try export.user(caller)
-    let found = TableLock(Result<FilerObject, Nfsstat4>.failure(.NFS4ERR_DELAY))
-    let lookup: @Sendable () -> Void = { [export] in
-      let result = Result { () throws(Nfsstat4) in
+    let expected = [export.entries.lastFound(name, in: directory)].compactMap { $0 }
+    let opens = expected.filter(isWorthOpeningEarly).map { earlyOpen(of: $0, for: caller) }
+    let found = concurrently(beside: opens) { [export] in
+      Result { () throws(Nfsstat4) in
         try export.names.lookup(
           name, in: directory, as: user, since: export.isOutOfReach ? since : nil)
       }
-      found.withLock { $0 = result }
     }
-    let expected = [export.entries.lastFound(name, in: directory)].compactMap { $0 }
-    concurrently(
-      [lookup] + expected.filter(isWorthOpeningEarly).map { earlyOpen(of: $0, for: caller) })
-    return try open(found.withLock { $0 }.get(), .read, false, caller, since: since)
+    return try open(found.get(), .read, false, caller, since: since)
   }
 
   private func open(
@@ -341,23 +338,18 @@ package struct FilerContents {
     var seen = Set<NfsFh4>()
     let exposed = objects.filter { seen.insert($0.remote).inserted && isExposed($0) }
     let protected = TableLock<(errors: [Nfsstat4?], at: Instant)>(([], .zero))
-    let received = TableLock<(replies: [Result<FilerData, Nfsstat4>], ticket: Ticket, at: Instant)>(
-      ([], Ticket(), .zero))
     let protect: @Sendable () -> Void = { [export] in
       let errors = export.versions.delegations?.protect(exposed, as: user, isOpen: false) ?? []
       protected.withLock { $0 = (errors, MonotonicClock.now()) }
     }
-    let read: @Sendable () -> Void = { [export] in
-      let ticket = Ticket()
-      let replies = export.client.read(ranges, as: user)
-      received.withLock { $0 = (replies, ticket, MonotonicClock.now()) }
+    let read = { @Sendable [export] in
+      (ticket: Ticket(), replies: export.client.read(ranges, as: user), at: MonotonicClock.now())
     }
     let overlaps = !exposed.isEmpty && export.meter.isFar
     if !exposed.isEmpty, !overlaps { protect() }
-    concurrently((overlaps ? [protect, read] : [read]) + others)
+    let first = concurrently(beside: (overlaps ? [protect] : []) + others, read)
     let (errors, protectedAt) = protected.withLock { $0 }
-    if protectedAt > received.withLock({ $0.at }) + Self.protectionLag { read() }
-    let (replies, ticket, _) = received.withLock { $0 }
+    let (ticket, replies, _) = protectedAt > first.at + Self.protectionLag ? read() : first
     let refusals = zip(exposed, errors).compactMap { object, error in
       error.map { (object.remote, $0) }
     }

@@ -83,19 +83,15 @@ package struct FilerLocker {
   private func locksAndDelegation(of owner: UInt64, through open: any FilerOpen) throws(Nfsstat4)
     -> (any FilerLocks, (any FilerDelegation)?)
   {
-    let locks = TableLock(Result<any FilerLocks, Nfsstat4>.failure(.NFS4ERR_DELAY))
     let delegation = TableLock<(any FilerDelegation)?>(nil)
-    let take: @Sendable () -> Void = { [export] in
-      let result = Result { () throws(Nfsstat4) in try export.client.locks(of: owner, through: open)
-      }
-      locks.withLock { $0 = result }
-    }
     let protect: @Sendable () -> Void = { [export] in
       let reply = export.client.readDelegations(of: [open.file], as: open.user)[0]
       delegation.withLock { $0 = (try? reply.get())?.delegation }
     }
-    concurrently(open.access.contains(.write) ? [take] : [take, protect])
-    return (try locks.withLock { $0 }.get(), delegation.withLock { $0 })
+    let locks = concurrently(beside: open.access.contains(.write) ? [] : [protect]) { [export] in
+      Result { () throws(Nfsstat4) in try export.client.locks(of: owner, through: open) }
+    }
+    return (try locks.get(), delegation.withLock { $0 })
   }
 
   /// Unlocks the ranges that holders have released while the MDS was down. It blocks.
