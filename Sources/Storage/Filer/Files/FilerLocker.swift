@@ -86,7 +86,9 @@ package struct FilerLocker {
     let delegation = TableLock<(any FilerDelegation)?>(nil)
     let protect: @Sendable () -> Void = { [export] in
       let reply = export.client.readDelegations(of: [open.file], as: open.user)[0]
-      delegation.withLock { $0 = (try? reply.get())?.delegation }
+      guard let granted = (try? reply.get())?.delegation else { return }
+      export.versions.delegations?.recordGrant()
+      delegation.withLock { $0 = granted }
     }
     let locks = concurrently(beside: open.access.contains(.write) ? [] : [protect]) { [export] in
       Result { () throws(Nfsstat4) in try export.client.locks(of: owner, through: open) }

@@ -203,6 +203,9 @@ final class ReadDelegations: Sendable {
     }
   }
 
+  /// Records a delegation that the filer has granted for another purpose.
+  func recordGrant() { state.withLock { recordGrant(&$0, now: HostClock.coarse.seconds) } }
+
   private func recordGrant(_ state: inout State, now: Int64) {
     guard state.grants.doubtUntil < now + Self.doubtSeconds.least else {
       return
