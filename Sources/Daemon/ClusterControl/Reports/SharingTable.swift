@@ -49,7 +49,8 @@ struct SharingTable: Sendable {
       case .listing: "no peer had the directory: it is new, or it keeps changing"
       case .redirected: "the MDS only named a peer that has the data"
       case .revalidation:
-        "the filer is asked after each lock, and always if revalidate_seconds is 0"
+        "the filer is asked after each lock, for a few names of a large directory, and always if "
+          + "revalidate_seconds is 0"
       case .noMetadata: "set serve.metadata"
       case .directMount: "mount again, on a node with a peer"
       case .private: "set serve.private"

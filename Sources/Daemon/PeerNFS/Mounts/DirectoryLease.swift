@@ -113,7 +113,9 @@ package final class DirectoryLease: Sendable {
         if let change = attributes.change {
           cache.seen.record(change, of: FileID(hashing: handle.bytes), sentAt: sentAt, now: now)
         }
-        if attributes.type == .NF4DIR { cache.recordDirectory(handle, now: now) }
+        guard attributes.type == .NF4DIR else { continue }
+        cache.recordDirectory(handle, now: now)
+        cache.demand.recordSize(attributes.size ?? 0, of: handle)
       }
     }
     store.withTable { table in

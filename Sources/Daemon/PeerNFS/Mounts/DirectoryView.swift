@@ -34,15 +34,20 @@ struct DirectoryView: Sendable {
     if result.isSyncDue { isSyncDue = true }
     switch result.decision {
     case .answer(let directory):
+      recordCall(on: handle, isAnswered: true, context)
       if context.use != .none { recordUse(of: directory.name, isWaiting: false, context) }
       return directory
     case .revalidate(let name, let since):
+      recordCall(on: handle, isAnswered: false, context)
+      guard cache.paysToCheck(name) else { throw .relay(.revalidation) }
       recordUse(of: name, isWaiting: true, context)
       throw .park(.revalidation(name, since: since))
     case .noLease: throw context.now < nextWait ? .relay(.noLease) : .park(.lease)
     case .unavailable: throw .relay(.noDirectory)
     case .unchecked: throw .relay(.revalidation)
     case .fetch(let name):
+      // To build the head, the MDS has listed the pages too.
+      if name.part == 0 { try requireDemand(for: handle, context) }
       guard let known = cache.permissionClass(of: handle) else {
         throw .park(.verdict(ADMIT1args(object: handle, directory: handle, permissionClass: 0)))
       }
@@ -51,6 +56,21 @@ struct DirectoryView: Sendable {
       }
       throw .park(.directory(name))
     }
+  }
+
+  private mutating func recordCall(on directory: NfsFh4, isAnswered: Bool, _ context: Call.Context)
+  {
+    guard context.use != .none, directory.isOfFiler else { return }
+    cache.demand.recordCall(
+      on: directory, arrival: context.began, isAnswered: isAnswered,
+      isFar: distance.roundTrip(to: directory.exportID) > .zero)
+  }
+
+  /// - Throws: the reason to relay a call, unless it pays to have a filer list the directory.
+  private mutating func requireDemand(for directory: NfsFh4, _ context: Call.Context) throws(Detour)
+  {
+    recordCall(on: directory, isAnswered: false, context)
+    guard cache.demand.pays(for: directory) else { throw .relay(.revalidation) }
   }
 
   private mutating func recordUse(of name: ObjectName, isWaiting: Bool, _ context: Call.Context) {
@@ -156,6 +176,12 @@ struct DirectoryView: Sendable {
     on id: UInt64, of object: NfsFh4, in directory: NfsFh4, _ context: Call.Context
   ) throws(Detour) -> ADMIT1res {
     guard let verdict = cache.verdict(on: id, for: context.caller, now: context.now) else {
+      // The MDS lists a directory of a far filer while it asks for the rights to it.
+      if object == directory, distance.roundTrip(to: directory.exportID) > .zero,
+        case .missing = cache.directory(directory, now: context.now)
+      {
+        try requireDemand(for: directory, context)
+      }
       throw .park(.verdict(ADMIT1args(object: object, directory: directory, permissionClass: id)))
     }
     guard verdict.admission != .undecided else { throw .relay(.changed) }

@@ -287,6 +287,7 @@ final class MountOperations: Sendable {
       throw .relay(.operation)
     }
     let (head, directory) = try withObjects(context) { view throws(Detour) in
+      view.cache.demand.recordListing(of: try context.currentHandle(), now: context.now)
       let head = try view.head(allowing: [.READ, .LOOKUP], context)
       guard head.isComplete else { throw .relay(.changed) }
       let directory = try view.directory(head.handle, part: head.part(after: cookie), context)

@@ -401,7 +401,7 @@ package final class MountServer: Sendable {
     _ = relay.send([arguments.xdr], to: .REVALIDATE, as: .none) { [lease] result in
       let age = try? REVALIDATE1res(xdr: result.get().results).ageMilliseconds
       if let age {
-        lease.withCache { $0[revalidationOf: name]?.recordCheck(at: sentAt - .milliseconds(age)) }
+        lease.withCache { $0.recordCheck(of: name, sentAt: sentAt, age: .milliseconds(age)) }
       }
       completion(age != nil)
     }
@@ -447,6 +447,8 @@ package final class MountServer: Sendable {
           reader.recordClass(directory.file.permissions, of: reader.directory(name))
         }
         lease.insert(directory, named: name)
+        guard isDemand, name.part == 0 else { return }
+        lease.withCache { $0.demand.charge(directory?.totalEntryCount, to: name.directory) }
       }
     }
   }
@@ -485,7 +487,10 @@ package final class MountServer: Sendable {
   package func expire(now: Instant) {
     sessions.expire()
     operations.expire(now: now)
-    lease.withView { $0.lookahead.expire(now: now) }
+    lease.withView { view in
+      view.lookahead.expire(now: now)
+      view.cache.demand.expire(now: now)
+    }
     lease.reopener.expire(now: now)
     store.maintain(now: now)
     var seen = state.withLock { state in

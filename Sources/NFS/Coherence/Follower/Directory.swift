@@ -48,6 +48,9 @@ package final class Directory: Sendable {
   /// Whether the directory has no names other than those that its parts list.
   package var isComplete: Bool { file.flags.contains(.stable) }
 
+  /// About how many entries the whole directory has. Call it on the head.
+  package var totalEntryCount: Int { entries.count + 160 * pages.count }
+
   /// Returns the part of a directory in which a READDIR probably continues. Call it on the head.
   ///
   /// Most file systems list entries in ascending or descending order of their cookies.

@@ -71,6 +71,7 @@ package struct DirectoryCache: Sendable {
   private var parents: ParentHints
   private var classes = BoundedCache<FileID, (id: UInt64, isPublic: Bool)>(capacity: 65_536)
   package var seen: SeenVersions
+  package var demand = ListingDemand()
   /// When objects that were not available may be requested again.
   private var retries = BoundedCache<ObjectName, Retry>(capacity: 4096)
   private var verdicts: BoundedCache<Question, (ADMIT1res, until: Instant)>
@@ -202,6 +203,22 @@ package struct DirectoryCache: Sendable {
     return retries[name]?.isWaiting(at: now) == true ? .unavailable : .missing(name)
   }
 
+  /// Whether it pays to have a cached object checked. Its first check belongs to its load.
+  package func paysToCheck(_ name: ObjectName) -> Bool {
+    self[revalidationOf: name]?.currentAt == nil
+      || demand.pays(for: name.directory, entryCount: directories[name.key]?.entries.count)
+  }
+
+  /// Records that the MDS has confirmed a cached object.
+  /// - Parameter age: how long before the request its check began.
+  package mutating func recordCheck(of name: ObjectName, sentAt: Instant, age: Duration) {
+    // An earlier check was made for another peer, or for the load.
+    if age == .zero, self[revalidationOf: name]?.currentAt != nil {
+      demand.charge(part: directories[name.key]?.entries.count ?? 0, to: name.directory)
+    }
+    self[revalidationOf: name]?.recordCheck(at: sentAt - age)
+  }
+
   /// The checks of a cached object; nil unless its directory is remote.
   package subscript(revalidationOf name: ObjectName) -> Revalidation? {
     get {
@@ -315,7 +332,9 @@ package struct DirectoryCache: Sendable {
   }
 
   private mutating func recordClass(of file: ListedFile) {
-    guard file.type == .NF4DIR, file.flags.contains(.stable) else { return }
+    guard file.type == .NF4DIR else { return }
+    demand.recordSize(file.size, of: file.handle)
+    guard file.flags.contains(.stable) else { return }
     classes[file.id] = (file.permissions.value.id, file.permissions.value.isPublic)
   }
 
@@ -323,7 +342,7 @@ package struct DirectoryCache: Sendable {
     [
       TableSize("directory_log", versions.count), TableSize("directory_entries", entryCount),
       TableSize("directory_parents", parents.count + classes.count),
-      TableSize("directory_retries", retries.count),
+      TableSize("directory_retries", retries.count), TableSize("directory_demand", demand.count),
       TableSize("mount_admissions", admissions.count + verdicts.count),
       TableSize("mount_changes", seen.count),
     ]
@@ -333,4 +352,11 @@ package struct DirectoryCache: Sendable {
 extension NfsFh4 {
   /// The export that a filehandle of the MDS belongs to; 0 for the pseudo file system.
   package var exportID: UInt32 { bytes.getInteger(at: bytes.readerIndex + 2) ?? 0 }
+
+  /// Whether a filehandle of the MDS contains that of a filer, or its digest.
+  package var isOfFiler: Bool {
+    let bodyBytes = bytes.readableBytes - 30
+    let kind: UInt8? = bytes.getInteger(at: bytes.readerIndex + 1)
+    return kind == 3 && bodyBytes > 0 || kind == 2 && bodyBytes == 16
+  }
 }

@@ -82,7 +82,10 @@ package struct Lookahead: Sendable {
         Candidate(directory: directory.handle, part: $0, caller: caller)
       }
     }
-    let below = directory.entries.filter { $0.type == .NF4DIR && $0.flags.contains(.stable) }
+    let below = directory.entries.filter {
+      $0.type == .NF4DIR && $0.flags.contains(.stable)
+        && !cache.demand.isLarge($0.handle, byteCount: $0.size)
+    }
     return pages
       + below.sorted { $0.name.lexicographicallyPrecedes($1.name) }.compactMap { entry in
         var candidate = Candidate(directory: entry.handle, part: 0, caller: caller)
@@ -126,6 +129,7 @@ package struct Lookahead: Sendable {
     _ name: ObjectName, after share: Double, _ cache: inout DirectoryCache, now: Instant
   ) -> Bool {
     guard cache[revalidationOf: name]?.isDue(after: share, now: now) == true,
+      cache.paysToCheck(name),
       let since = cache[revalidationOf: name]?.beginRenewal(now: now)
     else { return false }
     checks.append(.check(name, since: since))
