@@ -68,6 +68,19 @@ import VFS
     }
   }
 
+  @Test("a delegation that comes with a shared lock ends the lasting versions too")
+  func grantForLock() async throws {
+    try await run(grants: false) { mds, names in
+      try read(names, mds)
+      #expect(try doVersionsLast(mds))
+      let first = try version("79", mds)
+      mds.v4?.with { $0.grantsDelegations = true }
+      let holder = try mds.locking.makeLockHolder(on: mds.open("0", .read), owner: 1)
+      #expect(try version("79", mds) != first)
+      withExtendedLifetime(holder) {}
+    }
+  }
+
   @Test("one file that is read makes the MDS ask for the others that it knows")
   func survey() async throws {
     try await run(grants: false) { mds, names in
