@@ -1,9 +1,10 @@
 import Foundation
 import Lab
+import TestHistory
 import Testing
 
 /// Filers that share no code with the kernel's server, beside a direct mount as the control, and
-/// filers with TLS or Kerberos. Only `Tools/test --long` or a filter runs these tests.
+/// filers with TLS or Kerberos.
 @Suite(.serialized, .needsGuests, .explainsFailures, .timeLimit(.minutes(10)))
 struct OtherFilerTests {
   /// Makes /tmp/tree.tar, with the kinds of entry that all these servers can store.
@@ -23,7 +24,7 @@ struct OtherFilerTests {
 
   @Test(
     "nfs-ganesha gives the results of a direct mount", .needs("ganesha.nfsd"),
-    arguments: ["4.2", "4.1", "3"])
+    arguments: TestLength.isLong ? ["4.2", "4.1", "3"] : ["4.2"])
   func ganesha(version: String) async throws {
     let server = """
       for share in /mnt/fine/v*; do

@@ -18,9 +18,9 @@ STAGES = {
     "Unit tests": r"",
 }
 # Tests that run only with --long, or if --filter selects them.
-LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|(Long|Other)FilerTests/|LongDistanceTests/"
-        r"|FilerDifferentialTests/Long/|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions"
-        r"|FilerFailoverTests/version3))")
+LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|LongFilerTests/|LongDistanceTests/"
+        r"|OtherFilerTests/(?!ganesha|rclone)|FilerDifferentialTests/(Long/|roundRobin)"
+        r"|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions|FilerFailoverTests/version3))")
 # The main read, write and failure tests.
 MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTests/|MetadataServerRestartTests/)"
 # For each further kernel of a complete run: the tests that run only there, and those that run there too.
@@ -42,7 +42,7 @@ JOB = re.compile(
     r"|\w+\.")
 # Jobs that take minutes start first, so that none of them ends long after all others.
 SLOWEST = (r"Packages|LocalDiskTests|SimulationTests"
-           r"|.*\.((Filer)?Differential|Failover|FilerRights|KerberosMount|SharedCache|SharedFiler)Tests")
+           r"|.*\.((Filer)?Differential|Failover|FilerRights|KerberosMount|OtherFiler|SharedCache|SharedFiler)Tests")
 
 LEFT_OUT_WITHOUT_LONG = {
     "a larger tree and repository, and an upgrade of the peers alone":
@@ -57,8 +57,8 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter FilerDifferentialTests",
     "long outages of a far filer, and 16 nodes behind one link":
         "Tools/test --all --long --filter LongDistanceTests",
-    "nfs-ganesha and rclone as filers, and TLS to a filer":
-        "Tools/test --all --kernel newest --filter OtherFilerTests",
+    "nfs-ganesha with NFSv3 and NFSv4.1, and TLS to a filer":
+        "Tools/test --all --long --kernel newest --filter OtherFilerTests",
     "ten more exports files and 500 random changes, compared with the kernel's server":
         "Tools/test --all --long --filter ExportsComparisonTests",
     "lost locks and further changes of rights at a filer":
@@ -67,6 +67,8 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter 'ManyOpensTests|DifferentialTests'",
 }
 LEFT_OUT = {
+    "the differential test against the profiles of four vendors' filers":
+        "P2PNFS_TEST_FILERS=efs,ontap,powerscale,truenas Tools/test --all --filter 'FilerDifferentialTests/[a-z]'",
     "random histories and calls with new seeds":
         "P2PNFS_TEST_SECONDS=600 Tools/test --all --filter 'DifferentialTests|IntruderTests|MountHistoryTests'",
     "simulated coherence histories with new seeds":

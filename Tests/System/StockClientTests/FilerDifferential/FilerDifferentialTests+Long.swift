@@ -196,7 +196,7 @@ extension FilerDifferentialTests {
         nodeCount: 2, leaseSeconds: 20, filerLeaseSeconds: 180, volumes: ["ext4"])
       await TwinSite.each(setup, spoils: true) { site in
         // With NFSv3, the direct mounts of these guests lose their locks too.
-        guard site.variant != .v3 else { return }
+        guard site.variant.version != .v3 else { return }
         let twins = try await Twins(site, files: "make('file', b'old')")
         var nodes: [Twins.Program] = []
         for (byte, host) in site.nodes.enumerated() {
@@ -256,7 +256,7 @@ extension FilerDifferentialTests {
         'held' if is_locked('wanted') else '%.0f s' % (time.monotonic() - start)
         """
       let results =
-        site.variant == .v3
+        site.variant.version == .v3
         ? TwinResults(control: "no lease", tested: try await login.tested.evaluate(wait))
         : try await login.results(of: wait)
       print("\(site.variant.rawValue): the wait for an unreachable node's lock: \(results)")
@@ -297,7 +297,7 @@ extension FilerDifferentialTests {
         try await site.bed.cluster.nodes[0].restore()
         let write = try await node.results(of: "put(wanted, b'new')")
         #expect(write.tested == "EIO", "\(site.variant.rawValue): \(write)")
-        #expect(write.agree(allowing: site.variant == .v3 ? .silentNode : nil), "\(write)")
+        #expect(write.agree(allowing: site.variant.version == .v3 ? .silentNode : nil), "\(write)")
         try await node.run("put(other, b'new')", gives: nil, allowing: .silentNode)
         #expect(try await twins.filer.tested.evaluate("read('wanted')") == "b'old'")
         let problems = try await site.bed.status().problems

@@ -203,7 +203,7 @@ struct FilerDifferentialTests {
       try await twins.filer.run("os.listdir('.')", gives: "[]")
       try await reader.run(
         "forget(old); os.pread(old, 4 << 20, 0) == data(3 << 20)",
-        gives: site.variant == .v3 ? "ESTALE" : "True")
+        gives: site.variant.version == .v3 ? "ESTALE" : "True")
       try await reader.run("os.close(log); os.close(old)")
       try await twins.compareTrees()
     }
@@ -336,6 +336,25 @@ struct FilerDifferentialTests {
         """, gives: "[True, False]")
       try await owner.run("put(fd, b'new'); put(writer, b'new')")
       try await colleague.run("forget(unlocked); os.pread(unlocked, 9, 0)", gives: "b'old'")
+    }
+  }
+
+  @Test(
+    "locks and writes outlast resets while the filer's name leads to other nodes",
+    .enabled(if: TwinSite.Variant.selected.contains(.powerscale), "needs the profile powerscale"))
+  func roundRobin() async {
+    await TwinSite.each { site in
+      guard site.variant == .powerscale else { return }
+      let twins = try await Twins(site, files: "make('file', b'')")
+      let node = try await twins.program(on: .node(1))
+      try await node.run("fd = os.open('file', O_RDWR); fcntl.flock(fd, LOCK_EX)")
+      for turn in 0..<8 {
+        try await site.bed.filer.guest.check("kill -USR1 $(cat /run/vendor.pid); sleep 0.2")
+        try await node.run("put(fd, data(1 << 20, \(turn))); os.mkdir('\(turn)')")
+      }
+      try await twins.program(on: .login).run("is_locked('file')", gives: "True")
+      try await node.run("os.close(fd)")
+      try await twins.compareTrees()
     }
   }
 

@@ -307,7 +307,7 @@ struct FilerHistory {
     let results = try await program.results(of: code)
     let summary = code.replacing(#/^.attempt.refresh.*?; /#, with: "")
     log.append("\(program.label): \(summary): \(results.control)")
-    let unlocksWithV3 = site.variant == .v3 && code.contains("LOCK_UN")
+    let unlocksWithV3 = site.variant.version == .v3 && code.contains("LOCK_UN")
     guard results.agree(allowing: unlocksWithV3 ? .nodeVersion : nil) else {
       throw LabError("\(results)")
     }

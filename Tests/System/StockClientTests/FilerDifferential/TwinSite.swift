@@ -12,12 +12,18 @@ final class TwinSite: Sendable {
     /// NFSv4.2, with the filer's delegations switched off. The MDS is not told.
     case v4Plain = "v4-plain"
 
-    var version: Filer.Version { self == .v3 ? .v3 : .v4 }
+    /// The profiles of Tests/Support/vendor-filer.py. The one for PowerScale sends numeric owners
+    /// here, as a site that mounts it with NFSv4 makes it do.
+    case efs, ontap, powerscale, truenas
 
-    /// All variants, or those in the comma-separated list P2PNFS_TEST_FILERS.
+    /// The version that `init` must choose, and that the direct mounts use.
+    var version: Filer.Version { self == .v3 || self == .ontap ? .v3 : .v4 }
+    var isVendor: Bool { ![.v3, .v4, .v4Plain].contains(self) }
+
+    /// Those in the comma-separated list P2PNFS_TEST_FILERS, or else the three of Linux itself.
     static var selected: [Self] {
       let names = ProcessInfo.processInfo.environment["P2PNFS_TEST_FILERS"]?.split(separator: ",")
-      return allCases.filter { names?.contains(Substring($0.rawValue)) ?? true }
+      return allCases.filter { names?.contains(Substring($0.rawValue)) ?? !$0.isVendor }
     }
   }
 
@@ -89,7 +95,8 @@ final class TwinSite: Sendable {
 
   private init(_ variant: Variant, _ setup: Setup) async throws {
     let bed = try await FilerTestBed(
-      on: Network.create(), shares: [], nodeCount: setup.nodeCount, delegates: variant != .v4Plain,
+      on: Network.create(), shares: [], nodeCount: setup.nodeCount,
+      delegates: [.v3, .v4].contains(variant),
       isFar: true, filerLeaseSeconds: setup.filerLeaseSeconds)
     self.variant = variant
     self.setup = setup
@@ -100,6 +107,7 @@ final class TwinSite: Sendable {
     for (index, client) in bed.clients.enumerated() { guests[.node(index + 1)] = client }
     if setup.hasLocalExport { guests[.mds] = bed.mds }
     let starts = guests.mapValues { guest in Task { try await GuestProcess.Launcher(on: guest) } }
+    let host = variant.isVendor ? try await Self.imitate(variant, in: bed) : bed.filer.guest.address
     for volume in setup.volumes {
       if volume == "btrfs" {
         try await bed.filer.addBtrfsDisk(volume)
@@ -108,9 +116,10 @@ final class TwinSite: Sendable {
       }
       try await bed.filer.export(volume, options: "rw,crossmnt")
       try await bed.filer.guest.check("cd /mnt/\(volume) && mkdir control tested")
-      let path = variant == .v3 ? "/mnt/\(volume)/tested --filer-version 3" : "/\(volume)/tested"
+      let path = (variant.version == .v3 ? "/mnt" : "") + "/\(volume)/tested"
+      let choice = variant == .v3 ? "--filer-version 3" : ""
       try await bed.addExport(
-        "/" + volume, fromInit: "\(bed.filer.guest.address):\(path) --private --writable")
+        "/" + volume, fromInit: "\(host):\(path) \(choice) --private --writable")
     }
     if setup.hasLocalExport {
       try await bed.mds.check(
@@ -125,6 +134,35 @@ final class TwinSite: Sendable {
     var launchers: [Host: GuestProcess.Launcher] = [:]
     for (host, start) in starts { launchers[host] = try await start.value }
     self.launchers = launchers
+  }
+
+  /// Makes the filer act as a vendor's, and returns the name by which the MDS knows it.
+  private static func imitate(_ variant: Variant, in bed: FilerTestBed) async throws -> String {
+    let (filer, network) = (bed.filer.guest, bed.cluster.network)
+    let addresses = [filer.address, try network.reserveAddress()]
+    let source = URL(filePath: #filePath + "/../../../../Support/vendor-filer.py").standardized
+    let program = try filer.put(copyOf: source.path, as: "vendor")
+    let users = [Twins.owner.uid, Twins.colleague.uid, 65534]
+    try await bed.filer.setAccounts(users.map { Guest.User(uid: $0, gid: $0, groups: [$0]) })
+    // With the link, NFSv4 has the paths of NFSv3 too, as at a vendor's filer.
+    try await filer.check("busybox ip address add \(addresses[1])/32 dev vec0 && ln -s . /mnt/mnt")
+    let options = variant == .powerscale ? "--numeric-owners" : ""
+    _ = try filer.start(
+      "echo $$ > /run/vendor.pid; exec python3 -S \(program) \(variant) "
+        + "\(addresses.joined(separator: " ")) \(options) 2> /dev/console")
+    try await filer.check("/run/wait-for /run/vendor-filer")
+    guard variant == .powerscale else { return filer.address }
+    // This stands for round-robin DNS. Both lines have the same length.
+    let lines = addresses.map { $0.padding(toLength: 16, withPad: " ", startingAt: 0) + "filer" }
+    try await bed.mds.check(
+      "echo '\(lines[0])' > /run/hosts; busybox mount -o bind /run/hosts /etc/hosts")
+    _ = try bed.mds.start(
+      """
+      while :; do for line in '\(lines[1])' '\(lines[0])'; do
+        echo "$line" 1<> /run/hosts; sleep 0.3
+      done; done
+      """)
+    return "filer"
   }
 
   var nodes: [Host] { (1...setup.nodeCount).map(Host.node) }
@@ -153,7 +191,8 @@ final class TwinSite: Sendable {
       let options = "nosuid,nodev,noatime" + (cachesAttributes ? "" : ",actimeo=0")
       if side == .control || host == .login {
         try await bed.filer.mount(
-          source, on: guest, at: path, version: variant.version, options: options)
+          source, on: guest, at: path, version: variant.version,
+          options: options + (variant == .efs ? ",vers=4.1" : ""))
       } else if setup.mountsPeers {
         try await guest.mountFromPeer(
           bed.mds.address, path: "/" + volume, at: path, options: "vers=4.2," + options)

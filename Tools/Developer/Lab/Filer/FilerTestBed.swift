@@ -149,7 +149,8 @@ public final class FilerTestBed: Sendable {
   public func addExport(_ pseudo: String, fromInit arguments: String) async throws {
     let text = try await mds.check(
       """
-      unshare --mount sh -ec 'busybox mount -t tmpfs none /etc
+      unshare --mount sh -ec 'hosts=$(cat /etc/hosts); busybox mount -t tmpfs none /etc
+        echo "$hosts" > /etc/hosts
         /run/programs/p2pnfs init \(arguments) --clients \(cluster.network.subnet).0.0/16 \
           --no-start >&2
         cat /etc/p2pnfs/mds.yml'
