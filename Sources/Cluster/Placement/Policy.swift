@@ -172,17 +172,13 @@ extension Policy.Knob {
   /// Parses the output of `text`. Returns nil if the input is malformed or out of range.
   public func value(_ text: String) -> Double? {
     if isSize { return ByteSize(text).map { min(Double($0.bytes), bounds.upperBound) } }
-    var digits = text[...]
-    var factor = 1.0
+    var number: Double?
     if isDuration {
-      guard text.hasSuffix("s") else { return nil }
-      factor = text.hasSuffix("ms") ? 0.001 : 1
-      digits = text.dropLast(text.hasSuffix("ms") ? 2 : 1)
+      number = Duration(configurationText: text).map { $0 / .seconds(1) }
+    } else if text.allSatisfy({ $0.isASCII && $0.isNumber || $0 == "." && !isWhole }) {
+      number = Double(text)
     }
-    guard digits.allSatisfy({ $0.isASCII && $0.isNumber || $0 == "." && !isWhole }),
-      let number = Double(digits), bounds.contains(number * factor)
-    else { return nil }
-    return number * factor
+    return number.flatMap { bounds.contains($0) ? $0 : nil }
   }
 
   private static func number(_ value: Double) -> String {

@@ -97,7 +97,7 @@ public struct ExportSettings: Hashable, Sendable {
     managesGroups = section.optional("manage_gids", .boolean) ?? false
     accessTimes = section.optional("atime", .word()) ?? .storage
     revalidateSeconds =
-      section.optional("revalidate_seconds", .number("a number of seconds", 0...86_400)) ?? 3
+      section.optional("revalidate_seconds", .seconds(0...86_400)) ?? 3
     serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))
   }
 }

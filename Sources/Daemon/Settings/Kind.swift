@@ -49,9 +49,9 @@ extension Kind<String> {
 }
 
 extension Kind<Bool> {
-  /// `true` or `false`. The other YAML 1.1 spellings, such as `yes`, are rejected.
+  /// `true` or `false`, also in the other spellings of YAML 1.1, such as `yes`.
   package static var boolean: Kind {
-    Kind(expected: "true or false") { text throws(InvalidValue) in Bool(text) }
+    Kind(expected: "true or false") { text throws(InvalidValue) in Bool(configurationText: text) }
   }
 }
 
@@ -79,13 +79,20 @@ extension Kind<Int> {
   }
 
   /// A size in `range`, with a unit (`512MiB`) or in plain bytes.
-  package static func bytes(_ range: ClosedRange<Int>, such example: String) -> Kind {
+  /// - Parameter isRate: whether it is for one second, so that it can also be given in bits.
+  package static func bytes(_ range: ClosedRange<Int>, such example: String, isRate: Bool = false)
+    -> Kind
+  {
     let bounds =
       range.upperBound == .max
       ? "of at least \(ByteSize(bytes: range.lowerBound))"
       : "from \(ByteSize(bytes: range.lowerBound)) to \(ByteSize(bytes: range.upperBound))"
     return Kind(expected: "a size \(bounds), such as \(example)") { text throws(InvalidValue) in
-      guard let size = ByteSize(text), range.contains(size.bytes) else { return nil }
+      if let choices = ByteSize.choices(for: text) {
+        throw InvalidValue(expected: "\(choices), because the unit is ambiguous")
+      }
+      guard let size = isRate ? ByteSize(rate: text) : ByteSize(text), range.contains(size.bytes)
+      else { return nil }
       return size.bytes
     }
   }
@@ -158,7 +165,7 @@ extension Kind where Value: CaseIterable & RawRepresentable, Value.RawValue == S
     let expected = words.count == 1 ? words.joined() : "one of \(words.joined(separator: ", "))"
     return Kind(expected: expected) { text throws(InvalidValue) in
       if let reason = reserved[text] { throw InvalidValue(expected: reason) }
-      return Value(rawValue: text)
+      return Value.allCases.first { $0.rawValue.lowercased() == text.lowercased() }
     }
   }
 }

@@ -151,7 +151,7 @@ extension PeerSettings.Limits {
 
   init(_ section: Section) {
     egressBytesPerSecond = section.optional(
-      "egress_bytes_per_second", .bytes(64 << 10...Int.max, such: "500MB"))
+      "egress_bytes_per_second", .bytes(64 << 10...Int.max, such: "500MB", isRate: true))
     connections =
       section.optional("connections", .number("a number", 1...1_000_000)) ?? 16_384
     threads = section.optional("threads", .number("a number", 1...1024))

@@ -88,7 +88,7 @@ extension ExportSettings {
       ("clients: [{host: a, cidr: 10.0.0.1}]", "clients[0].cidr"),
       ("clients: 10.0.0.1, anonuid: 4294967295", "anonuid"),
       ("clients: 10.0.0.1, anongid: -2", "anongid"),
-      ("clients: 10.0.0.1, secure: no", "secure"),
+      ("clients: 10.0.0.1, secure: never", "secure"),
     ])
   func invalid(options: String, key: String) {
     let found = problems(configuration(options))

@@ -410,7 +410,7 @@ import Testing
         "advertise[0]: invalid value '192.0.2.7:0', expected ADDRESS or ADDRESS:PORT, such "
           + "as 192.0.2.7:2049 or \"[2001:db8::7]:2049\""
       ),
-      ("serve: yes", "serve: invalid value 'yes', expected true or false"),
+      ("serve: maybe", "serve: invalid value 'maybe', expected true or false"),
       ("serve: {}", "serve: found a mapping, expected true or false"),
       ("locality: {zone: ''}", "locality.zone: invalid value '', expected a name"),
       (

@@ -8,7 +8,8 @@ import Testing
     arguments: [
       ("0", 0), ("4096", 4096), ("1B", 1), ("512MiB", 512 << 20), ("512 MiB", 512 << 20),
       ("1GB", 1_000_000_000), ("2kB", 2000), ("8191PiB", 8191 << 50),
-      ("9223372036854775807", Int.max),
+      ("9223372036854775807", Int.max), ("10gib", 10 << 30), ("1.5TiB", 3 << 39), ("2Gi", 2 << 30),
+      ("1.5 gb", 1_500_000_000), ("1\u{a0}MiB", 1 << 20),
     ])
   func good(_ text: String, _ bytes: Int) {
     #expect(ByteSize(text)?.bytes == bytes)
@@ -17,11 +18,22 @@ import Testing
   @Test(
     "malformed and overflowing sizes are rejected",
     arguments: [
-      "", " ", "MiB", "1K", "1M", "1mib", "1.5GiB", "-1", "+1", "1_000", "0x10", " 1", "1 ",
+      "", " ", "MiB", "1K", "1M", "1Gb", "1.5", "1.GiB", ".5GiB", "1,5GiB", "-1", "+1", "1_000",
+      "0x10", " 1", "1 ",
       "1  MiB", "1 M iB", "8192PiB", "9223372036854775808", "٣", "1MiB2",
     ])
   func bad(_ text: String) {
     #expect(ByteSize(text) == nil)
+  }
+
+  @Test(
+    "a rate can be given in bytes or in bits",
+    arguments: [
+      ("50MB", 50_000_000), ("1KiB/s", 1024), ("2.5Gbit", 312_500_000), ("8 Mbps", 1_000_000),
+      ("8MBps", nil), ("8Mb/s", nil),
+    ] as [(String, Int?)])
+  func rate(_ text: String, _ bytes: Int?) {
+    #expect(ByteSize(rate: text)?.bytes == bytes)
   }
 
   @Test("a size is shown in the largest unit that divides it")
@@ -39,6 +51,7 @@ import Testing
     arguments: [
       ("500us", Duration.microseconds(500)), ("500ms", .milliseconds(500)), ("90s", .seconds(90)),
       ("2m", .seconds(120)), ("6h", .seconds(21_600)), ("7d", .seconds(604_800)),
+      ("1.5s", .milliseconds(1500)), ("1 s", .seconds(1)), ("10 Minutes", .seconds(600)),
     ])
   func good(_ text: String, _ duration: Duration) {
     #expect(Duration(configurationText: text) == duration)
@@ -47,7 +60,7 @@ import Testing
   @Test(
     "malformed durations are rejected",
     arguments: [
-      "", "90", "s", "-1s", "1.5s", "1 s", "1S", "1w", "99999999999999999999d",
+      "", "90", "s", "-1s", "1,5s", "1h30m", "1w", "99999999999999999999d",
       "9007199254740993d",
     ])
   func bad(_ text: String) {

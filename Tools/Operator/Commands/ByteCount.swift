@@ -1,5 +1,5 @@
 import ArgumentParser
-import Terminal
+import Support
 
 /// A size such as `128KiB`.
 package struct ByteCount: ExpressibleByArgument {
@@ -8,7 +8,7 @@ package struct ByteCount: ExpressibleByArgument {
   package init(_ bytes: Int) { self.bytes = bytes }
 
   package init?(argument: String) {
-    guard let bytes = Text.byteCount(argument) else { return nil }
+    guard let bytes = ByteSize(argument)?.bytes else { return nil }
     self.bytes = bytes
   }
 

@@ -8,26 +8,18 @@ public struct LinkRate: Hashable, Comparable, Sendable, CustomStringConvertible 
   /// - Parameter bitsPerSecond: at least one.
   public init(bitsPerSecond: Int) { self.bitsPerSecond = max(1, bitsPerSecond) }
 
-  /// Parses a whole number with a decimal bit unit in any case (`100Mbit`, `1gbit`), or a size per
-  /// second (`12MB/s`). Returns nil unless the rate is between 1 byte/s and 1 Tbit/s.
+  /// Parses a number of bits (`100Mbit`, `2.5gbit`, `10Gbps`), or a size per second (`12MB/s`).
+  /// Returns nil unless the rate is between 1 byte/s and 1 Tbit/s.
   public init?(_ text: String) {
-    let digits = text.prefix { $0.isASCII && $0.isNumber }
-    let (count, factor) =
-      text.hasSuffix("/s")
-      ? (ByteSize(String(text.dropLast(2)))?.bytes, 8)
-      : (Int(digits), Self.factors[text.dropFirst(digits.count).lowercased()])
-    guard let count, let factor, count <= Self.bitsLimit / factor, count * factor >= 8 else {
-      return nil
-    }
-    bitsPerSecond = count * factor
+    let bytes = text.hasSuffix("/s") ? ByteSize(rate: text)?.bytes : nil
+    guard let bits = ByteSize.bitsPerSecond(text) ?? bytes.map({ min($0, Self.bitsLimit) * 8 }),
+      (8...Self.bitsLimit).contains(bits)
+    else { return nil }
+    bitsPerSecond = bits
   }
 
   /// The highest rate that can be parsed, in bits per second.
   public static let bitsLimit = 1_000_000_000_000
-
-  private static let factors = [
-    "bit": 1, "kbit": 1000, "mbit": 1_000_000, "gbit": 1_000_000_000, "tbit": 1_000_000_000_000,
-  ]
 
   public var bytesPerSecond: Double { Double(bitsPerSecond) / 8 }
 

@@ -1,15 +1,5 @@
-/// Formats and parses numbers and tables for benchmark and simulation output.
+/// Formats numbers and tables for benchmark and simulation output.
 public enum Text {
-  /// Parses `512`, `64KiB`, `16MiB` or `1GiB`. Returns nil for other text and sizes from 2^62 up.
-  public static func byteCount(_ text: String) -> Int? {
-    let digits = text.prefix { $0.isASCII && $0.isNumber }
-    let shifts: [Substring: Int] = ["": 0, "B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40]
-    guard let count = Int(digits), let shift = shifts[text.dropFirst(digits.count)],
-      count <= (Int.max >> 1) >> shift
-    else { return nil }
-    return count << shift
-  }
-
   /// Formats a number with `digits` decimal places.
   public static func fixed(_ value: Double, digits: Int) -> String {
     guard value.isFinite, abs(value) < 1e15 else { return "-" }

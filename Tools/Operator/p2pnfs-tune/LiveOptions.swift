@@ -1,6 +1,7 @@
 import AdminAPI
 import ArgumentParser
 import Commands
+import Support
 
 extension Duration: @retroactive ExpressibleByArgument {
   /// Parses a duration in configuration file syntax, such as `90s`.

@@ -56,7 +56,7 @@ struct Warm: AsyncParsableCommand {
     guard copies.map({ $0 >= 1 && options.peerList == nil }) ?? true else {
       throw ValidationError("--copies must be at least 1, and cannot be combined with --peers.")
     }
-    guard rate.map({ (ByteSize($0)?.bytes ?? 0) > 0 }) ?? true else {
+    guard rate.map({ (ByteSize(rate: $0)?.bytes ?? 0) > 0 }) ?? true else {
       throw ValidationError("--rate must be a number of bytes per second, such as 50MB or 512KiB.")
     }
   }
@@ -69,7 +69,7 @@ struct Warm: AsyncParsableCommand {
     }
     let job = try await options.run(.warm, paths) { request in
       request.listedPaths = listed
-      request.bytesPerSecond = rate.flatMap { ByteSize($0)?.bytes }
+      request.bytesPerSecond = rate.flatMap { ByteSize(rate: $0)?.bytes }
       request.copies = copies
       request.within = within.isEmpty ? nil : within
     }

@@ -98,14 +98,4 @@ private final class ElementCounter: NSObject, XMLParserDelegate {
     #expect(Text.seconds(0.0123) == "12 ms")
     #expect(Quantity.bytes(1536) == "1.5 KiB")
   }
-
-  @Test(
-    "sizes",
-    arguments: [
-      ("0", 0), ("512", 512), ("64KiB", 65_536), ("16MiB", 16 << 20), ("1GiB", 1 << 30),
-      ("", nil), ("1MB", nil), ("-1", nil), ("9999999999999TiB", nil), ("x", nil),
-    ] as [(String, Int?)])
-  func byteCount(text: String, expected: Int?) {
-    #expect(Text.byteCount(text) == expected)
-  }
 }

@@ -1,4 +1,4 @@
-import Terminal
+import Support
 
 /// A configuration override of the form `KEY=VALUE`, with nested keys joined by dots.
 public struct ConfigurationLine: Hashable, Sendable {
@@ -22,6 +22,6 @@ extension [ConfigurationLine] {
   /// Returns nil if the value is not a size.
   public func byteCount(_ key: String, standard: Int) -> Int? {
     guard let line = last(where: { $0.key == key }) else { return standard }
-    return Text.byteCount(line.value)
+    return ByteSize(line.value)?.bytes
   }
 }

@@ -1,4 +1,4 @@
-import Terminal
+import Support
 
 /// The sizes of the files to generate for a run, such as `16MiB` or `4x16MiB,100x64KiB`.
 public struct FileSizes: Hashable, Sendable, CustomStringConvertible {
@@ -17,7 +17,7 @@ public struct FileSizes: Hashable, Sendable, CustomStringConvertible {
     for word in text.split(separator: ",", omittingEmptySubsequences: false) {
       let parts = word.split(separator: "x", omittingEmptySubsequences: false)
       guard (1...2).contains(parts.count), let last = parts.last,
-        let size = Text.byteCount(String(last)), size > 0
+        let size = ByteSize(String(last))?.bytes, size > 0
       else { return nil }
       let count = parts.count == 2 ? Int(parts[0]) : 1
       guard let count, count > 0, count <= Self.countLimit - bytes.count else { return nil }

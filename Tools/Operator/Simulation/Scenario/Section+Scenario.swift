@@ -1,4 +1,5 @@
 import Settings
+import Support
 
 // Parsers for value types that only scenarios use.
 extension Section {
