@@ -21,7 +21,8 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
     self.prefixLength = prefixLength
   }
 
-  /// Parses `ADDRESS` or `ADDRESS/LENGTH`. Returns nil if it is malformed or has host bits set.
+  /// Parses `ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS/NETMASK`. Returns nil if it is malformed or has
+  /// host bits set.
   public init?(_ text: String) {
     guard let (address, length) = Self.parse(text) else { return nil }
     self.init(network: address, prefixLength: length)
@@ -29,18 +30,13 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
 
   /// Parses `ADDRESS/LENGTH` or `ADDRESS/NETMASK`, and clears the host bits.
   public init?(masking text: String) {
-    var parts = text.split(separator: "/").map { String($0) }
-    guard parts.count == 2 else { return nil }
-    if let mask = IPAddress(parts[1]) {
-      let length = mask.number.nonzeroBitCount
-      guard IPAddress(parts[0])?.isIPv4 == mask.isIPv4,
-        CIDR(network: mask, prefixLength: length) != nil
-      else { return nil }
-      parts[1] = "\(length)"
-    }
-    guard let (address, length) = Self.parse(parts.joined(separator: "/")) else { return nil }
-    let number = address.number & Self.mask(address, length)
-    self.init(network: IPAddress(isIPv4: address.isIPv4, number: number), prefixLength: length)
+    guard text.contains("/"), let (address, length) = Self.parse(text) else { return nil }
+    self.init(network: Self.network(of: address, length), prefixLength: length)
+  }
+
+  /// This range and all that contain it.
+  public var enclosing: [CIDR] {
+    (0...prefixLength).compactMap { CIDR(network: Self.network(of: network, $0), prefixLength: $0) }
   }
 
   /// Whether the range contains all of another one.
@@ -69,11 +65,20 @@ public struct CIDR: Hashable, Sendable, CustomStringConvertible {
     let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
     guard let first = parts.first, let address = IPAddress(String(first)) else { return nil }
     guard parts.count == 2 else { return (address, address.bitCount) }
+    if let mask = IPAddress(String(parts[1])) {
+      let length = mask.number.nonzeroBitCount
+      let isMask = address.isIPv4 == mask.isIPv4 && mask.number == Self.mask(mask, length)
+      return isMask ? (address, length) : nil
+    }
     guard (1...3).contains(parts[1].utf8.count), parts[1].utf8.allSatisfy({ 48...57 ~= $0 }),
       var length = Int(parts[1])
     else { return nil }
     if address.isIPv4, first.contains(":") { length -= 96 }
     return (0...address.bitCount).contains(length) ? (address, length) : nil
+  }
+
+  private static func network(of address: IPAddress, _ length: Int) -> IPAddress {
+    IPAddress(isIPv4: address.isIPv4, number: address.number & mask(address, length))
   }
 
   private static func mask(_ address: IPAddress, _ length: Int) -> UInt128 {

@@ -32,11 +32,17 @@ public enum ClientPattern: Hashable, Sendable, CustomStringConvertible {
       self = .everyone
     } else if text.hasPrefix("@"), isName(text.dropFirst()) {
       self = .netgroup(String(text.dropFirst()))
-    } else if !isNumeric, isName(text, allowing: "*?[]^!") {
+    } else if !isNumeric, isName(text, allowing: "*?[]^!"), !Self.hasNumberRange(text) {
       self = isName(text) ? .name(text.lowercased()) : .wildcard(text.lowercased())
     } else {
       return nil
     }
+  }
+
+  /// Whether text has a range as in Slurm's `node[01-16]`. A pattern would take that for a set of
+  /// single characters.
+  public static func hasNumberRange(_ text: String) -> Bool {
+    text.contains(#/\[[^\]]*(\d\d-\d+[\],]|\d-\d\d+[\],]|\d,\d)/#)
   }
 
   /// The pattern as it is written, without quotes.
@@ -95,6 +101,14 @@ public struct ClientEntry: Hashable, Sendable {
     let expected = "an address, a range such as 10.0.0.0/8, a host name or a @netgroup"
     let kind = Kind<ClientEntry>(expected: expected) {
       text throws(Kind<ClientEntry>.InvalidValue) in
+      guard !ClientPattern.hasNumberRange(text) else {
+        throw Kind<ClientEntry>.InvalidValue(
+          expected: "one character in each [...], as in \"node0[1-9]\" and \"node1[0-6]\" for "
+            + "node01 to node16")
+      }
+      guard !["all", "any", "everyone", "0.0.0.0", "::"].contains(text.lowercased()) else {
+        throw Kind<ClientEntry>.InvalidValue(expected: "\"*\" for all hosts")
+      }
       do throws(Kind<CIDR>.InvalidValue) {
         let host = try Kind<CIDR>.cidr.read(text).map(ClientPattern.range) ?? ClientPattern(text)
         return host.map { ClientEntry(host: $0, options: defaults) }
