@@ -77,7 +77,12 @@ public struct ExportSettings: Hashable, Sendable {
 
   init(_ section: Section) {
     filer = FilerSettings(section)
-    let directory = Kind.absolutePath("the absolute path of a directory, such as /srv/images")
+    let local = Kind.absolutePath("the absolute path of a directory, such as /srv/images")
+    let directory = Kind<String>(expected: local.expected) {
+      text throws(Kind<String>.InvalidValue) in
+      guard FilerSettings(source: text) != nil else { return try local.read(text) }
+      throw .init(expected: "a local directory; for an NFS server, write 'filer: \(text)' instead")
+    }
     path = section.has("filer") ? filer?.source ?? "/" : section.required("path", directory) ?? "/"
     pseudo =
       section.optional(
