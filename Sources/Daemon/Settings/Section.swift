@@ -44,9 +44,10 @@ package struct Section {
       } else if keys.contains(entry.key) || retired.contains(entry.key) {
         entries[entry.key] = entry
       } else {
-        log.add(
-          line: entry.line, key: key,
-          .other("unknown key, expected \(Self.suggestion(for: entry.key, among: keys))"))
+        // Most further problems are only counted, and a suggestion takes time.
+        let isShown = log.problems.count < 2 * ConfigurationError.problemLimit
+        let expected = isShown ? Self.suggestion(for: entry.key, among: keys) : "another"
+        log.add(line: entry.line, key: key, .other("unknown key, expected \(expected)"))
       }
     }
   }

@@ -115,18 +115,36 @@ import Testing
       ])
   }
 
-  @Test("anchors with aliases, which could make a small file huge, are refused")
-  func aliases() {
+  @Test("aliases and merged mappings give what the written-out file gives")
+  func aliases() throws {
+    let start = "role: mds # &a *a\nstate_dir: /s\nexports:\n"
+    let short = """
+        - &first {path: /a, access: rw, clients: &nodes [10.0.0.1, b]}
+        - {path: /b, clients: *nodes}
+        - {<<: *first, path: /c}
+      """
+    let long = """
+        - {path: /a, access: rw, clients: [10.0.0.1, b]}
+        - {path: /b, clients: [10.0.0.1, b]}
+        - {path: /c, access: rw, clients: [10.0.0.1, b]}
+      """
+    #expect(try mds(start + short) == mds(start + long))
+  }
+
+  @Test("aliases that would make a small file huge are refused", arguments: ["\n", "\u{2028}"])
+  func hugeAliases(lineBreak: String) {
     var text = "a0: &a0 [x, x]\n"
     for level in 1...60 {
-      text += "a\(level): &a\(level) [*a\(level - 1), *a\(level - 1)]\n"
+      text += "a\(level): &a\(level) [\(lineBreak) *a\(level - 1),\(lineBreak) *a\(level - 1)]\n"
     }
-    text += "? *a60\n: 1\n"
-    #expect(
-      problems(text) == [
-        "node.yml:2: invalid value '*a0', expected the value itself (anchors and aliases "
-          + "are not supported; quote text that begins with '*')"
-      ])
+    let found = problems(text + "? *a60\n: 1\n")
+    #expect(found.count == 1 && found[0].contains("more than 500000 values"), "\(found)")
+  }
+
+  @Test("a mapping with very many keys is refused before any is examined")
+  func manyKeys() {
+    let text = (0..<90_000).map { "k\($0): 1\n" }.joined() + String(repeating: "k: 1\n", count: 200)
+    #expect(problems(text).map { $0.prefix(41) } == ["node.yml:1001: found more than 1000 keys "])
   }
 
   @Test("excessive nesting is rejected")
