@@ -10,9 +10,7 @@ public enum PrivateFile {
   /// - Throws: ``CertificateError`` with the path.
   public static func read(_ path: String) throws -> String? {
     do throws(IOError) {
-      return try WholeFile.read(path, limitBytes: limitBytes).map {
-        String(decoding: $0, as: UTF8.self)
-      }
+      return try WholeFile.read(path, limitBytes: limitBytes).map(String.init(fileBytes:))
     } catch {
       throw CertificateError("cannot read \(path): \(error.reasonText)")
     }

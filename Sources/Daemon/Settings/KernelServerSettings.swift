@@ -1,4 +1,5 @@
 import Glibc
+import Support
 
 /// The settings of nfs.conf(5) that affect what the kernel's server exports.
 package struct KernelServerSettings {
@@ -55,12 +56,14 @@ package struct KernelServerSettings {
     }
     guard FileContents.exists(file) else { return }
     let bytes = try FileContents.configuration(file, limit: 1 << 20)
-    try parse(String(decoding: bytes, as: UTF8.self), file: file, depth: depth)
+    guard !bytes.contains(0) else {
+      throw ConfigurationError(problems: [.init(file: file, .other("save the file as UTF-8"))])
+    }
+    try parse(String(fileBytes: bytes), file: file, depth: depth)
   }
 
   package mutating func parse(_ text: String, file: String, depth: Int = 0) throws {
-    for (number, whole) in zip(1..., text.split(separator: "\n", omittingEmptySubsequences: false))
-    {
+    for (number, whole) in zip(1..., text.lines) {
       let line = whole.split(whereSeparator: \.isWhitespace)
         .prefix { !$0.hasPrefix("#") && !$0.hasPrefix(";") }.joined(separator: " ")
       let key = line.prefix { $0 != "=" }.filter { !"[ ]".contains($0) }.lowercased()

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Support
 
 /// Key rotation without cluster downtime.
 extension KeyFile {
@@ -55,11 +56,11 @@ extension KeyFile {
   ) throws(ConfigurationError) {
     let text: String
     do throws(FileContents.Failure) {
-      text = String(decoding: try FileContents.read(file, limit: 64 << 10).bytes, as: UTF8.self)
+      text = String(fileBytes: try FileContents.read(file, limit: 64 << 10).bytes)
     } catch {
       throw ConfigurationError(error, of: file)
     }
-    let last = RotationStep.allCases.first { text.contains(note + $0.rawValue + "\n") }
+    let last = RotationStep.allCases.first { text.lines.contains(Substring(note + $0.rawValue)) }
     guard last != step else { return }
     throw ConfigurationError(problems: [
       .init(

@@ -1,4 +1,5 @@
-import FoundationEssentials
+import Foundation
+import Support
 
 /// The cluster keys. A host needs one of them to join the cluster and obtain a certificate.
 ///
@@ -32,7 +33,7 @@ public struct KeyFile: Hashable, Sendable, CustomStringConvertible {
         log.add(
           .other(
             "the cluster keys are accessible to other users (mode 0\(mode)); "
-              + "run: chmod 600 \(quoted(file))"))
+              + "run: chmod 600 \(file.shellWord)"))
       }
       let keys = read(contents.bytes, log)
       if log.problems.isEmpty { return KeyFile(keys: keys) }
@@ -77,11 +78,8 @@ public struct KeyFile: Hashable, Sendable, CustomStringConvertible {
 
   private static func read(_ bytes: [UInt8], _ log: ProblemLog) -> [[UInt8]] {
     var keys: [[UInt8]] = []
-    var lineNumber = 0
-    for line in bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {
-      lineNumber += 1
-      let text = String(decoding: line, as: UTF8.self).trimmingCharacters(
-        in: .whitespacesAndNewlines)
+    for (lineNumber, line) in zip(1..., String(fileBytes: bytes).lines) {
+      let text = line.trimmingCharacters(in: .whitespacesAndNewlines)
       if text.isEmpty || text.hasPrefix("#") { continue }
       guard let key = Data(base64Encoded: text) else {
         log.add(
@@ -109,13 +107,5 @@ public struct KeyFile: Hashable, Sendable, CustomStringConvertible {
         expected: "at least one; create a key file with `p2pnfs key new --output FILE`")
     }
     return keys
-  }
-
-  /// Quotes `path` for a POSIX shell if necessary.
-  static func quoted(_ path: String) -> String {
-    let isPlain = path.utf8.allSatisfy {
-      48...57 ~= $0 || 65...90 ~= $0 || 97...122 ~= $0 || "/._-+:@".utf8.contains($0)
-    }
-    return isPlain ? path : "'" + path.replacing("'", with: "'\\''") + "'"
   }
 }

@@ -1,4 +1,5 @@
-import FoundationEssentials
+import Foundation
+import Support
 
 /// A token that authorizes requests to the admin API.
 ///
@@ -30,9 +31,9 @@ public struct TokenFile: Hashable, Sendable, CustomStringConvertible {
         log.add(
           .other(
             "the admin token is accessible to other users (mode 0\(mode)); "
-              + "run: chmod 600 \(KeyFile.quoted(file))"))
+              + "run: chmod 600 \(file.shellWord)"))
       }
-      let lines = String(decoding: contents.bytes, as: UTF8.self).split(separator: "\n")
+      let lines = String(fileBytes: contents.bytes).lines
         .map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
         .filter { !$0.isEmpty && !$0.hasPrefix("#") }
       let token = lines.first ?? ""

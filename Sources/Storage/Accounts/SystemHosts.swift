@@ -129,7 +129,7 @@ public enum SystemHosts {
 
   /// The words that follow the name of a database in nsswitch.conf(5).
   private static func sources(of database: Substring) -> [String] {
-    text(of: "/etc/nsswitch.conf").split(separator: "\n")
+    text(of: "/etc/nsswitch.conf").lines
       .map { $0.prefix { $0 != "#" }.split { $0.isWhitespace || $0 == ":" } }
       .last { $0.first == database }?.dropFirst().map(String.init) ?? []
   }

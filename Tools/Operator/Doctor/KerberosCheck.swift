@@ -4,6 +4,7 @@ import Kerberos
 import NIOCore
 import NIOPosix
 import Settings
+import Support
 import Telemetry
 
 /// Checks a host's Kerberos set-up. It has no findings at a site that does not use Kerberos.
@@ -92,7 +93,7 @@ public enum KerberosCheck {
   }
 
   static func hasKerberosMount(_ machine: Machine) -> Bool {
-    ["/proc/self/mounts", "/etc/fstab"].flatMap { (machine.read($0) ?? "").split(separator: "\n") }
+    ["/proc/self/mounts", "/etc/fstab"].flatMap { (machine.read($0) ?? "").lines }
       .map { $0.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace) }
       .contains { $0.count > 3 && $0[2].hasPrefix("nfs") && $0[3].contains("sec=krb5") }
   }

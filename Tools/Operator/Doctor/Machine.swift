@@ -20,7 +20,7 @@ public struct Machine: Sendable {
   public static let this = Machine(
     read: { path in
       let bytes = try? WholeFile.read(path, limitBytes: 64 << 20)
-      return bytes.map { String(decoding: $0, as: UTF8.self) }
+      return bytes.map(String.init(fileBytes:))
     },
     list: { path in
       guard let stream = opendir(path) else { return [] }

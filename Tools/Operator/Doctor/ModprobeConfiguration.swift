@@ -1,3 +1,5 @@
+import Support
+
 /// The directives in modprobe.d and on the kernel's command line (modprobe.d(5)).
 struct ModprobeConfiguration {
   /// In order of precedence for files with the same name.
@@ -16,7 +18,7 @@ struct ModprobeConfiguration {
       }
     }
     for (_, path) in files.sorted(by: { $0.key < $1.key }) {
-      for line in (machine.read(path) ?? "").split(separator: "\n") {
+      for line in (machine.read(path) ?? "").lines {
         add(line.split(whereSeparator: \.isWhitespace), from: path)
       }
     }

@@ -1,3 +1,5 @@
+import Support
+
 /// Finds what would mount the MDS's host with NFSv3 or 4.0, now or later. That works with the
 /// kernel's server during a trial, and fails after the takeover.
 public struct VersionCheck {
@@ -53,7 +55,9 @@ public struct VersionCheck {
 
   private mutating func checkMaps() {
     let masters = ["/etc/auto.master"] + files(in: "/etc/auto.master.d", ending: ".autofs")
-    for (entry, place) in masters.flatMap({ mapRows($0[...]) }) where entry.count > 1 {
+    var seen = Set<String>()
+    for (entry, place) in masters.flatMap({ mapRows($0[...]) })
+    where entry.count > 1 && seen.insert(place).inserted {
       if entry[1] == "-hosts" || entry[1].hasSuffix("auto.net") {
         add(
           "\(place): \(entry[0]) lists exports with the MOUNT protocol",
@@ -122,6 +126,9 @@ public struct VersionCheck {
   /// The rows of an autofs map in a file, with those of the maps that it includes.
   private func mapRows(_ map: Substring, depth: Int = 0) -> [Row] {
     let name = map.split(separator: ":").last ?? ""
+    if map.hasPrefix("dir:") {
+      return files(in: String(name), ending: ".autofs").flatMap { mapRows($0[...], depth: depth) }
+    }
     let file = (name.hasPrefix("/") ? "" : "/etc/") + name
     return rows(file).flatMap { row -> [Row] in
       guard row.words[0].hasPrefix("+") else { return [row] }
@@ -133,7 +140,7 @@ public struct VersionCheck {
   }
 
   private func rows(_ file: String) -> [Row] {
-    let lines = (machine.read(file) ?? "").split(separator: "\n", omittingEmptySubsequences: false)
+    let lines = (machine.read(file) ?? "").lines
     var rows: [Row] = []
     var continues = false
     for (number, line) in zip(1..., lines) {

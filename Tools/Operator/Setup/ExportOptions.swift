@@ -93,7 +93,7 @@ struct ExportOptions {
         values[name] = number == 65534 ? nil : "\(number)"
       case "xprtsec" where !words.isEmpty: values[name] = "[\(words.joined(separator: ", "))]"
       case "sync", "async": values["async"] = name == "async" ? "true" : nil
-      case "fsid": isRoot = value == "root" || Int(value) == 0
+      case "fsid": isRoot = value == "root" || value.wholeMatch(of: #/(0[xX])?0+/#) != nil
       case "crossmnt", "nocrossmnt": crossesMounts = name == "crossmnt"
       case "mountpoint", "mp": mountPoint = String(value)
       case "no_subtree_check", "no_pnfs": refusals[String(name.dropFirst(3))] = nil

@@ -1,3 +1,5 @@
+import Support
+
 /// Splits a file in the format of exports(5) into one entry per directory and client.
 enum ExportsFile {
   struct Entry {
@@ -45,10 +47,7 @@ enum ExportsFile {
     var result: [(Int, [String])] = []
     var words: [String] = []
     var start = 0
-    let physical = (text + "\n").split(omittingEmptySubsequences: false) {
-      $0 == "\n" || $0 == "\r\n"
-    }
-    for (index, line) in physical.enumerated() {
+    for (index, line) in (text + "\n").lines.enumerated() {
       if words.isEmpty { start = index + 1 }
       var continues = line.hasSuffix("\\")
       var word = ""

@@ -2,6 +2,7 @@ import ClusterRPC
 import Glibc
 import NodeIdentity
 import Settings
+import Support
 
 /// A line of fstab(5).
 struct MountEntry: Equatable {
@@ -11,9 +12,12 @@ struct MountEntry: Equatable {
   var type = "nfs4"
 
   static func parse(_ table: String) -> [MountEntry] {
-    table.split(separator: "\n").compactMap { line in
-      let fields = line.split(whereSeparator: \.isWhitespace).map { String($0).octalUnescaped }
-      guard fields.count >= 3, !fields[0].hasPrefix("#") else { return nil }
+    table.lines.compactMap { line in
+      let fields = line.utf8.split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "\t") }
+        .map { String(decoding: $0.octalUnescaped, as: UTF8.self) }
+      guard fields.count >= 3, line.utf8.first(where: { $0 > 32 }) != UInt8(ascii: "#") else {
+        return nil
+      }
       return MountEntry(
         source: fields[0], directory: fields[1].normalizedPath,
         options: fields.count > 3 ? fields[3] : "defaults", type: fields[2])
@@ -176,16 +180,18 @@ extension MountEntry {
   }
 
   func addToTable() async throws {
-    try await Self.editTable { $0 + ($0.isEmpty || $0.hasSuffix("\n") ? "" : "\n") + line + "\n" }
+    try await Self.editTable { $0 + ($0.lines.last?.isEmpty == true ? "" : "\n") + line + "\n" }
     LocalHost.report("Added \(directory) to \(Self.table)")
   }
 
   /// Replaces each line that `join` has added, or removes it if `change` returns nil.
   static func changeTable(_ change: (MountEntry) -> MountEntry?) async throws {
     try await editTable { text in
-      text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+      // The other lines keep their line breaks.
+      text.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        .map { String(Substring($0)) }
         .compactMap { line -> String? in
-          guard let entry = parse(line).first, entry.isAdded else { return line }
+          guard let entry = parse(line + "\n").first, entry.isAdded else { return line }
           let changed = change(entry)
           return changed == entry ? line : changed?.line
         }.joined(separator: "\n")

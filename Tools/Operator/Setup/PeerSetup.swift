@@ -312,8 +312,7 @@ public struct PeerSetup: Sendable {
       expected.advertise = wanted.advertise
       keys.append("advertise:")
     }
-    var result = (try PrivateFile.read(file) ?? "")
-      .split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+    var result = (try PrivateFile.read(file) ?? "").lines.map(String.init)
     if current.cache.path != wanted.cache.path, !result.contains(where: { $0.contains("_floor:") })
     {
       expected.cache.freeSpaceFloorBytes = wanted.cache.freeSpaceFloorBytes

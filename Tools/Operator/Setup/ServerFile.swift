@@ -1,5 +1,6 @@
 import NodeIdentity
 import Settings
+import Support
 
 /// The text of a valid `mds.yml`. Edits keep the operator's other lines and comments.
 struct ServerFile {
@@ -39,7 +40,7 @@ struct ServerFile {
 
   var values: [String: String] { NodeSettings.mds(settings).values }
 
-  private var lines: [Substring] { text.split(separator: "\n", omittingEmptySubsequences: false) }
+  private var lines: [Substring] { text.lines }
 
   /// Returns the file with other values for `listen`, `second_port` and `trial`.
   func listening(on port: Int, and second: Int?, trial: Bool?) throws -> ServerFile {

@@ -83,8 +83,13 @@ struct Warm: AsyncParsableCommand {
       printError("p2pnfs: cannot read \(file); check the path after --files-from")
       throw Exit.failed
     }
-    return [UInt8](bytes).split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
-      .map { String(decoding: $0, as: UTF8.self) }
+    let text = String(fileBytes: bytes)
+    guard !text.utf8.contains(0) else {
+      printError("p2pnfs: \(file) has NUL bytes; save it as UTF-8, with one path on each line")
+      throw Exit.failed
+    }
+    let lines = text.utf8.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+    return lines.map { String(Substring($0)) }
   }
 }
 
