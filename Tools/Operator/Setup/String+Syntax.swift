@@ -1,20 +1,29 @@
 import Support
 
 extension String {
-  private var needsNoQuotes: Bool {
-    !isEmpty && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) || "/._-+=".contains($0) }
-  }
+  private var needsNoQuotes: Bool { isWord(with: "/._-+=") }
 
+  /// YAML and systemd have these escapes in common.
   private var doubleQuoted: String {
-    "\"" + replacing("\\", with: "\\\\").replacing("\"", with: "\\\"").replacing("\n", with: "\\n")
-      + "\""
+    let escaped = escaping { scalar in
+      switch scalar.value {
+      case 0x22, 0x5c: "\\\(scalar)"
+      case 0x0a: "\\n"
+      case ..<0x20, 0x7f...0x9f, 0x2028, 0x2029, 0xfeff, 0xfffe, 0xffff:
+        "\\u" + String(0x10000 + scalar.value, radix: 16).dropFirst()
+      default: nil
+      }
+    }
+    return "\"\(escaped)\""
   }
 
   /// A path or an address as a YAML scalar.
-  var yamlScalar: String { needsNoQuotes ? self : doubleQuoted }
+  var yamlScalar: String {
+    needsNoQuotes && self != "-" && lowercased() != "null" ? self : doubleQuoted
+  }
 
   /// A path as a word in a unit file (systemd.syntax(7)).
-  var unitWord: String { needsNoQuotes ? self : doubleQuoted.replacing("%", with: "%%") }
+  var unitWord: String { needsNoQuotes ? self : doubleQuoted.escaping { $0 == "%" ? "%%" : nil } }
 
   /// An absolute path as the instance of a template unit, as from `systemd-escape --path`.
   var unitInstance: String {
@@ -27,28 +36,26 @@ extension String {
     }.joined()
   }
 
-  /// The text as one word of a POSIX shell command.
-  var shellWord: String {
-    replacing(":", with: "").needsNoQuotes ? self : "'" + replacing("'", with: "'\\''") + "'"
-  }
-
   /// The text as a field of fstab(5).
   var fstabField: String {
-    replacing("\\", with: "\\134").replacing(" ", with: "\\040").replacing("\t", with: "\\011")
-      .replacing("\n", with: "\\012")
+    escaping {
+      $0 <= " " || $0 == "\\" ? "\\" + String(512 + $0.value, radix: 8).dropFirst() : nil
+    }
   }
 
   /// The text with each `\ooo` replaced by that byte, as in fstab(5) and exports(5).
   var octalUnescaped: String { String(decoding: utf8.octalUnescaped, as: UTF8.self) }
 
+  private var pathNames: [Substring] {
+    utf8.split(separator: UInt8(ascii: "/")).map(Substring.init)
+  }
+
   /// An absolute path without repeated or trailing slashes.
-  var normalizedPath: String { "/" + split(separator: "/").joined(separator: "/") }
+  var normalizedPath: String { "/" + pathNames.joined(separator: "/") }
 
   /// The directory that contains an absolute path.
-  var parentPath: String { "/" + split(separator: "/").dropLast().joined(separator: "/") }
+  var parentPath: String { "/" + pathNames.dropLast().joined(separator: "/") }
 
   /// Whether this absolute path is `directory` or is below it.
-  func isWithin(_ directory: String) -> Bool {
-    split(separator: "/").starts(with: directory.split(separator: "/"))
-  }
+  func isWithin(_ directory: String) -> Bool { pathNames.starts(with: directory.pathNames) }
 }
