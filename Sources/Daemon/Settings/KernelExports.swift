@@ -130,13 +130,13 @@ public struct KernelExports: Sendable {
 
   private static func clients(_ lines: some Sequence<Line>) -> [ClientEntry] {
     var entries: [ClientEntry] = []
-    var networks: [CIDR] = []
+    var networks = Set<CIDR>()
     for line in lines {
       guard let host = line.host else { continue }
       // The kernel takes the first network that matches, and not the narrowest one.
       if case .range(let range) = host {
-        if networks.contains(where: { $0.covers(range) }) { continue }
-        networks.append(range)
+        if range.enclosing.contains(where: networks.contains) { continue }
+        networks.insert(range)
       }
       entries += line.options.map { ClientEntry(host: host, options: $0) }
     }

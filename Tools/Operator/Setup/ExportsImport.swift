@@ -268,16 +268,29 @@ public struct ExportsImport {
     -> (entries: [Entry], isComplete: Bool)
   {
     var kept: [Entry] = []
-    var refused: [Entry] = []
+    var earlier = Set<String>()
+    // The first refused entry, the first that may match any host, and the first within each range.
+    var refused: (first: String?, name: String?, within: [CIDR: String]) = (nil, nil, [:])
+    func refuse(_ entry: Entry) {
+      refused.first = refused.first ?? entry.host
+      if entry.range == nil { refused.name = refused.name ?? entry.host }
+      for range in entry.range?.enclosing ?? [] where refused.within[range] == nil {
+        refused.within[range] = entry.host
+      }
+    }
     for entry in entries.sorted(by: { $0.kind < $1.kind }) {
-      if (kept + refused).contains(where: { $0.shadows(entry) }) {
+      let range = entry.range
+      let name = entry.kind == .flavor ? entry.client : entry.host
+      let shadowing = range?.enclosing.map(\.description) ?? [name, entry.host]
+      defer { earlier.insert(name) }
+      if shadowing.contains(where: earlier.contains) {
         add(.note, client: entry, "it never applies, because another entry takes precedence")
       } else if let obstacle = entry.obstacle(on: host) {
         add(.refused, client: entry, obstacle + ". The entry is left out")
-        refused.append(entry)
-      } else if let other = refused.first(where: { $0.mayOverlap(entry) }) {
-        add(.omitted, client: entry, "it could admit \(other.host); correct that entry first")
-        refused.append(entry)
+        refuse(entry)
+      } else if let other = range.map({ refused.name ?? refused.within[$0] }) ?? refused.first {
+        add(.omitted, client: entry, "it could admit \(other); correct that entry first")
+        refuse(entry)
       } else {
         kept.append(entry)
         if entry.client.isEmpty {
@@ -300,7 +313,7 @@ public struct ExportsImport {
     if !kept.isEmpty, options.allSatisfy({ $0["sec"]?.contains("sys") == false }) {
       add(.note, export: kept[0], "with Kerberos, peers serve its files only with 'serve.private'")
     }
-    return (kept, refused.isEmpty)
+    return (kept, refused.first == nil)
   }
 
   // MARK: Addresses
@@ -350,7 +363,7 @@ extension ExportsFile.Entry {
     return client.contains("/") ? .network : .host
   }
 
-  private var range: CIDR? { CIDR(masking: client) ?? CIDR(client) }
+  fileprivate var range: CIDR? { CIDR(masking: client) ?? CIDR(client) }
 
   /// The client specification in the configuration's syntax.
   fileprivate var host: String {
@@ -373,21 +386,13 @@ extension ExportsFile.Entry {
 
   /// Returns why the entry cannot be converted; nil if it can.
   fileprivate func obstacle(on server: ExportsImport.Host) -> String? {
+    if ClientPattern.hasNumberRange(host) {
+      return "[...] matches one character; write node0[1-9] and node1[0-6] for node01 to node16"
+    }
     if ClientPattern(host) == nil { return "it is neither a name nor a range such as 10.0.0.0/24" }
     if let point = mountPoint(on: server), !path.isWithin(point) {
       return "'mountpoint' must be the export's path or a directory above it"
     }
     return options.obstacle
-  }
-
-  /// Whether this entry matches every call that a later one matches.
-  fileprivate func shadows(_ later: Self) -> Bool {
-    if let range, let other = later.range { return range.covers(other) }
-    return kind == .flavor ? client == later.client : host == later.host
-  }
-
-  fileprivate func mayOverlap(_ later: Self) -> Bool {
-    guard let range, let other = later.range else { return true }
-    return other.covers(range)
   }
 }
