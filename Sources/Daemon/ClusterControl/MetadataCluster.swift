@@ -272,6 +272,7 @@ package final class MetadataCluster: ClusterSource {
     guard !peers.isEmpty else { throw .conflict("no peers are reporting to this MDS") }
     // The job keeps these for display, so a list appears only with its length.
     let listedCount = request.listedPaths?.count ?? 0
+    guard request.allPaths.count <= JobTable.fileLimit else { throw Self.tooManyFiles }
     let paths = (request.paths ?? []) + (listedCount > 0 ? ["(\(listedCount) listed)"] : [])
     guard paths.isEmpty != request.action.takesFiles else {
       throw .invalid(

@@ -97,6 +97,19 @@ import Testing
     }
   }
 
+  @Test("a list with too many paths is refused before the filer is asked for any")
+  func longList() async throws {
+    try await withCluster { cluster, filer in
+      var request = JobRequest(action: .warm)
+      request.peers = ["peer0"]
+      request.listedPaths = (0...100_000).map { "/data/\($0)" }
+      let before = filer.with { $0.executions[.OP_LOOKUP] }
+      let reply = try await cluster.mds.admin.post("/v1/jobs", json: request.json())
+      #expect(String(decoding: reply.body, as: UTF8.self).contains("more than 100000 files"))
+      #expect(filer.with { $0.executions[.OP_LOOKUP] } == before)
+    }
+  }
+
   @Test("a few listed files of a directory come without their neighbours")
   func sparseList() async throws {
     try await withCluster { cluster, _ async throws in
