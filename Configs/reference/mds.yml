@@ -114,13 +114,15 @@ exports:
     # revalidate_seconds: 3
     # The files that peers may cache and serve. Clients read all others from the MDS. An admitted
     # peer can fetch the allowed public files. Each list has at most 256 patterns, relative
-    # to path: * matches within a name and ** across directories; ? and [a-z] work as in the shell.
+    # to path: * matches within a name and ** across directories; ?, [a-z] and {a,b} work as in the
+    # shell. As in .gitignore, a pattern without a slash matches at any depth, and the name of a
+    # directory covers its contents. In "exclude", so does a wildcard that matches a directory.
     # Quote the patterns, because YAML gives * a special meaning.
     serve:
       # A file must match one of these patterns. Default, and with []: all files.
       # include: ["**"]
       # A file must match none of these patterns. Default: none.
-      # exclude: ["**/*.key", "private/**"]
+      # exclude: ["*.{key,pem}", /private]
       # The size of the largest file that peers serve, in bytes. Default: no limit.
       # max_size: 1TiB
       # The addresses or ranges of the peers that may serve this export; [] allows none.

@@ -103,7 +103,9 @@ public struct ExportSettings: Hashable, Sendable {
     accessTimes = section.optional("atime", .word()) ?? .storage
     revalidateSeconds =
       section.optional("revalidate_seconds", .seconds(0...86_400)) ?? 3
-    serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))
+    serve = ServeSettings(
+      section.section("serve", keys: ServeSettings.keys),
+      roots: [path, pseudo, filer?.path ?? path])
   }
 }
 
@@ -148,9 +150,14 @@ public struct ServeSettings: Hashable, Sendable {
       && !exclude.contains { $0.matches(pathBytes: path) }
   }
 
-  init(_ section: Section) {
-    include = section.list("include", .glob, orOne: true, mayBeEmpty: true, limit: 256) ?? []
-    exclude = section.list("exclude", .glob, orOne: true, mayBeEmpty: true, limit: 256) ?? []
+  /// - Parameter roots: the paths under which the export is known.
+  init(_ section: Section, roots: [String]) {
+    func patterns(_ key: String) -> [Glob] {
+      let kind = Kind.glob(roots: Set(roots).sorted(), isExclusion: key == "exclude")
+      return section.list(key, kind, orOne: true, mayBeEmpty: true, limit: 256) ?? []
+    }
+    include = patterns("include")
+    exclude = patterns("exclude")
     maxBytes = section.optional("max_size", .bytes(1...Int.max, such: "4GiB"))
     peers = section.list("peers", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
     metadata = section.optional("metadata", .boolean) ?? false

@@ -2,10 +2,11 @@
 ///
 /// `*` matches any sequence of bytes other than `/`, and `?` matches one such byte. `[a-z]` and
 /// `[!a-z]` match one byte in or not in a set. `\` escapes the next byte. `**` as a whole component
-/// matches zero or more components. Everything else matches itself.
+/// matches zero or more components. `{a,b}` matches either text. Everything else matches itself.
 ///
 /// As in `.gitignore`, a pattern without a `/` matches the last component at any depth, and a
-/// pattern that begins with `/` is anchored at the export's root. Matching works on bytes and takes
+/// pattern that begins with `/` is anchored at the export's root. The name of a directory covers
+/// its contents. Matching works on bytes and takes
 /// at most (pattern length × path length) steps.
 public struct Glob: Hashable, Sendable, CustomStringConvertible {
   /// The longest pattern that is accepted, in bytes.
@@ -13,7 +14,10 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
 
   /// The original text of the pattern.
   public let description: String
-  private let components: [Component]
+  /// The patterns without braces for which it stands.
+  private let alternatives: [[Component]]
+  /// The maximum number of those.
+  private static let alternativeLimit = 64
 
   private enum Component: Hashable, Sendable {
     case anyDepth
@@ -38,13 +42,74 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
 
   /// Parses a pattern. Returns nil if it is empty or too long, has an empty component, or ends
   /// inside a set or after a backslash.
-  public init?(_ text: String) {
-    guard (1...Self.byteLimit).contains(text.utf8.count) else { return nil }
+  /// - Parameters:
+  ///   - roots: the export's own paths. A pattern that begins with one also matches without it.
+  ///   - isExclusion: whether a directory that only a wildcard matches covers its contents too.
+  public init?(_ text: String, roots: [String] = [], isExclusion: Bool = false) {
+    guard (1...Self.byteLimit).contains(text.utf8.count), var forms = Self.expanded(text) else {
+      return nil
+    }
+    forms = forms.map { $0.hasPrefix("./") ? String($0.dropFirst()) : $0 }
+    for form in forms {
+      for root in roots where root != "/" && (form + "/").hasPrefix(root + "/") {
+        let rest = form.dropFirst(root.count + 1)
+        forms.append("/" + (rest.isEmpty ? "**" : rest))
+      }
+    }
+    alternatives = forms.compactMap { Self.components(of: $0, isExclusion: isExclusion) }
+    guard alternatives.count == forms.count else { return nil }
     description = text
-    let anchored = text.hasPrefix("/")
-    let body = Array(anchored ? text.utf8.dropFirst() : text.utf8[...])
+  }
+
+  /// Returns what to write instead of text that is valid, but cannot be what its author means.
+  static func correction(for text: String) -> String? {
+    let mistakes: [(isMade: Bool, correction: String)] = [
+      (text.hasPrefix("!"), "a pattern without '!'; use both 'include' and 'exclude' instead"),
+      (
+        text.hasPrefix("~/") || text.contains(#/(^|/)\.\.(/|$)|./\.(/|$)|^\.$|^\$\w+//#),
+        "a path below the export, such as \"/home/alice/.ssh\""
+      ),
+      (text.contains(#/(^|[^\\])\\\w/#), "'/' between the names of a path"),
+      (
+        text.contains(#/^\^|[^\\]\$$|[^\\]\||^\.\*\\\./#),
+        "a pattern such as \"*.{key,pem}\", and no regular expression"
+      ),
+      (
+        text.replacing(#/\{.*\}/#, with: "x").contains(#/[^\\]([,;]| \*| -\w)/#),
+        "a list with one pattern in each entry, such as [\"*.key\", \"*.pem\"], or a "
+          + "backslash before a separator that is part of a name"
+      ),
+      (
+        text.contains(#/^\s|[^\\]\s$|\{[^}]*,\s/#),
+        "a pattern without spaces around its names, or a backslash before them"
+      ),
+    ]
+    return mistakes.first(where: \.isMade)?.correction
+  }
+
+  /// Returns the texts for which the braces stand; nil if there are too many.
+  private static func expanded(_ text: String) -> [String]? {
+    var (pending, done) = ([text], [String]())
+    while let next = pending.popLast() {
+      guard pending.count + done.count < alternativeLimit else { return nil }
+      guard let match = next.firstMatch(of: #/(^|[^\\])\{([^{}]*,[^{}]*)\}/#) else {
+        done.append(next)
+        continue
+      }
+      let (before, after) = (next[..<match.output.1.endIndex], next[match.range.upperBound...])
+      pending += match.output.2.split(separator: ",", omittingEmptySubsequences: false).map {
+        "\(before)\($0)\(after)"
+      }
+    }
+    return done
+  }
+
+  private static func components(of text: String, isExclusion: Bool) -> [Component]? {
+    let slash = UInt8(ascii: "/")
+    let (isAnchored, isDirectory) = (text.utf8.first == slash, text.utf8.last == slash)
+    let body = Array(text.utf8.dropFirst(isAnchored ? 1 : 0).dropLast(isDirectory ? 1 : 0))
     var components: [Component] = []
-    for part in body.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false) {
+    for part in body.split(separator: slash, omittingEmptySubsequences: false) {
       if part.elementsEqual("**".utf8) {
         if components.last != .anyDepth { components.append(.anyDepth) }
       } else {
@@ -52,20 +117,24 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
         components.append(.pattern(tokens))
       }
     }
-    if components.count == 1, !anchored, components[0] != .anyDepth {
-      components.insert(.anyDepth, at: 0)
-    }
-    self.components = components
+    guard case .pattern(let last)? = components.last else { return components }
+    if components.count == 1, !isAnchored { components.insert(.anyDepth, at: 0) }
+    let isName = last.allSatisfy { if case .byte = $0 { true } else { false } }
+    return components + (isExclusion || isDirectory || isName ? [.anyDepth] : [])
   }
 
-  /// Whether the entire path (relative to the export, without a leading slash) matches.
+  /// Whether a path (relative to the export, without a leading slash) matches.
   public func matches(_ path: String) -> Bool {
     matches(pathBytes: Array(path.utf8))
   }
 
-  /// Whether the entire path matches. The path need not be valid UTF-8.
+  /// Whether a path matches. It need not be valid UTF-8.
   public func matches(pathBytes: [UInt8]) -> Bool {
     let names = pathBytes.split(separator: UInt8(ascii: "/"))
+    return alternatives.contains { Self.matches($0, names) }
+  }
+
+  private static func matches(_ components: [Component], _ names: [ArraySlice<UInt8>]) -> Bool {
     // Components and bytes are matched with the same algorithm: on a mismatch, backtrack to the
     // last wildcard and let it consume one more element.
     var component = 0

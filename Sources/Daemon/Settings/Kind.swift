@@ -152,8 +152,12 @@ extension Kind<CIDR> {
 
 extension Kind<Glob> {
   /// A pattern for paths within an export.
-  static var glob: Kind {
-    Kind(expected: "a pattern such as \"lib/**/*.so*\"") { text throws(InvalidValue) in Glob(text) }
+  static func glob(roots: [String], isExclusion: Bool) -> Kind {
+    Kind(expected: "a pattern such as \"lib/**/*.so*\"") { text throws(InvalidValue) in
+      guard let glob = Glob(text, roots: roots, isExclusion: isExclusion) else { return nil }
+      if let correction = Glob.correction(for: text) { throw InvalidValue(expected: correction) }
+      return glob
+    }
   }
 }
 

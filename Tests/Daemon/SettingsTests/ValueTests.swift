@@ -10,7 +10,7 @@ import Testing
       ("1GB", 1_000_000_000), ("2kB", 2000), ("8191PiB", 8191 << 50),
       ("9223372036854775807", Int.max), ("10gib", 10 << 30), ("1.5TiB", 3 << 39), ("2Gi", 2 << 30),
       ("1.5 gb", 1_500_000_000), ("1\u{a0}MiB", 1 << 20),
-    ])
+    ] as [(String, Int)])
   func good(_ text: String, _ bytes: Int) {
     #expect(ByteSize(text)?.bytes == bytes)
   }
@@ -52,7 +52,7 @@ import Testing
       ("500us", Duration.microseconds(500)), ("500ms", .milliseconds(500)), ("90s", .seconds(90)),
       ("2m", .seconds(120)), ("6h", .seconds(21_600)), ("7d", .seconds(604_800)),
       ("1.5s", .milliseconds(1500)), ("1 s", .seconds(1)), ("10 Minutes", .seconds(600)),
-    ])
+    ] as [(String, Duration)])
   func good(_ text: String, _ duration: Duration) {
     #expect(Duration(configurationText: text) == duration)
   }
@@ -60,7 +60,7 @@ import Testing
   @Test(
     "malformed durations are rejected",
     arguments: [
-      "", "90", "s", "-1s", "1,5s", "1h30m", "1w", "99999999999999999999d",
+      "", "90", "s", "-1s", "1,5s", "1h30m", "6M", "1w", "99999999999999999999d",
       "9007199254740993d",
     ])
   func bad(_ text: String) {
@@ -174,7 +174,7 @@ import Testing
 
   @Test(
     "malformed patterns are rejected",
-    arguments: ["", "a//b", "a/", "/", "[a", "[", "a\\", "[z-a]"])
+    arguments: ["", "a//b", "a//", "/", "[a", "[", "a\\", "[z-a]"])
   func bad(_ text: String) {
     #expect(Glob(text) == nil)
   }
