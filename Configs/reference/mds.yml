@@ -61,8 +61,8 @@ exports:
     # exclusive (only this one), inner_first or outer_first. Default exclusive.
     nesting: exclusive
     # Whether file systems that are mounted below the path are exported too. With false, each
-    # appears as an empty directory. Default true.
-    crossmnt: true
+    # appears as an empty directory. Default false, but true for a filer, which decides that itself.
+    crossmnt: false
     # The export's path or a directory above it. Until a file system is mounted there, the export's
     # clients wait, and the other exports are served. Default: none.
     # mountpoint: /srv/images

@@ -28,8 +28,8 @@ public struct ExportSettings: Hashable, Sendable {
   public var filer: FilerSettings?
   /// The absolute path that clients mount, the directory's by default. No two exports share it.
   public var pseudo: String
-  /// Whether file systems that are mounted below `path` are exported too (key `crossmnt`); true by
-  /// default.
+  /// Whether file systems that are mounted below `path` are exported too (key `crossmnt`). By
+  /// default they are not, except at a filer, which decides that itself.
   public var crossesMounts: Bool
   /// The precedence over an enclosing export; `exclusive` by default.
   public var nesting: Nesting
@@ -88,7 +88,7 @@ public struct ExportSettings: Hashable, Sendable {
       section.optional(
         "pseudo", .absolutePath("the absolute path clients mount, such as /images"))
       ?? filer?.path ?? path
-    crossesMounts = section.optional("crossmnt", .boolean) ?? true
+    crossesMounts = section.optional("crossmnt", .boolean) ?? (filer != nil)
     nesting = section.optional("nesting", .word()) ?? .exclusive
     let above = "the export's path or a directory above it"
     mountPoint = section.optional("mountpoint", .absolutePath(above))

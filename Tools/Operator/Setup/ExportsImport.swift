@@ -213,8 +213,9 @@ public struct ExportsImport {
       let crossesMounts =
         entries.allSatisfy(\.options.crossesMounts)
         && !barriers.contains { $0 != path && $0.isWithin(path) }
-      if !crossesMounts {
-        export.options.append("crossmnt: false")
+      if crossesMounts {
+        export.options.append("crossmnt: true")
+      } else {
         for entry in entries where entry.options.crossesMounts {
           add(.note, client: entry, "'crossmnt' covers only the file systems that are mounted now")
         }

@@ -97,6 +97,7 @@ public struct ServerSetup {
           || LocalHost.exists(export.path)
       else { return ["\(export.path) does not exist. It is not served until it does."] }
       return try Self.examine(export, timeLimit: timeLimit)
+        + Self.omittedMounts(of: export, among: LocalHost.mountPoints(), server)
     }
     try await Self.activate(file, starts: starts)
 
@@ -331,6 +332,22 @@ public struct ServerSetup {
     }
     try check(export)
     return TreeSample(of: export, timeLimit: timeLimit).lines
+  }
+
+  /// Names the file systems below an export that its clients will not see.
+  static func omittedMounts(
+    of export: ExportSettings, among mountPoints: [String], _ server: MetadataServerSettings
+  ) -> [String] {
+    let others = server.exports.map(\.path).filter { $0 != export.path && $0.isWithin(export.path) }
+    let omitted = Set(mountPoints).sorted().filter {
+      $0 != export.path && $0.isWithin(export.path) && !others.contains(where: $0.isWithin)
+    }
+    guard !export.crossesMounts, !omitted.isEmpty else { return [] }
+    let more = omitted.count > 10 ? " and \(omitted.count - 10) more" : ""
+    return [
+      "It leaves out the file systems at \(omitted.prefix(10).joined(separator: ", "))\(more). "
+        + "Set 'crossmnt: true' to export them too."
+    ]
   }
 
   private static func check(_ export: ExportSettings) throws {
