@@ -10,7 +10,7 @@ extension ProcessTests {
     func recording() async throws {
       let cluster = try await Cluster.startWithPolicy()
       let trace = cluster.directory + "/trace.jsonl"
-      async let recorded = cluster.tune("record --duration 6s \(trace)")
+      async let recorded = cluster.tune("record --for 6s \(trace)")
       // The test cannot tell when recording begins, so the peer reads the file repeatedly.
       for _ in 0..<60 where !FileManager.default.fileExists(atPath: trace) {
         for order in ["warm", "evict"] {

@@ -24,7 +24,7 @@ struct RecordCommand: AsyncParsableCommand {
   @OptionGroup var live: LiveOptions
 
   @Option(
-    name: [.customLong("for"), .long],
+    name: .customLong("for"),
     help: ArgumentHelp("How long to record, such as 90s or 1h.", valueName: "TIME"))
   var duration = Duration.seconds(600)
 
