@@ -114,7 +114,8 @@ public struct AdminConfiguration: Sendable {
   public var tokenFile: String?
 }
 
-/// One entry of an MDS's `exports`. By default it is read-only and admits every host.
+/// One entry of an MDS's `exports`. By default it is read-only, admits every host, and includes
+/// the file systems that a test mounts below it.
 public struct Export: Sendable {
   /// Which users are mapped to the anonymous user.
   public enum Squash: String, Sendable { case none, root, all }
@@ -156,7 +157,8 @@ public struct Export: Sendable {
         path.hasPrefix("/") ? "path" : "filer": path, "pseudo": pseudo,
         "access": isWritable ? "rw" : "ro", "clients": clients,
         "squash": squash.rawValue, "secure": flag(isSecure, true), "sec": flavors.unlessEmpty,
-        "serve.metadata": flag(servesMetadata, false), "serve.private": flag(servesPrivate, false),
+        "crossmnt": true, "serve.metadata": flag(servesMetadata, false),
+        "serve.private": flag(servesPrivate, false),
       ]
       return try makeMapping(values, overrides)
     }

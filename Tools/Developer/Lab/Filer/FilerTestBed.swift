@@ -157,7 +157,9 @@ public final class FilerTestBed: Sendable {
       """)
     guard var file = try compose(yaml: text)?.mapping, let entry = file["exports"]?.sequence?.first
     else { throw LabError("init has written no export", logTail: text) }
-    let overrides = ["{path: null, access: null, squash: null}", try serialize(node: entry)]
+    let overrides = [
+      "{path: null, access: null, squash: null, crossmnt: null}", try serialize(node: entry),
+    ]
     cluster.mds.configuration.exports.append(
       Export(path: "/", pseudo: pseudo, overrides: overrides))
     // The test bed has its own state directory and secrets.
