@@ -125,6 +125,7 @@ class Plan:
              f"Tools/test-deployment --binaries {programs} -m quick"),
             ("Fuzz corpus", self._options.no_daemons,
              ["env", f"P2PNFS_PROGRAMS={programs}", "Tools/fuzz", "--replay"], None),
+            ("Script checks", self._options.no_packages, ["Tools/lib/lint-scripts"], None),
             ("Test runner", None, ["python3", "-B", "Tests/Tools/TestRunner/test_jobs.py"], None),
         ]:
             if obstacle:
