@@ -70,6 +70,68 @@ struct LongFilerTests {
     }
   }
 
+  @Test(
+    "a few names in many directories cost the filer about the bytes of a direct mount",
+    arguments: [(100, false), (600, false), (100, true), (600, true)])
+  func fewNames(entryCount: Int, isFar: Bool) async throws {
+    let share = FilerTestBed.Share(.v4, mountsPeers: true)
+    let count = 18_000 / entryCount
+    let files = """
+      python3 -c 'import os
+      for d in range(\(count)):
+        os.mkdir(str(d))
+        for n in range(\(entryCount)):
+          with open(f"{d}/file-{n}", "wb") as file: file.write(os.urandom(8192 * (n < 2)))'
+      """
+    let job = "seq -f %g/file-0 0 \(count - 1) | sed 'p; s/0$/1/' | xargs cat | cksum"
+    try await withBed([share], isFar: isFar, files: files) { bed in
+      let direct = try await bed.cost(of: job, on: [bed.login], in: share)
+      try await bed.login.unmount(share.path)
+      try await bed.start()
+      let node = try await bed.cost(of: job, on: bed.clients, in: share)
+      #expect(node.outputs == direct.outputs)
+      compare(
+        node.counts, direct.counts, "\(entryCount) entries, far: \(isFar)", bytes: isFar ? 2 : 1.5)
+    }
+  }
+
+  @Test(
+    "eight ranks that share one download cost the filer no more than with direct mounts",
+    arguments: filerShares().filter(\.mountsPeers))
+  func sharedDownload(share: FilerTestBed.Share) async throws {
+    func job(in folder: String) -> String {
+      """
+      cd \(folder)
+      for rank in 1 2 3 4; do
+        (flock lock sh -c '[ -e model ] || { seq 4000000 > part; mv part model; }'
+          cksum model) &
+      done; wait
+      """
+    }
+    try await withBed([share], nodeCount: 2, files: "mkdir direct tested") { bed in
+      for client in bed.clients {
+        try await bed.filer.mount(share.source, on: client, at: share.path, version: share.version)
+      }
+      let direct = try await bed.cost(of: job(in: "direct"), on: bed.clients, in: share)
+      for client in bed.clients { try await client.unmount(share.path) }
+      try await bed.start()
+      let nodes = try await bed.cost(of: job(in: "tested"), on: bed.clients, in: share)
+      #expect(nodes.outputs == direct.outputs && direct.outputs.count == 1)
+      compare(nodes.counts, direct.counts, "\(share)", bytes: 1.3)
+    }
+  }
+
+  private func compare(
+    _ tested: Filer.Counts, _ direct: Filer.Counts, _ name: String, bytes: Double
+  ) {
+    let text =
+      "\(name): \(tested.bytes) bytes in \(tested.requests) requests, "
+      + "against \(direct.bytes) in \(direct.requests)"
+    print(text)
+    #expect(Double(tested.bytes) <= bytes * Double(direct.bytes), "[cost] \(text)")
+    #expect(tested.requests <= 2 * direct.requests, "[cost] \(text) \(tested.operations)")
+  }
+
   /// Only the newest kernel delegates timestamps, and so hides such an overwrite.
   @Test("an overwrite under a write delegation is seen")
   func delegatedOverwrite() async throws {
