@@ -236,16 +236,16 @@ final class ReadDelegations: Sendable {
   /// that is still open, it asks for enough files to decide it. It may block.
   func probe(every interval: Duration) {
     let now = MonotonicClock.now()
-    let chosen = state.withLock { state in
-      state.surveys.map { $0 }.flatMap { key, survey -> [Weak<FilerObject>] in
+    let due = state.withLock { state in
+      state.surveys.map { $0 }.compactMap { key, survey -> ([Weak<FilerObject>], Int)? in
         let isLasting = state.grants.lastingTokens[key] != nil
-        guard survey.isDue, !isLasting || now - survey.probedAt >= interval else { return [] }
+        guard survey.isDue, !isLasting || now - survey.probedAt >= interval else { return nil }
         state.surveys.update(key) { ($0.isDue, $0.probedAt) = (false, now) }
         let files = survey.candidates.filter { !survey.declined.contains($0.key) }.map(\.value)
-        return isLasting ? files.randomElement().map { [$0] } ?? [] : files
+        return (files, isLasting ? 1 : files.count)
       }
     }
-    let objects = chosen.compactMap(\.value)
+    let objects = due.flatMap { files, count in files.compactMap(\.value).shuffled().prefix(count) }
     for (user, files) in Dictionary(grouping: objects, by: { $0.export.readers.likeliest(for: $0) })
     {
       record(
