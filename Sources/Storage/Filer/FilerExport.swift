@@ -368,7 +368,7 @@ package final class FilerExport: Sendable {
     if isOutOfReach { probe() }
     entries.expire(now: now)
     recentOpens.withLock { $0.expire(now: now) }
-    verdicts.expire(keptFor: definition.revalidateTime, now: now)
+    verdicts.expire(keptFor: retentionTime, now: now)
     readers.expire(keptFor: retentionTime, now: now)
     versions.expire(now: now)
     sweepSoon()

@@ -16,8 +16,17 @@ final class Verdicts: Sendable {
     let user: AuthsysParms
   }
 
+  private struct Verdict: Sendable {
+    let rights: Access4
+    let sentAt: Instant
+    let object: Weak<FilerObject>
+    /// False while only `lapsed` has asked for it.
+    var isNeeded = true
+  }
+
   private struct State: Sendable {
-    var verdicts = BoundedCache<Key, (rights: Access4, sentAt: Instant)>(capacity: 262_144)
+    var verdicts = BoundedCache<Key, Verdict>(capacity: 262_144)
+    var searchedAt = Instant.distantPast
     /// The replies to calls before this `Ticket.serial` are not recorded.
     var firstSerial: UInt64 = 0
   }
@@ -25,6 +34,10 @@ final class Verdicts: Sendable {
   /// For how long a change of the filer's groups or export options can go unnoticed. Each renewal
   /// costs one ACCESS for each user and object in use. Only an outage extends it.
   private static let lifetime = Duration.seconds(60)
+
+  /// The most verdicts that are renewed ahead of their use, and the time between two searches for
+  /// them. Higher values save a repeated job round trips, and waste more on one that is different.
+  private static let renewal = (limit: 1024, interval: Duration.seconds(5))
 
   private let state = Mutex(State())
 
@@ -45,7 +58,13 @@ final class Verdicts: Sendable {
     of user: AuthsysParms, to objects: [FilerObject], since: Instant, isReader: Bool = true
   ) -> [Result<Access4, Nfsstat4>] {
     let known = objects.map { cached(user, $0, since: since) }
-    var replies = ask(user, zip(objects, known).filter { $1 == nil }.map(\.0))[...]
+    let missing = zip(objects, known).filter { $1 == nil }.map(\.0)
+    let others = lapsed(with: missing, of: user)
+    var replies = concurrently(
+      beside: others.isEmpty ? [] : [{ [self] in renew(others, of: user) }]
+    ) {
+      [self] in ask(user, missing)[...]
+    }
     return zip(objects, known).map { object, known in
       let result = known.map(Result.success) ?? replies.removeFirst()
       if isReader, (try? result.get())?.isDisjoint(with: [.READ, .LOOKUP, .EXECUTE]) == false {
@@ -57,14 +76,48 @@ final class Verdicts: Sendable {
 
   /// Returns the rights that are known without asking the filer.
   func cached(_ user: AuthsysParms, _ object: FilerObject, since: Instant) -> Access4? {
-    guard let seen = object.cached(since: since),
-      let known = state.withLock({ $0.verdicts.use(Key(epoch: seen.epoch, user: user)) })
-    else { return nil }
+    guard let seen = object.cached(since: since) else { return nil }
+    let key = Key(epoch: seen.epoch, user: user)
+    let known = state.withLock { state in
+      state.verdicts.update(key) { $0.isNeeded = true }
+      return state.verdicts.use(key)
+    }
+    guard let known else { return nil }
     let age = MonotonicClock.now() - known.sentAt
     let export = object.export
     let isValid =
       age < Self.lifetime || export.isOutOfReach && age < export.definition.revalidateTime
     return isValid ? known.rights : nil
+  }
+
+  /// Returns the objects whose verdicts have ended together with that on one of these. A job that
+  /// is run again would otherwise wait for a far filer at each directory. With NFSv3, each of them
+  /// would cost a request.
+  private func lapsed(with objects: [FilerObject], of user: AuthsysParms) -> [FilerObject] {
+    guard let first = objects.first, first.export.meter.isFar, first.export.isResponsive,
+      first.export.client.facts.version != .v3
+    else { return [] }
+    let (now, own) = (MonotonicClock.now(), Set(objects.map(\.lastSeen.epoch)))
+    let key = Key(epoch: first.lastSeen.epoch, user: user)
+    let found = state.withLock { state -> [Weak<FilerObject>] in
+      guard let then = state.verdicts[key]?.sentAt, now - then >= Self.lifetime,
+        now - state.searchedAt >= Self.renewal.interval
+      else { return [] }
+      state.searchedAt = now
+      return state.verdicts.lazy.filter { key, verdict in
+        key.user == user && verdict.isNeeded && now - verdict.sentAt >= Self.lifetime
+          && verdict.sentAt > then - Self.lifetime && verdict.sentAt < then + Self.lifetime
+          && !own.contains(key.epoch)
+      }.prefix(Self.renewal.limit).map(\.value.object)
+    }
+    return found.compactMap(\.value)
+  }
+
+  private func renew(_ objects: [FilerObject], of user: AuthsysParms) {
+    let keys = objects.map { Key(epoch: $0.lastSeen.epoch, user: user) }
+    _ = FilerMeter.$isPrefetching.withValue(true) { ask(user, objects) }
+    state.withLock { state in for key in keys { state.verdicts.update(key) { $0.isNeeded = false } }
+    }
   }
 
   private func ask(_ user: AuthsysParms, _ objects: [FilerObject]) -> [Result<Access4, Nfsstat4>] {
@@ -79,7 +132,9 @@ final class Verdicts: Sendable {
             try objects[index].snapshot(since: ticket.sentAt)
           }
         // The filer reads the attributes after it has decided, so they may be of a newer state.
-        if after.status.fingerprint == before[index] { record(rights, of: user, after, ticket) }
+        if after.status.fingerprint == before[index] {
+          record(rights, of: user, to: objects[index], after, ticket)
+        }
         return rights
       }
     }
@@ -90,22 +145,24 @@ final class Verdicts: Sendable {
     guard let rights, case let seen = object.lastSeen, seen.ticket.serial == ticket.serial else {
       return
     }
-    record(rights, of: user, seen, ticket)
+    record(rights, of: user, to: object, seen, ticket)
   }
 
   private func record(
-    _ rights: Access4, of user: AuthsysParms, _ seen: FilerObject.Snapshot, _ ticket: Ticket
+    _ rights: Access4, of user: AuthsysParms, to object: FilerObject, _ seen: FilerObject.Snapshot,
+    _ ticket: Ticket
   ) {
     state.withLock { state in
       guard ticket.serial >= state.firstSerial else { return }
-      state.verdicts[Key(epoch: seen.epoch, user: user)] = (rights, ticket.sentAt)
+      state.verdicts[Key(epoch: seen.epoch, user: user)] = Verdict(
+        rights: rights, sentAt: ticket.sentAt, object: Weak(object))
     }
   }
 
   /// Ends all verdicts.
   func removeAll() { state.withLock { $0 = State(firstSerial: Ticket.next()) } }
 
-  /// - Parameter time: for how long a verdict can be used during an outage.
+  /// - Parameter time: for how long a verdict can be used during an outage, or be renewed.
   func expire(keptFor time: Duration, now: Instant) {
     state.withLock { $0.verdicts.expire(unusedFor: max(time, Self.lifetime), now: now) }
   }
