@@ -1,4 +1,5 @@
 import Glibc
+import Linux
 import NFSv4
 import Support
 import Testing
@@ -288,11 +289,11 @@ import VFS
       #expect(acl.groups == [PosixACL.Named(id: 2001, rights: 6)])
       let entry = try tree.list(try tree.root(), mask: mask).first { $0.name == bytes("f") }
       #expect(entry?.attributes.acl == read)
-      guard case .switching = tree.host.callers else { continue }
       #expect(try tree.content(new.object, for: alice) == "content")
       for (caller, access, status) in [
         (alice, FileAccess.write, Nfsstat4.NFS4ERR_ACCESS), (bob, .read, .NFS4ERR_ACCESS),
         (TestTree.caller(1001, 2001), [.read, .write], .NFS4_OK),
+        (TestTree.caller(1001, getegid()), .read, .NFS4ERR_ACCESS),
       ] {
         #expect(
           tree.status { () throws(Nfsstat4) in
@@ -349,6 +350,36 @@ import VFS
       try PosixACL.translate(
         try #require(try tree.attributes(of: directory, mask: mask).acl), isDirectory: true
       ).inherited == nil)
+  }
+
+  @Test(
+    "a server that cannot assume identities grants what the kernel grants", .needsACLs,
+    .enabled(if: geteuid() == 0))
+  func checking() throws {
+    let fixture = try TreeFixture()
+    let tree = try fixture.writable(.native)
+    guard case .switching = tree.host.callers,
+      case .file(let file) = try tree.make("f").object.backing
+    else { return }
+    var random = SplitMix64(seed: 9)
+    for _ in 0..<300 {
+      var acl = PosixACL(mode: UInt32(random.next() % 512))
+      acl.users = [PosixACL.Named(id: 1000, rights: random.rights())]
+      acl.groups = [2000, 2001].map { PosixACL.Named(id: $0, rights: random.rights()) }
+      acl.mask = random.rights()
+      try acl.encoded.withUnsafeBytes {
+        try Linux.setExtendedAttribute(PosixACL.accessName, of: file.descriptor, to: $0, flags: 0)
+      }
+      let status = try Linux.status(of: file.descriptor)
+      let groups = [status.gid, 2000, 2001].filter { _ in random.next() % 2 == 0 }
+      for uid: UInt32 in [1000, 1001] {
+        let user = CallerIdentity(uid: uid, gid: 3000, groups: groups)
+        for wanted: Int32 in 1...7 {
+          let expected = try tree.host.isAccessible(file.descriptor, mode: wanted, to: user)
+          #expect(user.isGranted(wanted, by: file.descriptor, status) == expected, "\(acl)")
+        }
+      }
+    }
   }
 
   @Test("a new file can be given an ACL", .needsACLs, arguments: Mode.allCases)

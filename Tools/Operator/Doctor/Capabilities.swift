@@ -5,8 +5,8 @@ enum Capabilities {
       2, "CAP_DAC_READ_SEARCH",
       "files are looked up in an index instead of by kernel file handle, which is slower"
     ),
-    (7, "CAP_SETUID", "permission checks use only mode bits and ignore ACLs"),
-    (6, "CAP_SETGID", "permission checks use only mode bits and ignore ACLs"),
+    (7, "CAP_SETUID", "permissions are checked by modes and POSIX ACLs alone"),
+    (6, "CAP_SETGID", "permissions are checked by modes and POSIX ACLs alone"),
   ]
 
   static func findings(_ machine: Machine) -> [Finding] {

@@ -365,7 +365,7 @@ public final class ExportRegistry: Sendable {
       logger.notice(
         """
         cannot switch to callers' identities (needs root with CAP_SETUID and CAP_SETGID); \
-        permissions are checked by mode bits only and POSIX ACLs are ignored
+        the server checks modes and POSIX ACLs itself
         """)
     }
     logIndexed(exports)

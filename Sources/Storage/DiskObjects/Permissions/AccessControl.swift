@@ -115,7 +115,7 @@ package final class AccessControl: Sendable {
   ) throws(Nfsstat4) -> Bool {
     switch host.callers {
     case .checking:
-      return identity.isGranted(mode, by: try host.liveStatus(of: object, file))
+      return identity.isGranted(mode, by: file.descriptor, try host.liveStatus(of: object, file))
     case .switching:
       guard file.mount.traits.isLocal else { return try askKernel(mode, as: identity, file) }
       let seen = if let seen { seen } else { try host.status(of: file.descriptor) }

@@ -273,7 +273,7 @@ package final class Visibility: Sendable {
   private func allows(
     _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus
   ) throws(Nfsstat4) -> Bool {
-    if case .checking = host.callers { return identity.isGranted(wanted, by: status) }
+    if case .checking = host.callers { return identity.isGranted(wanted, by: descriptor, status) }
     return try host.isAccessible(descriptor, mode: wanted, to: identity)
   }
 

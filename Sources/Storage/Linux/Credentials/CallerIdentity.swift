@@ -33,33 +33,13 @@ package struct CallerIdentity: Hashable, Sendable {
     hasher.combine(UInt64(uid) << 32 | UInt64(gid))
     groups.withUnsafeBytes { hasher.combine(bytes: $0) }
   }
-
-  /// Whether the mode bits grant all of `wanted` (`R_OK`, `W_OK`, `X_OK`).
-  ///
-  /// Use it only if the kernel cannot check as this user. It ignores POSIX ACLs and treats their
-  /// mask as the group's permissions.
-  package func isGranted(_ wanted: Int32, by status: FileStatus) -> Bool {
-    let mode = Int32(status.mode)
-    if uid == 0 {
-      return wanted & X_OK == 0 || status.isDirectory || mode & 0o111 != 0
-    }
-    let granted =
-      if status.uid == uid {
-        mode >> 6
-      } else if status.gid == gid || groups.contains(status.gid) {
-        mode >> 3
-      } else {
-        mode
-      }
-    return wanted & ~granted & 7 == 0
-  }
 }
 
 /// How the server enforces a caller's permissions.
 package enum CallerMode: Sendable {
   /// The calling thread assumes the caller's identity, and the kernel checks permissions.
   case switching(process: CallerIdentity)
-  /// The process may not change its identity, so the server checks mode bits itself.
+  /// The process may not change its identity, so the server checks modes and ACLs itself.
   case checking
 
   /// Returns `switching` if the process is root, has CAP_SETUID and CAP_SETGID, and a trial switch

@@ -68,7 +68,7 @@ final class DirectoryReader: Sendable {
     if cookie != 0, let waiting = cache.streams.withLock({ $0.take(key) }) {
       stream = waiting
     } else {
-      if case .checking = host.callers, !identity.isGranted(R_OK, by: status) {
+      guard host.callers.permits(R_OK, of: file.descriptor, status, to: identity) else {
         throw .NFS4ERR_ACCESS
       }
       stream = try openStream(file, at: cookie, as: identity)

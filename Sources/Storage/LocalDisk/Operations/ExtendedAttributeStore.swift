@@ -26,7 +26,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
     let name = try Self.kernelName(name)
     do throws(Errno) {
       return try host.callers.attempt(as: identity) { () throws(Errno) in
-        try host.callers.checkReading(status, for: identity)
+        try host.callers.checkReading(file.descriptor, status, for: identity)
         return try Linux.extendedAttribute(name, of: file.descriptor)
       }
     } catch {
@@ -51,7 +51,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
       do throws(Errno) {
         try host.callers.attempt(as: identity) { () throws(Errno) in
           try Self.checkKind(status, identity, host.callers)
-          try host.callers.checkWriting(status, for: identity)
+          try host.callers.checkWriting(file.descriptor, status, for: identity)
           try Linux.setExtendedAttribute(
             name, of: file.descriptor, to: value, flags: flags)
         }
@@ -73,7 +73,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
       do throws(Errno) {
         try host.callers.attempt(as: identity) { () throws(Errno) in
           try Self.checkKind(status, identity, host.callers)
-          try host.callers.checkWriting(status, for: identity)
+          try host.callers.checkWriting(file.descriptor, status, for: identity)
           try Linux.removeExtendedAttribute(name, of: file.descriptor)
         }
       } catch {
@@ -94,7 +94,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
     let all: [[UInt8]]
     do throws(Errno) {
       all = try host.callers.attempt(as: identity) { () throws(Errno) in
-        try host.callers.checkReading(status, for: identity)
+        try host.callers.checkReading(file.descriptor, status, for: identity)
         return try Linux.extendedAttributes(of: file.descriptor)
       }
     } catch {

@@ -84,7 +84,9 @@ final class FileOpener: Sendable {
     try host.revalidate(file, maxAge: .zero)
     let status = try host.status(of: file.descriptor)
     let mode = (access.contains(.read) ? R_OK : 0) | (access.contains(.write) ? W_OK : 0)
-    if ownerOverride, status.uid == identity.uid, !identity.isGranted(mode, by: status) {
+    if ownerOverride, status.uid == identity.uid,
+      !identity.isGranted(mode, by: file.descriptor, status)
+    {
       return true
     }
     guard mode == R_OK else { return false }

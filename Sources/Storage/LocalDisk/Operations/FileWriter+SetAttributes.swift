@@ -98,7 +98,7 @@ extension FileWriter {
       let status = try host.status(of: descriptor)
       try host.callers.run(as: identity) { () throws(Errno) in
         if access == .now, modify == .now, identity.uid != status.uid {
-          try host.callers.checkWriting(status, for: identity)
+          try host.callers.checkWriting(descriptor, status, for: identity)
         } else {
           try host.callers.checkOwning(status, for: identity)
         }

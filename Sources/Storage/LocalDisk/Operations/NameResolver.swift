@@ -53,8 +53,8 @@ final class NameResolver: Sendable {
     if let known = recentObject(key, above, now: now) { return known }
     let began = lookups.withLock { $0.begin(mountsHaveChanged: mountWatch.haveChanged) }
     try host.checkInExport(directory, file)
-    if case .checking = host.callers {
-      guard identity.isGranted(X_OK, by: above) else { throw .NFS4ERR_ACCESS }
+    guard host.callers.permits(X_OK, of: file.descriptor, above, to: identity) else {
+      throw .NFS4ERR_ACCESS
     }
     var child: Descriptor
     do throws(Nfsstat4) {
@@ -158,7 +158,7 @@ final class NameResolver: Sendable {
     let identity = try permissions.identity(of: caller, on: file)
     if case .checking = host.callers {
       let status = try host.liveStatus(of: directory, file)
-      guard identity.isGranted(X_OK, by: status) else { throw .NFS4ERR_ACCESS }
+      guard identity.isGranted(X_OK, by: file.descriptor, status) else { throw .NFS4ERR_ACCESS }
     }
     let dot = UInt8(ascii: ".")
     let above = try host.open([dot, dot], file, as: identity)

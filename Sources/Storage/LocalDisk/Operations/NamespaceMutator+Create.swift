@@ -182,7 +182,7 @@ extension NamespaceMutator {
     let nameless = try cache.withDescriptors { () throws(Errno) -> Descriptor? in
       do throws(Errno) {
         return try host.callers.attempt(as: identity) { () throws(Errno) in
-          try host.callers.checkCreating(in: directory, for: identity)
+          try host.callers.checkCreating(in: parent.descriptor, directory, for: identity)
           return try Linux.createUnnamed(in: parent.descriptor, mode: mode)
         }
       } catch {
@@ -405,7 +405,7 @@ extension NamespaceMutator {
     let directory = try host.status(of: parent.descriptor)
     let mode = newMode(new, parent, without: node.type == .NF4DIR ? 0o700 : 0o600)
     try host.callers.run(as: identity) { () throws(Errno) in
-      try host.callers.checkCreating(in: directory, for: identity)
+      try host.callers.checkCreating(in: parent.descriptor, directory, for: identity)
       switch node.type {
       case .NF4DIR: try Linux.makeDirectory(name, in: parent.descriptor, mode: mode)
       case .NF4LNK: try Linux.makeLink(name, in: parent.descriptor, text: node.text)

@@ -48,8 +48,8 @@ struct NamespaceMutator: NamespaceMutation {
     let change = try changes.changing([.create(name)], in: parent) { () throws(Nfsstat4) in
       try changes.changing(file.descriptor, file.mount) { () throws(Nfsstat4) in
         try attemptNaming(as: identity) { () throws(Errno) in
-          try host.callers.checkCreatingName(in: above, for: identity)
-          try host.callers.checkLinking(status, for: identity)
+          try host.callers.checkCreatingName(in: parent.descriptor, above, for: identity)
+          try host.callers.checkLinking(file.descriptor, status, for: identity)
           try Linux.link(
             file.descriptor, as: name, in: parent.descriptor, descriptors: host.procFD)
         }
@@ -82,7 +82,7 @@ struct NamespaceMutator: NamespaceMutation {
       try changes.changing(entry.descriptor, parent.mount) { () throws(Nfsstat4) in
         try unlinking(entry, from: parent, [above]) { () throws(Nfsstat4) in
           try attemptNaming(as: identity, taken: .NFS4ERR_NOTEMPTY) { () throws(Errno) in
-            try host.callers.checkRemoving(removed, in: above, for: identity)
+            try host.callers.checkRemoving(removed, in: parent.descriptor, above, for: identity)
             try expect(name, in: parent, toBe: removed)
             if removed.isDirectory { removedFiles.removeHiddenDirectory(in: entry.descriptor) }
             try Linux.remove(name, in: parent.descriptor, isDirectory: removed.isDirectory)
@@ -137,13 +137,14 @@ struct NamespaceMutator: NamespaceMutation {
             try attemptNaming(
               as: identity, mismatch: isMismatch ? .NFS4ERR_EXIST : .NFS4ERR_DELAY
             ) { () throws(Errno) in
-              try host.callers.checkRemoving(source.status, in: above.from, for: identity)
+              try host.callers.checkRemoving(
+                source.status, in: from.descriptor, above.from, for: identity)
               if from.identity != to.identity {
-                try host.callers.checkMoving(source.status, for: identity)
+                try host.callers.checkMoving(source.descriptor, source.status, for: identity)
               }
-              try host.callers.checkCreatingName(in: above.to, for: identity)
+              try host.callers.checkCreatingName(in: to.descriptor, above.to, for: identity)
               if let replaced {
-                try host.callers.checkRemoving(replaced, in: above.to, for: identity)
+                try host.callers.checkRemoving(replaced, in: to.descriptor, above.to, for: identity)
               }
               try expect(name, in: from, toBe: source.status)
               try expect(newName, in: to, toBe: replaced)
@@ -299,7 +300,7 @@ struct NamespaceMutator: NamespaceMutation {
     _ name: [UInt8], _ parent: PosixObject.File, _ above: FileStatus,
     as identity: CallerIdentity
   ) throws(Nfsstat4) -> Entry {
-    if case .checking = host.callers, !identity.isGranted(X_OK, by: above) {
+    guard host.callers.permits(X_OK, of: parent.descriptor, above, to: identity) else {
       throw .NFS4ERR_ACCESS
     }
     let descriptor = try host.open(name, parent, as: identity)
