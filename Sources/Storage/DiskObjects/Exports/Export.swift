@@ -122,6 +122,9 @@ public final class Export: Sendable {
     rules.withLock { $0 }.definition.isClientAllowed(address)
   }
 
+  /// Whether access can depend on rules that the server cannot see, such as a FUSE daemon's own.
+  var checksEachFile: Bool { rootMount.traits.hasHiddenSource || definition.checksEachFile }
+
   package func admits(_ caller: Caller) -> Bool { rules.withLock { $0 }.definition.admits(caller) }
 
   /// Returns the rules that decide a caller's request on one of the export's file systems.

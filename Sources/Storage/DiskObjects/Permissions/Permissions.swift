@@ -58,7 +58,7 @@ package struct Permissions: Hashable, Sendable {
     _ mount: FileSystemMount?
   ) {
     isIndividual =
-      export.definition.checksEachFile
+      export.checksEachFile || mount?.traits.hasHiddenSource == true
       || mount?.traits.isLocal != true && Self.hasUnlistedACL(file, status)
     for (name, value) in found.values.sorted(by: { $0.key < $1.key }) {
       if SecurityAttributes.comparable.contains(name) {

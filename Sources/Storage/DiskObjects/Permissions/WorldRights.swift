@@ -44,7 +44,7 @@ extension WorldRights {
       self = WorldRights(mode: UInt32(status.mode), acls: acls)
     } catch {
       // Such an export works without ACLs, by treating the object as private.
-      guard error == .NFS4ERR_ACCESS, export.definition.checksEachFile else { throw error }
+      guard error == .NFS4ERR_ACCESS, export.checksEachFile else { throw error }
       self = []
     }
   }

@@ -51,7 +51,8 @@ package struct FileSystemTraits: Hashable, Sendable {
   package private(set) var mayLackDevice = false
   /// A change copies an object from a lower layer to the upper one.
   package private(set) var isLayered = false
-  /// A daemon serves it from a source that may change while the MDS is stopped.
+  /// A daemon serves it from a source that may change while the MDS is stopped, and may decide
+  /// about access by rules of its own.
   package private(set) var hasHiddenSource = false
   /// It is a mount of an NFS server. That is never exported, because the MDS calls a filer itself.
   package private(set) var isFiler = false
