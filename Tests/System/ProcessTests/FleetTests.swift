@@ -33,11 +33,38 @@ extension ProcessTests {
       }
     }
 
+    @Test("a peer serves the new data of a file that is replaced without a new ctime")
+    func settableChangeTime() async throws {
+      let cluster = try await Cluster.create()
+      let fuse = try StallableExport(for: cluster.mds, options: "--ctime-from-mtime")
+      func write(_ byte: UInt8) throws {
+        let path = fuse.source + "/file"
+        try Data(repeating: byte, count: 1 << 20).write(to: URL(filePath: path))
+        try FileManager.default.setAttributes(
+          [.modificationDate: Date(timeIntervalSince1970: 1e9)], ofItemAtPath: path)
+      }
+      try write(1)
+      try await cluster.mds.start { $0.exports.append(Export(path: fuse.path, pseudo: "/fuse")) }
+      try await cluster.peer.start()
+      for byte: UInt8 in [1, 2] {
+        if byte > 1 { try write(byte) }
+        try await eventually("the peer serves version \(byte)") {
+          let read = try? await cluster.stranger.inside {
+            try PeerReader(cluster, file: "fuse/file").read()
+          }
+          return read == [UInt8](repeating: byte, count: 64)
+        }
+      }
+    }
+
     private static func stalledExport() async throws {
       let cluster = try await Cluster.create()
       let bad = try StallableExport(for: cluster.mds)
       // A different file, so that no block of it is taken from the cache.
       try Data(Cluster.large.reversed()).write(to: URL(filePath: bad.source + "/large"))
+      // An earlier mtime shows that the file system has ctimes, so that the version lasts.
+      try FileManager.default.setAttributes(
+        [.modificationDate: Date(timeIntervalSince1970: 1e9)], ofItemAtPath: bad.source + "/large")
       let mds = try await cluster.mds.start {
         $0.exports.append(Export(path: bad.path, pseudo: "/bad"))
       }

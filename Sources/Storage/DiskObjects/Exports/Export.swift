@@ -188,6 +188,7 @@ public final class Export: Sendable {
     if definition.isWritable, !self.definition.isWritable {
       for mount in knownMounts { mount.prepareForWriting() }
     }
+    for mount in knownMounts { mount.remote?.setLifetime(definition.revalidateTime) }
     rules.withLock { $0 = Rules(definition, among: all) }
   }
 

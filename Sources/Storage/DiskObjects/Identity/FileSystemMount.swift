@@ -55,7 +55,7 @@ package final class FileSystemMount: Sendable {
   let overlayProblems: [Problem.Kind]
   /// Whether the server has detected that the file system was unmounted or mounted over.
   package let isRetired = Atomic<Bool>(false)
-  /// Set if its files can change without this kernel's knowledge.
+  /// Set if its files can change without this kernel's knowledge, or without a new ctime.
   package let remote: RemoteMount?
   /// The maximum number of hard links per file.
   package let linkLimit: UInt32
@@ -95,7 +95,9 @@ package final class FileSystemMount: Sendable {
     let traits = probe.traits
     self.traits = traits
     info = probe.info
-    remote = traits.isChangedElsewhere ? RemoteMount(traits, root: status) : nil
+    remote =
+      traits.isChangedElsewhere || traits.lacksChangeTimes
+      ? RemoteMount(traits, root: status, lifetime: export.revalidateTime) : nil
     kernelID = status.mnt_id
     device = status.device
     rootIdentity = Self.identity(

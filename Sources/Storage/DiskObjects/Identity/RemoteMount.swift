@@ -16,13 +16,37 @@ package final class RemoteMount: Sendable {
   /// directories below it by their handles, so their paths must be stored.
   let needsPaths = Atomic(false)
   private let clock = Mutex(RemoteClock())
+  /// Whether programs may be able to set the ctime, so that a replaced file can look unchanged.
+  private let doubtsChangeTimes: Atomic<Bool>
+  private let lacksChangeTimes: Bool
+  /// How long a version lasts while the ctime is in doubt.
+  private let lifetimeSeconds = Atomic<Int64>(1)
   /// It starts at the current time, so that no earlier process has used its values.
   private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
-  init(_ traits: FileSystemTraits, root: FileStatus) {
+  init(_ traits: FileSystemTraits, root: FileStatus, lifetime: Duration) {
     // Cluster file systems keep their caches coherent.
     hasShortCache = traits.isSharedBetweenHosts
+    lacksChangeTimes = traits.lacksChangeTimes
+    doubtsChangeTimes = Atomic(traits.lacksChangeTimes || traits.hasHiddenSource)
+    setLifetime(lifetime)
     _ = isSettled(root, now: HostClock.coarse)
+  }
+
+  func setLifetime(_ lifetime: Duration) {
+    lifetimeSeconds.store(max(1, lifetime.components.seconds), ordering: .relaxed)
+  }
+
+  /// Whether the version of an object expires. A FUSE daemon without ctimes shows the mtime
+  /// instead, so one regular file whose two times differ ends the doubt.
+  package func expires(_ status: FileStatus) -> Bool {
+    guard doubtsChangeTimes.load(ordering: .relaxed) else { return false }
+    let hasOwnTime =
+      (status.ctime.seconds, status.ctime.nanoseconds)
+      > (status.mtime.seconds, status.mtime.nanoseconds)
+    guard hasOwnTime, status.type == .NF4REG, !lacksChangeTimes else { return true }
+    doubtsChangeTimes.store(false, ordering: .relaxed)
+    return false
   }
 
   /// Whether every later change of an object will have another ctime.
@@ -41,11 +65,14 @@ package final class RemoteMount: Sendable {
 
   /// Returns the change attribute of a settled object, without the generation.
   ///
-  /// A server may keep the ctime of a file that grows, so the size counts too. Its hash
-  /// adds less than a second, which keeps the settled versions of a file in order.
-  package static func settledChange(of status: FileStatus) -> Changeid4 {
-    guard status.type == .NF4REG else { return status.change }
-    return status.change &+ ((status.size &* 0x9e37_79b9_7f4a_7c15) >> 34)
+  /// A server may keep the ctime of a file that grows, so the size counts too, and so does the time
+  /// if the version expires. Their hash adds less than a second, which keeps the versions of
+  /// different ctimes in order.
+  package func settledChange(of status: FileStatus, now: SettlingClock.Time) -> Changeid4 {
+    let period = expires(status) ? now.seconds / lifetimeSeconds.load(ordering: .relaxed) : 0
+    let size = status.type == .NF4REG ? status.size : 0
+    let mixed = size &* 0x9e37_79b9_7f4a_7c15 &+ UInt64(bitPattern: period) &* 0xc2b2_ae3d_27d4_eb4f
+    return status.change &+ (mixed >> 34)
   }
 
   /// Returns a change attribute that has never been reported, and is higher than any ctime.

@@ -12,8 +12,8 @@ extension CallerMode {
     clinux_effective_capabilities() >> UInt64(CLINUX_CAP_CHOWN) & 1 == 1
   }
 
-  /// Whether a caller has all of `wanted`. With `switching` this is true, because the kernel decides
-  /// when the call is made.
+  /// Whether a caller has all of `wanted`. With `switching` this is true, because the kernel
+  /// decides when the call is made.
   package func permits(
     _ wanted: Int32, of file: Descriptor, _ status: FileStatus, to identity: CallerIdentity
   ) -> Bool {

@@ -90,6 +90,8 @@ package struct FileSystemTraits: Hashable, Sendable {
   package private(set) var hasMultigrainTimestamps = false
   /// A link or an unlink can nevertheless leave a directory's ctime as it is.
   package private(set) var repeatsDirectoryTimes = false
+  /// It stores no ctime, and shows the mtime instead, which programs can set.
+  package private(set) var lacksChangeTimes = false
   /// Files can share blocks, so it supports CLONE.
   package private(set) var sharesBlocks = false
   /// The kernel's NFS server exports the same files. No lease is then taken, not even to test for
@@ -183,6 +185,7 @@ extension FileSystemTraits {
     ]
     let caseless = ["vfat", "msdos", "exfat", "cifs", "smb3", "nocase", "caseinsensitive"]
     isSharedBetweenHosts = shared.contains(driver)
+    lacksChangeTimes = ["vfat", "msdos", "exfat"].contains(driver)
     isChangedElsewhere =
       !isImage && (isSharedBetweenHosts || remote.contains(driver) || driver.hasPrefix("fuse"))
     if ([driver] + options).contains(where: caseless.contains) { caseFolding = .always }

@@ -120,12 +120,14 @@ final class FileOpener: Sendable {
       let status = try? host.lastSeenStatus(of: file.descriptor)
     else { return }
     let ends = Int64(truncatingIfNeeded: file.backing.mount.generation.ended.count(of: status))
-    let current = (
-      changed: status.changed &+ ends, isSettled: remote.isSettled(status, now: HostClock.coarse)
-    )
+    let now = HostClock.coarse
+    let expires = remote.expires(status)
+    let changed =
+      expires ? Int64(bitPattern: remote.settledChange(of: status, now: now)) : status.changed
+    let current = (changed: changed &+ ends, isSettled: remote.isSettled(status, now: now))
     // Other readers of this file must wait until the pages are gone.
     file.backing.pagesVersion.withLock { known in
-      if known.map({ $0 != current }) ?? (ends != 0) || isOpening && !current.isSettled {
+      if known.map({ $0 != current }) ?? (ends != 0 || expires) || isOpening && !current.isSettled {
         Linux.dropPages(of: file.descriptor)
       }
       known = current

@@ -58,9 +58,9 @@ final class ChangeTracker: Sendable {
 
   /// The change attribute without the generation.
   private func changeTime(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
-    guard mount.remote == nil else {
+    if let remote = mount.remote {
       return isSettled(status, mount)
-        ? RemoteMount.settledChange(of: status) : RemoteMount.transientChange()
+        ? remote.settledChange(of: status, now: options.now()) : RemoteMount.transientChange()
     }
     return inFlight.seen(status.change(mount.timeGrain), InodeKey(status))
   }
@@ -261,9 +261,11 @@ final class ChangeTracker: Sendable {
     if let file { checkWriters(first, mount) { file } }
     let (status, change) = try consistentStatus(first, mount, read)
     let hasSettled =
-      mount.remote != nil
-      ? change == RemoteMount.settledChange(of: status)
-      : isSettled(status, mount) || mount.traits.isLocal && isFinished(status, mount, file)
+      if let remote = mount.remote {
+        change == remote.settledChange(of: status, now: options.now())
+      } else {
+        isSettled(status, mount) || mount.traits.isLocal && isFinished(status, mount, file)
+      }
     // It is not stored when a version ended, so a reclaimed delegation may predate that.
     let ended = mount.generation.ended
     let endedAt = ended.count(of: status) > 0 ? ended.loadedAt : 0

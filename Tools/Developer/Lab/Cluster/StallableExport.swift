@@ -10,8 +10,9 @@ public struct StallableExport: Sendable {
   private let pidFile: String
 
   /// Creates the directories, and makes `mds` mount the file system when it starts.
+  /// - Parameter options: further arguments of bindfs.
   /// - Throws: if a directory cannot be created.
-  public init(for mds: Cluster.Server<MDSConfiguration>) throws {
+  public init(for mds: Cluster.Server<MDSConfiguration>, options: String = "") throws {
     let directory = mds.node.network.directory
     source = directory + "/source"
     path = directory + "/fuse"
@@ -20,7 +21,7 @@ public struct StallableExport: Sendable {
       try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     }
     let script = """
-      (bindfs -f \(source) \(path) >/dev/null & echo $! >\(pidFile))
+      (bindfs -f \(options) \(source) \(path) >/dev/null & echo $! >\(pidFile))
       until mountpoint -q \(path); do sleep 0.05; done
       exec "$@"
       """
