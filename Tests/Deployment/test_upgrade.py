@@ -270,8 +270,6 @@ def test_nodes_that_mount_their_peers_are_upgraded_and_rolled_back(network, rele
     cluster.join(join_command(
         mds.output(f"p2pnfs init /srv/data --clients {network.cidr} --writable")))
     assert all("127.80." in mount for mount in cluster.list_mounts())
-    # Version 0.2.0 has retired this key.
-    mds.run("echo 'placement: {fanout_cost: 10}' >>/etc/p2pnfs/mds.yml")
     cluster.start_jobs()
 
     guide = (REPOSITORY / "docs/guides/operators-guide.md").read_text()

@@ -54,9 +54,6 @@ public struct Policy: Hashable, Sendable {
     return policy
   }
 
-  /// The keys that the policy sets although they no longer have any effect.
-  public var retiredKeys: [String] { Knob.retired.map(\.name).filter { numbers[$0] != nil } }
-
   /// One message for each field that is out of range, such as `upload_slots: read 0, expected 1 to
   /// 64`.
   public var problems: [String] {
@@ -130,13 +127,6 @@ extension Policy {
       Mirror(reflecting: $0.value).descendant("knob") as? Knob
     }
 
-    /// The fields of version 0.1.0 that have become constants. A policy keeps them, so that files
-    /// and stored policies still load, and an older MDS sees that a peer runs what it has sent.
-    public static let retired = [
-      "fanout_cost", "tier_cost", "upload_slots_per_member", "upload_slots_far", "hysteresis",
-      "origin_slots_per_member",
-    ].map { Field($0, default: 0.0, in: 0...10_000).knob }
-
     /// The key in the configuration: `upload_slots`.
     public let name: String
     /// The values that are allowed. Durations are in seconds.
@@ -198,8 +188,7 @@ extension Policy.Knob: CodingKey {
   public var intValue: Int? { nil }
 
   public init?(stringValue: String) {
-    let knobs = Self.allCases + Self.retired
-    guard let knob = knobs.first(where: { $0.stringValue == stringValue }) else {
+    guard let knob = Self.allCases.first(where: { $0.stringValue == stringValue }) else {
       return nil
     }
     self = knob
@@ -212,7 +201,7 @@ extension Policy: Codable {
   /// - Throws: `DecodingError`, including for values that are out of range.
   public init(from decoder: any Decoder) throws {
     let values = try decoder.container(keyedBy: Knob.self)
-    for knob in Knob.allCases + Knob.retired {
+    for knob in Knob.allCases {
       let number: Double?
       if knob.isDuration {
         guard let text = try values.decodeIfPresent(String.self, forKey: knob) else { continue }
@@ -232,7 +221,7 @@ extension Policy: Codable {
   /// Encodes only the fields that are set.
   public func encode(to encoder: any Encoder) throws {
     var values = encoder.container(keyedBy: Knob.self)
-    for knob in Knob.allCases + Knob.retired {
+    for knob in Knob.allCases {
       guard let value = self[knob] else { continue }
       if knob.isDuration {
         try values.encode(knob.text(value), forKey: knob)

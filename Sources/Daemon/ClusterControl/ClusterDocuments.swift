@@ -45,10 +45,6 @@ package final class ClusterDocuments: Sendable {
       policy = try? JSONText.decoded(Policy.self, from: bytes)
       if policy == nil {
         logger.error("the stored placement policy is corrupt and is ignored; apply it again")
-      } else if let keys = policy?.retiredKeys, !keys.isEmpty {
-        logger.warning(
-          "the stored placement policy has keys that no longer have any effect; remove them",
-          metadata: ["keys": "\(keys.joined(separator: ", "))"])
       }
     }
     self.store = store

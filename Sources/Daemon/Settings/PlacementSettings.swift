@@ -28,8 +28,7 @@ public struct PlacementSettings: Hashable, Sendable {
   /// Reads the `placement` section of a file.
   package init(in root: Section) {
     let section = root.section(
-      "placement", keys: ["max_distance"] + Policy.Knob.allCases.map(\.name),
-      retired: Policy.Knob.retired.map(\.name))
+      "placement", keys: ["max_distance"] + Policy.Knob.allCases.map(\.name))
     configuredDistance = section.optional("max_distance", .word())
     policy = Policy(section)
   }
@@ -55,7 +54,7 @@ extension Policy {
   /// Reads the policy keys of a `placement` section.
   fileprivate init(_ section: Section) {
     self.init()
-    for knob in Knob.allCases + Knob.retired {
+    for knob in Knob.allCases {
       let kind = Kind<Double>(expected: knob.expected) { text throws(Kind<Double>.InvalidValue) in
         knob.value(text)
       }

@@ -28,10 +28,8 @@ package struct Section {
   private var entries: [String: YAMLDocument.Entry] = [:]
 
   /// Creates a section from a mapping's entries and logs unknown and duplicate keys.
-  /// - Parameter retired: further keys that are accepted, but that no message suggests.
   package init(
-    _ mapping: [YAMLDocument.Entry], line: Int, path: String, keys: [String],
-    retired: [String] = [], log: ProblemLog
+    _ mapping: [YAMLDocument.Entry], line: Int, path: String, keys: [String], log: ProblemLog
   ) {
     self.line = line
     self.path = path
@@ -41,7 +39,7 @@ package struct Section {
       if let earlier = entry.earlierLine {
         log.add(
           line: entry.line, key: key, .other("duplicate key (first on line \(earlier))"))
-      } else if keys.contains(entry.key) || retired.contains(entry.key) {
+      } else if keys.contains(entry.key) {
         entries[entry.key] = entry
       } else {
         // Most further problems are only counted, and a suggestion takes time.
@@ -131,7 +129,7 @@ package struct Section {
   }
 
   /// Returns a nested mapping, or an empty section if the key is absent.
-  package func section(_ key: String, keys: [String], retired: [String] = []) -> Section {
+  package func section(_ key: String, keys: [String]) -> Section {
     let path = Self.join(path, key)
     guard let node = present(key) else {
       return Section(absentAt: line(of: key), path: path, log: log)
@@ -142,7 +140,7 @@ package struct Section {
         expected: "a mapping with \(Self.enumerate(keys))")
       return Section(absentAt: node.line, path: path, log: log)
     }
-    return Section(entries, line: line(of: key), path: path, keys: keys, retired: retired, log: log)
+    return Section(entries, line: line(of: key), path: path, keys: keys, log: log)
   }
 
   /// Returns a list of mappings, or an empty array if the key is absent. An explicit `[]` is

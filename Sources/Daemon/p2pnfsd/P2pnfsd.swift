@@ -92,11 +92,6 @@ struct P2pnfsd: AsyncParsableCommand {
       Self.say("\(error)")
       throw ExitCode(Self.exConfig)
     }
-    if !isSupervised {
-      for key in settings.placement.policy.retiredKeys {
-        Self.say("\(config): warning: placement.\(key) no longer has any effect; remove it")
-      }
-    }
     if check {
       print("\(config): \(settings.summary)")
       return

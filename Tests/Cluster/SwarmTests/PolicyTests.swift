@@ -75,12 +75,9 @@ import Testing
     #expect(throws: DecodingError.self) { try decoded(json) }
   }
 
-  @Test("a retired key survives in JSON, so that an older MDS recognizes its policy")
-  func retired() throws {
-    let json = #"{"fanoutCost":7}"#
-    let policy = try decoded(json)
-    #expect(policy.retiredKeys == ["fanout_cost"])
-    #expect(String(decoding: try JSONEncoder().encode(policy), as: UTF8.self) == json)
+  @Test("a stored policy with a key that no longer exists keeps its other keys")
+  func unknownKey() throws {
+    #expect(try decoded(#"{"fanout_cost":7,"upload_slots":3}"#) == decoded(#"{"upload_slots":3}"#))
   }
 
   private func decoded(_ json: String) throws -> Policy {

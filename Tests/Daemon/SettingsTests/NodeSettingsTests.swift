@@ -156,14 +156,6 @@ import Testing
     #expect(values["placement.upload_slots"] == "4")
   }
 
-  @Test("a file with a retired placement key loads, and the key is not listed as a setting")
-  func retired() throws {
-    let text = Minimal.mds + "\nplacement: {tier_cost: 2.5}"
-    let settings = try NodeSettings.read(Array(text.utf8), file: "x")
-    #expect(settings.placement.policy.retiredKeys == ["tier_cost"])
-    #expect(settings.values["placement.tier_cost"] == nil)
-  }
-
   // MARK: - Invalid values
 
   @Test(

@@ -90,12 +90,6 @@ struct ApplyCommand: AsyncParsableCommand {
             + "configuration files, and restart the daemons")
         throw Exit.configuration
       }
-      guard settings.retiredKeys.isEmpty else {
-        printError(
-          "\(programName): \(policy): nothing was applied; remove the keys that no longer have "
-            + "any effect: \(settings.retiredKeys.joined(separator: ", "))")
-        throw Exit.configuration
-      }
       guard settings != Policy() else {
         printError(
           "\(programName): \(policy): 'placement' has no setting that can change at run time")

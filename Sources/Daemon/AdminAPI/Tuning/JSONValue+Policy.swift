@@ -9,7 +9,7 @@ extension JSONValue {
       return
     }
     var members: [String: JSONValue] = [:]
-    for knob in Policy.Knob.allCases + Policy.Knob.retired {
+    for knob in Policy.Knob.allCases {
       guard let value = policy[knob] else { continue }
       members[knob.name] =
         knob.isDuration
