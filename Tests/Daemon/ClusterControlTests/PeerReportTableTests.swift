@@ -45,15 +45,6 @@ import Testing
     #expect(table.slownessProblems(now: .seconds(72)).isEmpty)
   }
 
-  @Test("the status says that an older peer keeps slow nodes from being named")
-  func olderPeer() {
-    var report = Reports.peer("p")
-    report.uploads = nil
-    #expect(table([(report, 1, 10)]).culpritGap(now: .seconds(11)) != nil)
-    report.uploads = []
-    #expect(table([(report, 1, 10)]).culpritGap(now: .seconds(11)) == nil)
-  }
-
   @Test("the smallest block size is known only if all peers report theirs")
   func blockSize() {
     var report = Reports.peer("p")

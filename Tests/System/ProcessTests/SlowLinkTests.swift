@@ -91,7 +91,7 @@ extension ProcessTests {
       }
       let name = try await cluster.peer.status().name
       let document = try ClusterDocument(json: try await mds.get("/v1/cluster"))
-      #expect(document.culprits?.map { [$0.node, $0.limit] } == [[name, "uplink"]])
+      #expect(document.culprits.map { [$0.node, $0.limit] } == [[name, "uplink"]])
       #expect(document.peers.filter { !$0.warnings.isEmpty }.map(\.name) == [name])
     }
 

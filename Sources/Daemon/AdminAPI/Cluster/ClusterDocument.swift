@@ -182,8 +182,8 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
   public var readLatencies: [String: LatencySummary] = [:]
   public var peers: [Peer] = []
   /// The nodes and racks that have delayed others in the last ten minutes, the worst first. Each
-  /// entry has a ``Bottleneck/culprit``. An MDS of version 0.1.0 omits the list.
-  public var culprits: [Bottleneck]?
+  /// entry has a ``Bottleneck/culprit``.
+  public var culprits: [Bottleneck] = []
   public var flows: [Flow] = []
   public var files: [File] = []
   public var history: [Point] = []

@@ -102,7 +102,7 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var version: String
   /// The highest version of the protocol between members that the peer speaks.
   public var protocolVersion: UInt32?
-  /// The size of its ordinary blocks; nil if the peer is too old to report it.
+  /// The size of its ordinary blocks.
   public var blockBytes: Int?
   /// True if the peer has a usable keytab, and otherwise nil.
   public var acceptsKerberos: Bool?
@@ -121,7 +121,7 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var problems: [Problem] = []
   /// What has recently limited its clients' reads, if anything.
   public var bottleneck: Bottleneck?
-  /// Its uploads since the last report; nil if the peer is too old to measure them.
+  /// Its uploads since the last report.
   public var uploads: [UploadSample]?
   /// The number of clients that have a session.
   public var clients = 0

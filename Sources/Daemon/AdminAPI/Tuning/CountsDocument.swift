@@ -13,7 +13,7 @@ public struct CountsDocument: Codable, Hashable, Sendable {
     public var egressBytes: Int
     /// The part of `egressBytes` that clients read directly.
     public var readBytes: Int
-    /// The placement settings from its file and from any override; nil from version 0.1.0.
+    /// The placement settings from its file and from any override.
     public var policy: Policy?
 
     /// Creates the counters of the MDS.
@@ -57,7 +57,7 @@ public struct CountsDocument: Codable, Hashable, Sendable {
     public var capacityBytesPerSecond: Int?
     /// The configured egress limit.
     public var egressLimitBytesPerSecond: Int?
-    /// The placement settings from its file and from any override. Version 0.1.0 omits the former.
+    /// The placement settings from its file and from any override.
     public var policy: Policy?
     /// The usage of its disk cache.
     public var cache: PeerReport.Cache?

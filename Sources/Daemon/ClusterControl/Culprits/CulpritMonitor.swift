@@ -40,10 +40,8 @@ final class CulpritMonitor: Sendable {
     }
     tables.withLock { tables in
       tables.reports.uploadsDroppedAt = droppedAt
-      // The transfers of an older peer are unknown, and may be why those of others were slow.
-      let isKnown = findings.isEmpty && links.isEmpty || tables.reports.hasAllUploads(now: now)
-      tables.reports.list(isKnown ? findings : [], now: now)
-      tables.reports.test(isKnown ? links : [], suspects: suspects, now: now)
+      tables.reports.list(findings, now: now)
+      tables.reports.test(links, suspects: suspects, now: now)
     }
   }
 

@@ -83,9 +83,6 @@ extension PeerReportTable {
 
   /// Says why culprits may be missing; nil if they are not.
   package func culpritGap(now: Instant) -> String? {
-    guard hasAllUploads(now: now) else {
-      return "no slow node is named until all peers are upgraded"
-    }
     guard let uploadsDroppedAt, now - uploadsDroppedAt < CulpritFinder.memory else { return nil }
     return "slow nodes may not be named, because there were too many transfers to judge"
   }

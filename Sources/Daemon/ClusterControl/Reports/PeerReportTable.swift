@@ -282,11 +282,6 @@ package struct PeerReportTable: Sendable {
   /// The smallest size of ordinary blocks on any peer; 0 if one is not known.
   var leastBlockBytes: Int { entries.values.lazy.map { $0.report.blockBytes ?? 0 }.min() ?? 0 }
 
-  /// Whether all peers that are reporting measure their uploads.
-  func hasAllUploads(now: Instant) -> Bool {
-    entries.values.allSatisfy { $0.report.uploads != nil || now - $0.heard > silence }
-  }
-
   /// The culprits, and then what has recently limited the reads through each peer, slowest first.
   package func bottlenecks(now: Instant) -> [Bottleneck] {
     let names = distinctNames

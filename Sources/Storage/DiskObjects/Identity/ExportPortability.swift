@@ -46,9 +46,8 @@ package struct ExportPortability: Sendable {
         if isMissing, served?.hasSameWay(to: export, options: options) == true { continue }
         throw PortableRoot.refusal(export, "it cannot be opened: \(error.text)")
       }
-      // An export of an NFS mount is refused by itself. Only an older leader can have served one.
-      if served?.fileSystem.hasPrefix("nfs") != false,
-        let magic = try? Linux.fileSystemStatus(of: root).type,
+      // An export of an NFS mount is refused by itself.
+      if served == nil, let magic = try? Linux.fileSystemStatus(of: root).type,
         FileSystemTraits(magic: magic, mount: nil).isFiler
       {
         continue
