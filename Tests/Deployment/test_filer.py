@@ -132,22 +132,11 @@ def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reboots
     assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, "the peer lost its cache"
 
 
-def test_an_upgrade_keeps_a_server_that_exports_a_mount_and_names_the_new_lines(hosts, deb):
-    server, point = hosts[0], "/srv/p2pnfs/filer-data"
-    process = server.output("systemctl show -P MainPID p2pnfs-mds")
-    server.run(f"""cp {CONFIGURATION} /root/new.yml; cp /etc/fstab /root; mkdir -p {point}
-        echo filer:/data {point} nfs vers=4.2,noauto 0 0 >>/etc/fstab; mount {point}
-        sed -i -e 's,- filer:.*,- path: {point},' \\
-          -e 's,filer_version:.*,pseudo: /data\\n    mountpoint: {point},' {CONFIGURATION}""")
-    lines = '    filer: "filer:/data"\n    filer_version: 4.2\n    pseudo: /data\n'
-    server.copy(deb, "/root/p2pnfs.deb")
-    assert lines in server.run("dpkg --install /root/p2pnfs.deb").stderr
-    assert server.output("systemctl show -P MainPID p2pnfs-mds") == process
-    error = refusal(server, f"p2pnfs init {point} --clients ::1 --force")
-    assert "p2pnfs init filer:/data " in error
-    # After a reboot, nothing mounts it any more.
-    assert lines in server.output(f"umount {point}; p2pnfs config check {CONFIGURATION}")
-    server.run(f"cp /root/new.yml {CONFIGURATION}; cp /root/fstab /etc")
+def test_init_with_a_mount_of_the_filer_names_the_filer(hosts):
+    server = hosts[0]
+    server.run("mount -o vers=4.2 filer:/data /media")
+    assert ":/data instead" in refusal(server, "p2pnfs init /media --clients ::1 --force")
+    server.run("umount /media")
 
 
 def test_a_filer_with_only_nfsv3_gets_statd_for_its_locks(hosts):

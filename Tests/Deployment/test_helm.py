@@ -104,7 +104,6 @@ def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
     ("exports.models.storageClass=a", "set options.access to rw"),
     ("exports.models.filer=a:/b", "either a volume or a filer"),
     ("exports.home.subPath=a", "takes no subPath"),
-    ("exports.old.volume.nfs.server=a,exports.old.volume.nfs.path=/b", "'filer: a:/b'"),
     ("mds.failover.enabled=true", "failover needs etcd"),
     ("mds.podSecurityContext.fsGroup=1", "fsGroup"),
     ("peer.updateStrategy.rollingUpdate.maxSurge=1", "maxSurge"),

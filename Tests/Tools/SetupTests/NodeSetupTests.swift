@@ -123,19 +123,6 @@ import Testing
     #expect(try first.merging(changed, force: true) == nil)
   }
 
-  @Test("an export on an NFS mount gets the lines to write instead")
-  func exportOnMount() throws {
-    let export = try server("10.0.0.0/8").exports[0]
-    let table = "/dev/a / xfs rw\nfiler:/vol /srv nfs rw,vers=3,port=3000\nsystemd /srv autofs rw\n"
-    let lines = export.replacement(among: MountEntry.parse(table))?.split(separator: "\n")
-    #expect(
-      lines?.filter { $0.hasPrefix(" ") }.map { $0.dropFirst(4) } == [
-        #"filer: "filer:/vol/50% off""#, "filer_version: 3", "filer_port: 3000",
-        #"pseudo: "/srv/50% off""#,
-      ])
-    #expect(export.replacement(among: MountEntry.parse(table + "/dev/b /srv xfs rw")) == nil)
-  }
-
   @Test("joining again keeps the cache size and the operator's edits")
   func rejoin() throws {
     var setup = try PeerSetup(server: Endpoint(host: "mds", port: 2049), keys: KeyFile.newKey())

@@ -41,9 +41,6 @@ getent passwd p2pnfs >/dev/null ||
   useradd --system --user-group --home-dir /var/cache/p2pnfs --shell /sbin/nologin p2pnfs
 
 %post
-# Version 0.1.0 wrote paths whose absence keeps the whole MDS from starting.
-sed -Ei 's,^(ReadWritePaths="?)/,\1-/,' /etc/systemd/system/p2pnfs-mds.service.d/50-setup.conf \
-  2>/dev/null || :
 if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 
 %preun

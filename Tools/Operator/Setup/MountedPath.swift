@@ -19,6 +19,11 @@ public struct MountedPath {
   /// Whether the mount is served by a peer on this host.
   private var isAtPeer: Bool { server.host.hasPrefix("127.80.") }
 
+  /// The path as `HOST:/PATH`.
+  var source: String {
+    (server.host.contains(":") ? "[\(server.host)]" : server.host) + ":" + remote
+  }
+
   /// Finds the mount of an absolute or relative path; nil if it is not an NFS mount.
   public init?(_ path: String) {
     let start = path.hasPrefix("/") ? "" : FileManager.default.currentDirectoryPath

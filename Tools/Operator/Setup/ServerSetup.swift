@@ -87,9 +87,8 @@ public struct ServerSetup {
     let timeLimit = Duration.seconds(3) / server.exports.count
     let findings = try server.exports.map { export -> [String] in
       guard export.filer == nil else { return [] }
-      if let replacement = try export.replacementForNFSMount() {
-        guard server.exports.count > 1 else { throw SetupError(replacement) }
-        return replacement.split(separator: "\n").map(String.init)
+      if new != nil, let source = MountedPath(export.path)?.source {
+        throw SetupError("\(export.path) is mounted from a filer; give \(source.shellWord) instead")
       }
       // An export that has lost its directory must not hold up changes to the others.
       guard

@@ -66,14 +66,9 @@ struct Config: ParsableCommand {
           print("not checked: \(secret) does not exist on this machine")
         }
         guard case .mds(let server) = settings else { return }
-        for export in server.exports where export.filer == nil {
-          if let replacement = try? export.replacementForNFSMount() {
-            print("warning: export " + replacement)
-          } else if access(export.path, F_OK) != 0 {
-            print(
-              "warning: export \(export.path) does not exist on this machine, so it cannot be "
-                + "served")
-          }
+        for export in server.exports where export.filer == nil && access(export.path, F_OK) != 0 {
+          print(
+            "warning: export \(export.path) does not exist on this machine, so it cannot be served")
         }
       } catch {
         printError("\(error)")

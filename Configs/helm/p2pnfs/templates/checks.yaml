@@ -13,9 +13,6 @@
 {{- if and $export.filer (or $export.subPath $export.mountpoint) }}
 {{- fail (printf "exports.%s.filer takes no subPath or mountpoint: write the whole path as HOST:/PATH" $name) }}
 {{- end }}
-{{- with dig "volume" "nfs" "" $export }}
-{{- fail (printf "the MDS calls a filer itself: replace exports.%s.volume and subPath with 'filer: %s:%s'" $name .server (print .path "/" ($export.subPath | default "") | clean)) }}
-{{- end }}
 {{- if and $export.storageClass (not (include "p2pnfs.isWritable" $export)) }}
 {{- fail (printf "exports.%s.storageClass creates directories: set options.access to rw" $name) }}
 {{- end }}
