@@ -233,7 +233,7 @@ class Cluster:
 
         before, served = traffic(), counter(node, "read_bytes")
         self.read(node, self.cached)
-        # Version 0.1.0 fetches the start of a filer's file in pages, and later in whole blocks.
+        # Version 0.2.0 fetches the start of a filer's file in pages, and later in whole blocks.
         has_old = self.storage_is_filer and self.old.version in self.versions.values()
         assert traffic() - before < ((len(self.cached) if has_old else 0) + 1) * FILE_BYTES / 2
         assert counter(node, "read_bytes") - served >= len(self.cached) * FILE_BYTES
@@ -345,8 +345,7 @@ def test_a_failover_pair_with_layouts_is_upgraded_and_rolled_back(network, relea
     cluster.stop_jobs()
 
 
-def test_an_export_of_an_nfs_mount_is_served_until_it_is_replaced(network, releases):
-    """Version 0.1.0 has mounted its filers."""
+def test_a_cluster_in_front_of_a_filer_is_upgraded_and_rolled_back(network, releases):
     old, new = releases
     mds, filer, *nodes = (
         Guest(network, name, 768) for name in ("server", "filer", "node1", "node2"))
@@ -357,30 +356,6 @@ def test_an_export_of_an_nfs_mount_is_served_until_it_is_replaced(network, relea
     cluster.join(join_command(mds.output(
         f"p2pnfs init {filer.address}:/srv/data --clients {network.cidr} --private --writable")))
     cluster.start_jobs()
-    cluster.change(nodes[0], new)
-
-    advice = cluster.install(mds, new)
-    cluster.versions[mds] = old.version
-    cluster.check("the package on the MDS")
-    cluster.stop_jobs()
-
-    for node in nodes:
-        node.run("umount /mnt/data")
-    settings = yaml.safe_load(mds.output("cat /etc/p2pnfs/mds.yml"))
-    (export,) = settings["exports"]
-    point = export.pop("mountpoint")
-    del export["path"], export["pseudo"]
-    export |= yaml.safe_load("\n".join(re.findall(r"^ +((?:filer\w*|pseudo): .*)", advice, re.M)))
-    mds.write("/etc/p2pnfs/mds.yml", yaml.safe_dump(settings))
-    mds.run(f"p2pnfs init; umount {point}; sed -i '\\| {point} |d' /etc/fstab")
-    cluster.versions[mds] = new.version
-    # The filehandles have changed, and a cache knows its files by those.
-    cluster.cached.clear()
-    cluster.wait_for_health()
-    for node in nodes:
-        node.run("mount /mnt/data")
-    assert all("127.80." in mount for mount in cluster.list_mounts())
-    cluster.start_jobs()
-    cluster.change(nodes[1], new)
-    cluster.change(nodes[0], old)
+    for host, release in (nodes[0], new), (mds, new), (nodes[1], new), (nodes[0], old), (mds, old):
+        cluster.change(host, release)
     cluster.stop_jobs()
