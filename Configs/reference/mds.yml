@@ -305,8 +305,8 @@ admin:
   # A second HTTP address that serves only /metrics, /healthz and /readyz, without paths or clients.
   # Use it for Prometheus and probes, and keep "listen" on loopback. Default: none.
   # metrics_listen: 0.0.0.0:9700
-  # Whether root and the daemon's user can run "p2pnfs" on this node without a token. They use an
-  # abstract Unix socket, which root in a container with host networking can reach too.
+  # Whether root and the daemon's user can run "p2pnfs" on this node without a token. They use a
+  # Unix socket with mode 0600 in the daemon's directory below /run.
   # Default true.
   socket: true
   # A file with the token that permits every request: one line of 16 to 256 characters, mode 0600,

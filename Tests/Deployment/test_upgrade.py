@@ -243,13 +243,14 @@ class Cluster:
         """Runs both versions of p2pnfs at the MDS, and the installed one on each node."""
         for release in self.old, self.new:
             p2pnfs = f"/opt/{release.version}/p2pnfs"
+            token = "--token-file /etc/p2pnfs/admin-token"
             # The exit status tells the health.
-            report = self.mds.output(f"{p2pnfs} status 2>&1", check=False)
+            report = self.mds.output(f"{p2pnfs} status {token} 2>&1", check=False)
             assert all(version in report for version in self.versions.values()), report
-            peers = self.mds.output(f"{p2pnfs} peers")
+            peers = self.mds.output(f"{p2pnfs} peers {token}")
             assert all(node.address in peers for node in self.nodes), peers
             path = f"/srv/data/{self.cached[-1]}"
-            self.mds.run(f"{p2pnfs} warm {path}; {p2pnfs} verify {path}")
+            self.mds.run(f"{p2pnfs} warm {token} {path}; {p2pnfs} verify {token} {path}")
         for node in self.nodes:
             assert self.versions[node] in node.output("p2pnfs status", check=False)
             node.run("p2pnfs why /mnt/data/library")

@@ -121,7 +121,7 @@ public struct AdminClient: Sendable {
   ) async throws -> Reply {
     let deadline = NIODeadline.now() + TimeAmount(timeout)
     var headers: HTTPHeaders = ["User-Agent": "p2pnfs"]
-    let sockets = prefersSocket ? AdminSocket.names(host: host, port: port) : []
+    let sockets = prefersSocket ? AdminSocket.paths(host: host, port: port) : []
     let local = try await connect(toOneOf: sockets, deadline)
     if let token, sockets.isEmpty || local != nil {
       headers.add(name: "Authorization", value: "Bearer \(token)")

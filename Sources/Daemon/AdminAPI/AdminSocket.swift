@@ -3,14 +3,47 @@ import NIOCore
 
 /// The Unix socket through which local administrators use the admin API without a token.
 ///
-/// It is an abstract socket (unix(7)) that is named after the API's TCP address. It therefore needs
-/// no directory, and belongs to the same network namespace as that address. Such a socket has no
-/// permissions, so both ends check the other's uid.
+/// It is a file with mode 0600, named after the API's network namespace and TCP address. Both ends
+/// also check the other's uid.
 public enum AdminSocket {
-  /// Returns the socket's name, including the leading NUL.
+  /// The runtime directories of the packaged units, which systemd or a container creates.
+  private static let runtimeDirectories = ["/run/p2pnfs-mds", "/run/p2pnfs"]
+
+  /// The directories that a daemon creates itself. Only root can create the first.
+  private static func ownDirectories(of uid: UInt32) -> [String] {
+    ["/run/p2pnfs-admin", "/dev/shm/p2pnfs-admin-\(uid)"]
+  }
+
+  private static func name(address: String, port: Int) -> String {
+    var network = stat()
+    stat("/proc/thread-self/ns/net", &network)
+    return "\(network.st_ino)-\(address):\(port)"
+  }
+
+  /// Returns the path for this process's socket, and removes what a killed daemon has left there.
   /// - Parameter address: the IP address that the API has bound.
-  public static func name(address: String, port: Int) -> String {
-    "\0p2pnfs-admin/\(address):\(port)"
+  /// - Returns: nil if there is no directory that only this user can change.
+  public static func preparePath(address: String, port: Int) -> String? {
+    func isPrivate(_ directory: String) -> Bool {
+      var status = stat()
+      return lstat(directory, &status) == 0 && status.st_mode & (S_IFMT | 0o022) == S_IFDIR
+        && status.st_uid == geteuid() && access(directory, W_OK) == 0
+    }
+    let directory =
+      runtimeDirectories.first(where: isPrivate)
+      ?? ownDirectories(of: geteuid()).first { mkdir($0, 0o700) == 0 || isPrivate($0) }
+    guard let directory else { return nil }
+    let path = directory + "/" + name(address: address, port: port)
+    unlink(path)
+    return path
+  }
+
+  /// Returns the paths that the socket of a daemon in the calling thread's network can have.
+  /// - Parameter address: the IP address that the API has bound.
+  public static func paths(address: String, port: Int) -> [String] {
+    let users = Set([geteuid(), serviceUser ?? 0, 0])
+    let own = Set(users.flatMap(ownDirectories)).sorted(by: >)
+    return (runtimeDirectories + own).map { $0 + "/" + name(address: address, port: port) }
   }
 
   /// Returns the uid of the process at the other end of a Unix socket, or nil for other channels.
@@ -34,15 +67,15 @@ public enum AdminSocket {
   /// The account under which the packages run a peer.
   static let serviceUser: UInt32? = getpwnam("p2pnfs")?.pointee.pw_uid
 
-  /// Returns the names that the socket of the daemon at a TCP address can have. There are none if
+  /// Returns the paths that the socket of the daemon at a TCP address can have. There are none if
   /// the address belongs to another machine.
-  static func names(host: String, port: Int) -> [String] {
+  static func paths(host: String, port: Int) -> [String] {
     let resolved = try? SocketAddress.makeAddressResolvingHost(host, port: port)
     guard let address = resolved?.ipAddress else { return [] }
     let wildcards = ["0.0.0.0", "::"]
     let local = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
     guard address.hasPrefix("127.") || (local + wildcards).contains(address) else { return [] }
     let exact = host == "localhost" ? ["127.0.0.1", "::1"] : [address]
-    return (exact + wildcards).map { name(address: $0, port: port) }
+    return (exact + wildcards).flatMap { paths(address: $0, port: port) }
   }
 }

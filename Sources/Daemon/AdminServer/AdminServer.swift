@@ -52,13 +52,13 @@ public struct AdminServer<Source: AdminSource>: Service {
 
   private enum Listener: Sendable {
     case api(Endpoint)
-    case socket(name: String)
+    case socket(path: String)
     case metrics(Endpoint)
 
     var address: BindAddress {
       switch self {
       case .api(let endpoint), .metrics(let endpoint): .hostname(endpoint.host, port: endpoint.port)
-      case .socket(let name): .unixDomainSocket(path: name)
+      case .socket(let path): .unixDomainSocket(path: path)
       }
     }
 
@@ -69,9 +69,8 @@ public struct AdminServer<Source: AdminSource>: Service {
         "cannot serve the admin interface on \(endpoint): \(reason). Set admin.listen to \(free)"
       case .metrics(let endpoint):
         "cannot serve metrics on \(endpoint): \(reason). Set admin.metrics_listen to \(free)"
-      case .socket(let name):
-        "cannot bind the admin socket @\(name.dropFirst()): \(reason). "
-          + "Find its owner with `ss -xlp`, or set admin.socket to false."
+      case .socket(let path):
+        "cannot bind the admin socket \(path): \(reason). Set admin.socket to false to do without."
       }
     }
   }
@@ -80,17 +79,22 @@ public struct AdminServer<Source: AdminSource>: Service {
   /// - Throws: `AdminError` if an address cannot be bound.
   public func run() async throws {
     try await withThrowingTaskGroup(of: Void.self) { tasks in
-      await startListeners(in: &tasks)
+      try await startListeners(in: &tasks)
       // The first error cancels the other listeners.
       while try await tasks.next() != nil {}
     }
   }
 
-  private func startListeners(in tasks: inout ThrowingTaskGroup<Void, any Error>) async {
+  private func startListeners(in tasks: inout ThrowingTaskGroup<Void, any Error>) async throws {
     guard let api = await start(.api(settings.listen), in: &tasks) else { return }
     if settings.hasSocket {
-      let name = AdminSocket.name(address: api.host, port: api.port)
-      guard await start(.socket(name: name), in: &tasks) != nil else { return }
+      guard let path = AdminSocket.preparePath(address: api.host, port: api.port) else {
+        throw AdminError(
+          "cannot create the admin socket. Give the daemon's user the directory /run/p2pnfs with "
+            + "mode 0700, or set admin.socket to false.")
+      }
+      guard await start(.socket(path: path), in: &tasks) != nil else { return }
+      chmod(path, 0o600)
     }
     if let endpoint = settings.metricsListen {
       guard let bound = await start(.metrics(endpoint), in: &tasks) else { return }

@@ -63,20 +63,35 @@ extension ProcessTests {
     func impostor() async throws {
       let cluster = try await Cluster.create()
       let script = """
-        import socket
+        import os, socket
         s = socket.socket(socket.AF_UNIX)
-        s.bind(b'\\0p2pnfs-admin/127.0.0.1:9701'.ljust(108, b'\\0'))
+        os.makedirs('/dev/shm/p2pnfs-admin-0', exist_ok=True)
+        s.bind('/dev/shm/p2pnfs-admin-0/%d-127.0.0.1:9701' % os.stat('/proc/self/ns/net').st_ino)
         s.listen()
         print('ready role=impostor', flush=True)
         while True: print('received', len(s.accept()[0].recv(999)), flush=True)
         """
+      // Both have the test's directory as their /dev/shm.
+      let memory = cluster.directory + "/shm"
+      try FileManager.default.createDirectory(atPath: memory, withIntermediateDirectories: false)
+      let bound = [
+        "unshare", "--mount", "sh", "-c", #"mount --bind $0 /dev/shm; exec "$@""#, memory,
+      ]
       let impostor = try await Daemon.start(
-        "impostor", on: cluster.mdsNode, command: Self.asUser + ["python3", "-c", script])
-      try await check(p2pnfs("status"), on: cluster.mdsNode, 1, "belongs to uid 4321")
+        "impostor", on: cluster.mdsNode, command: bound + Self.asUser + ["python3", "-c", script])
+      try await check(bound + p2pnfs("status"), on: cluster.mdsNode, 1, "belongs to uid 4321")
       try await eventually("the connection ends") { impostor.logTail.contains("received 0") }
-      let refused = try await cluster.mds.run()
-      #expect(refused.status == 1 && refused.text.contains("admin.socket"), "\(refused.text)")
-      try await cluster.mds.start { $0.merge("admin.socket: false") }
+    }
+
+    @Test("root in a container with the host's network cannot use the admin socket")
+    func container() async throws {
+      let (cluster, _) = try await Cluster.startMDS()
+      let script = #"mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /dev/shm; exec "$@""#
+      let hidden = ["unshare", "--mount", "sh", "-c", script, "sh"]
+      try await check(hidden + p2pnfs("evict /large"), on: cluster.mdsNode, 1, "as root")
+      let socket = "$(stat -Lc %i /proc/self/ns/net)-127.0.0.1:9701"
+      let mode = "stat -c '%F %a' /run/p2pnfs*/\(socket) /dev/shm/p2pnfs*/\(socket) || true"
+      try await check(["sh", "-c", mode], on: cluster.mdsNode, 0, "socket 600")
     }
 
     @Test("the metrics listener serves no API, and names neither paths nor clients")

@@ -237,6 +237,7 @@ extension ProcessTests {
       try await cluster.peer.start()
       try await Self.resume(client, at: address, cluster)
       let names = try FileManager.default.contentsOfDirectory(atPath: cluster.directory + "/run")
+        .filter { $0 != "p2pnfs-admin" }
       #expect(names.count == 1 && (names == ["own"]) == hasSetting)
     }
 

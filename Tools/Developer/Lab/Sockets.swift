@@ -19,10 +19,16 @@ enum Sockets {
   /// Connects to the Unix socket of the admin API at an address.
   /// - Returns: nil if there is no such socket in the calling thread's network namespace.
   static func connectToAdminSocket(of admin: Daemon.Endpoint) -> Int32? {
+    for path in AdminSocket.paths(address: admin.address, port: Int(admin.port)) {
+      if let descriptor = connectToFile(path) { return descriptor }
+    }
+    return nil
+  }
+
+  private static func connectToFile(_ path: String) -> Int32? {
     var address = sockaddr_un()
     address.sun_family = sa_family_t(AF_UNIX)
-    let name = AdminSocket.name(address: admin.address, port: Int(admin.port))
-    withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: name.utf8) }
+    withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
     let descriptor = socket(AF_UNIX, streamCloseOnExec, 0)
     let result = withUnsafeBytes(of: address) {
       connect(
