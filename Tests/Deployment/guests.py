@@ -51,6 +51,12 @@ ip route add default via "$GUEST_GATEWAY"
 exec /sbin/init
 END
 chmod +x root/usr/local/sbin/guest-init
+if [ ! -e "$3.initrd" ]; then
+  # User-Mode Linux has no nftables for IP.
+  mkdir -p root/etc/systemd/system.conf.d
+  printf '[Manager]\\nDefaultEnvironment=P2PNFSD_PORT_PROTECTED=1\\n' \\
+    >root/etc/systemd/system.conf.d/p2pnfs.conf
+fi
 echo 'd /run/sshd' >root/etc/tmpfiles.d/control.conf
 cat >root/etc/systemd/system/control.service <<'END'
 [Service]

@@ -204,7 +204,7 @@ def test_a_peer_with_mounts_gets_nftables_and_loads_its_rules_without_a_restart(
         echo "deb [trusted=yes] file:$PWD ./" >/etc/apt/sources.list
         apt-get update
         nft flush ruleset
-        dpkg --purge nftables""")
+        dpkg --purge --force-depends nftables""")
     output = site.play("--limit node1", p2pnfs_mounts=[{**site.mounts[0], "state": "absent"}])
     assert changed(output, "Install nftables") == ["node1"]
     node.run("nft list table inet p2pnfs")

@@ -67,7 +67,8 @@ class Site(ClusterWithPods):
         self.shell(namespace)
         claim = {**modes, "resources": {"requests": size}}
         self.create(manifest("PersistentVolumeClaim", "models", spec=claim))
-        self.shell(helm + arguments)
+        # This kernel cannot load the nftables rules.
+        self.shell(helm + arguments.rstrip() + " --set peer.protectMountPort=false")
 
     def wait_for_the_peer(self):
         ready = f"curl --fail --noproxy '*' http://{self.node.address}:9700/readyz"

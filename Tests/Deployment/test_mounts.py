@@ -208,8 +208,14 @@ def test_mount_a_adds_no_second_mount_even_if_the_peer_is_drained_or_stopped(net
 
 def test_doctor_says_that_a_kernel_without_nftables_leaves_the_port_unprotected(node):
     assert not node.succeeds("nft list table inet p2pnfs")
-    findings = node.output("p2pnfs doctor --config /etc/p2pnfs/peer.yml --no-disk", check=False)
-    assert "any local user could answer" in findings and "served by this node's peer" in findings
+    drop_in = "/run/systemd/system/p2pnfs-peer.service.d/unprotected.conf"
+    restart = "systemctl daemon-reload; systemctl restart p2pnfs-peer"
+    node.write(drop_in, "[Service]\nUnsetEnvironment=P2PNFSD_PORT_PROTECTED\n")
+    node.run(restart)
+    doctor = "p2pnfs doctor --config /etc/p2pnfs/peer.yml --no-disk"
+    wait_until(lambda: "any local user could answer" in node.output(doctor, check=False), "doctor")
+    assert "served by this node's peer" in node.output(doctor, check=False)
+    node.run(f"rm {drop_in}; {restart}")
 
 
 def test_a_peer_that_is_stopped_first_serves_until_it_is_unmounted(server, node):

@@ -126,6 +126,7 @@ peer:
   runOnControlPlane: false
   # Whether each node gets nftables rules that let only root and the peer serve TCP port 2049.
   # Without them, any user of the node can answer its mounts while the peer is being replaced.
+  # With true, a node whose kernel lacks nftables mounts the MDS instead of its peer.
   protectMountPort: true
   # The NFS client's read-ahead for this release's mounts. A container sets it within a second of
   # each mount, and files that were opened before then keep 128 KiB. 0 omits that container.

@@ -285,6 +285,7 @@ struct PeerProcess {
     let mountPort = MountPort(
       mounts: server.mounts, keeper: keeper, problems: problems,
       listenHost: settings.listen.host, mayServe: settings.serve && !isMapped,
+      needsRules: !settings.isPortProtected,
       isDrained: { [.draining, .off].contains(reporter.status.service.reported) },
       listen: { try await listen(server, host: $0, port: $1) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in

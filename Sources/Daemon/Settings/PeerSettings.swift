@@ -1,3 +1,4 @@
+import Glibc
 import Support
 
 /// The configuration of a peer (`role: peer`).
@@ -46,6 +47,8 @@ public struct PeerSettings: Hashable, Sendable {
   public var advertise: [AdvertisedAddress]
   /// Whether this peer registers as a data server; true by default.
   public var serve: Bool
+  /// Whether the host keeps users from port 2049 by other means than the packaged rules.
+  public var isPortProtected = getenv("P2PNFSD_PORT_PROTECTED").map { String(cString: $0) } == "1"
   /// The settings of the disk and memory caches.
   public var cache: Cache
   /// The directory in RAM for the state of mounts (key `runtime_dir`); nil for the default.

@@ -43,7 +43,8 @@ public final class InProcessNode {
     switch settings {
     case .mds(let mds):
       role = MetadataRole(settings: mds, keys: keys, logger: logger, onReady: onReady)
-    case .peer(let peer):
+    case .peer(var peer):
+      peer.isPortProtected = true
       role = PeerRole(settings: peer, keys: keys, logger: logger, onReady: onReady)
     }
     let services = ServiceGroup(

@@ -513,24 +513,36 @@ extension ProcessTests {
       _ = try await Self.mountAddress(of: cluster.mdsNode, cluster)
     }
 
-    @Test("a peer with mounts says whether the packet filter keeps other users from its port")
+    @Test("a peer accepts mounts only while the packet filter keeps other users from its port")
     func protection() async throws {
-      let (cluster, _, peer) = try await Cluster.start { $0.serveMetadata() }
-      let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)
-      try await Self.mount(address, cluster)
+      let cluster = try await Cluster.create()
+      cluster.peer.prefix = ["env", "-u", "P2PNFSD_PORT_PROTECTED"]
+      try await cluster.mds.start { $0.serveMetadata() }
+      let peer = try await cluster.peer.start()
       try await eventually("the peer reports its port") {
         try await Self.problems(of: peer).contains("mount_port_unprotected")
       }
+      // The MDS first waits for the peer. A referral would fail with NFS4ERR_MOVED.
+      try await cluster.peerNode.inside {
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "early")
+        while try nfsStatus(of: { _ = try client.lookup("env") }) == .NFS4ERR_DELAY {
+          usleep(200_000)
+        }
+        _ = try client.lookup("env/small")
+      }
       let file = URL(filePath: #filePath + "/../../../../Configs/mounts/mount-port.nft")
         .standardized
-      // With other owners, this test is an ordinary user.
       let rules = try String(contentsOf: file, encoding: .utf8)
-        .replacing(#"0, "p2pnfs""#, with: "1")
+        .replacing(#"0, "p2pnfs""#, with: "0")
       try cluster.write(rules, to: cluster.directory + "/rules")
       try await cluster.peerNode.run(["nft", "-f", cluster.directory + "/rules"])
       try await eventually("the peer notices the rules") {
         try await !Self.problems(of: peer).contains("mount_port_unprotected")
       }
+      let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+      try await Self.mount(address, cluster)
+      // Without this owner, the peer is an ordinary user.
+      try await cluster.peerNode.run(["nft", "delete element inet p2pnfs owners { 0 }"])
       let connect = "import socket; socket.create_connection(('\(address)', 2049), 1)"
       await #expect(throws: LabError.self) {
         try await cluster.peerNode.run(["python3", "-c", connect])

@@ -49,6 +49,7 @@ extension LongWritingTests {
         _ = try guest.start(
           """
           install -o 990 -m 600 \(guest.put(copyOf: cluster.keyFile, as: "key")) /tmp/key
+          export P2PNFSD_PORT_PROTECTED=1
           exec setpriv --reuid 990 --regid 990 --clear-groups --no-new-privs \
             --inh-caps \(capabilities) --ambient-caps \(capabilities) \(guest.install("p2pnfsd")) \
             --config \(guest.put(Array(peer.yaml().utf8), as: "peer")) > /tmp/log 2>&1

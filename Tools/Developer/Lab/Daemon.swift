@@ -112,7 +112,9 @@ public final class Daemon: Sendable {
     // On a crash, log a backtrace that is short enough to fit in an error message.
     command.environment = [
       "SWIFT_BACKTRACE":
-        "enable=yes,threads=crashed,registers=none,images=none,color=no,limit=24,interactive=no"
+        "enable=yes,threads=crashed,registers=none,images=none,color=no,limit=24,interactive=no",
+      // A node has no users but the test's own.
+      "P2PNFSD_PORT_PROTECTED": "1",
     ]
     let process = try await ChildProcess(command, log: logPath)
     node.network.adopt(process)

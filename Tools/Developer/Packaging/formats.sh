@@ -42,8 +42,8 @@ Maintainer: $maintainer
 Section: net
 Priority: optional
 Installed-Size: $(find usr -type f -printf '%s\n' | awk '{n += int($1 / 1024) + 1} END {print n}')
-Depends: ${depends#shlibs:Depends=}
-Recommends: iproute2, nfs-common, nftables, procps, systemd
+Depends: ${depends#shlibs:Depends=}, nftables
+Recommends: iproute2, nfs-common, procps, systemd
 Suggests: python3, tshark
 Description: $summary
  ${P2PNFS_DESCRIPTION//$'\n'/$'\n' }

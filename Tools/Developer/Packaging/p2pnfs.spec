@@ -15,11 +15,11 @@ License: %{p2pnfs_license}
 Group: System Environment/Daemons
 Packager: %{p2pnfs_maintainer}
 Requires: gzip
+Requires: nftables
 Requires: tar
 Requires(pre): shadow-utils
 Recommends: iproute
 Recommends: nfs-utils
-Recommends: nftables
 Recommends: procps-ng
 Suggests: wireshark-cli
 

@@ -106,7 +106,8 @@ struct FuzzCluster {
       switch settings {
       case .mds(let mds):
         try await MetadataRole(settings: mds, keys: ring, logger: logger, onReady: onReady).run()
-      case .peer(let peer):
+      case .peer(var peer):
+        peer.isPortProtected = true
         try await PeerRole(settings: peer, keys: ring, logger: logger, onReady: onReady).run()
       }
     }

@@ -87,7 +87,7 @@ spec:
         {{- if $peer.protectMountPort }}
         - name: protect-mount-port
           {{- include "p2pnfs.container" (list . 0 (list "NET_ADMIN")) | nindent 10 }}
-          # If the kernel lacks nftables, the peer runs anyway and reports mount_port_unprotected.
+          # If the kernel lacks nftables, the peer runs anyway, but accepts no mounts.
           command: [sh, -c, "/usr/sbin/nft -f /run/scripts/mount-port.nft && /usr/sbin/nft -f /run/scripts/spare-port.nft || true"]
           resources: {{ toJson .Values.scriptResources }}
           volumeMounts:
@@ -97,7 +97,11 @@ spec:
         - name: peer
           {{- include "p2pnfs.peerContainer" . | nindent 10 }}
           args: [--config, /etc/p2pnfs/peer.yml, --auto-reload]
-          env: [{name: RUNTIME_DIRECTORY, value: /run/peer}]
+          env:
+            - {name: RUNTIME_DIRECTORY, value: /run/peer}
+            {{- if not $peer.protectMountPort }}
+            - {name: P2PNFSD_PORT_PROTECTED, value: "1"}
+            {{- end }}
           # A replaced pod must not wait for the node's mounts, which its successor serves. If
           # systemd stops the container at shutdown, this hook does not run and the peer waits.
           lifecycle:

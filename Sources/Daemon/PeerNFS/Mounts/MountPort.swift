@@ -21,7 +21,8 @@ extension Problem.Kind {
     remedy: "find it with 'ss -ulpn sport = 2050', and stop it")
   static let mountPortUnprotected = Problem.Kind(
     "mount_port_unprotected",
-    summary: "while this peer is stopped, any local user could answer its mounts on port 2049",
+    summary: "while this peer is stopped, any local user could answer its mounts on port 2049, so "
+      + "new mounts use the MDS",
     remedy: "install nftables and run 'systemctl start p2pnfs-port', or load mount-port.nft")
 }
 
@@ -49,6 +50,7 @@ package final class MountPort: Sendable {
   private let problems: ProblemTracker
   private let listenHost: String
   private let mayServe: Bool
+  private let needsRules: Bool
   private let isDrained: @Sendable () -> Bool
   private let listen: @Sendable (_ host: String, _ port: Int) async throws -> Listening
   /// Whether the peer has port 2049 of the `listen` address, and of the mount address.
@@ -60,10 +62,11 @@ package final class MountPort: Sendable {
 
   /// - Parameters:
   ///   - mayServe: whether clients may be referred to this peer.
+  ///   - needsRules: whether new mounts are accepted only while the port has its nftables rules.
   ///   - listen: starts a listener.
   package init(
     mounts: MountServer, keeper: SocketKeeper, problems: ProblemTracker, listenHost: String,
-    mayServe: Bool, isDrained: @escaping @Sendable () -> Bool,
+    mayServe: Bool, needsRules: Bool, isDrained: @escaping @Sendable () -> Bool,
     listen: @escaping @Sendable (_ host: String, _ port: Int) async throws -> Listening
   ) {
     self.mounts = mounts
@@ -71,6 +74,7 @@ package final class MountPort: Sendable {
     self.problems = problems
     self.listenHost = listenHost
     self.mayServe = mayServe
+    self.needsRules = needsRules
     self.isDrained = isDrained
     self.listen = listen
   }
@@ -158,7 +162,8 @@ package final class MountPort: Sendable {
     _ = renewSpare()
     announce()
     updateMark()
-    if mounts.hasMounts, !Self.isProtected {
+    let isWanted = mounts.hasMounts || mayServe && mounts.lease.exports?.isEmpty == false
+    if isWanted, !mounts.isPortProtected.load(ordering: .relaxed) {
       problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
     } else {
       problems.resolve(.mountPortUnprotected, subject: Self.subject)
@@ -177,11 +182,14 @@ package final class MountPort: Sendable {
 
   /// Tells the MDS at which addresses this peer accepts mounts.
   private func announce() {
-    let acceptsLocal = mayServe && !isDrained()
+    let isProtected = !needsRules || Self.hasRules
+    mounts.isPortProtected.store(isProtected, ordering: .relaxed)
+    let accepts = mayServe && isProtected
+    let acceptsLocal = accepts && !isDrained()
     let host = Array(localHostName.utf8.prefix(PROXY_SYNC.hostNameLimitBytes))
     ports.withLock { ports in
       mounts.lease.setAccepting(
-        mayServe && ports.node, host: acceptsLocal && ports.loopback ? host : [])
+        accepts && ports.node, host: acceptsLocal && ports.loopback ? host : [])
     }
   }
 
@@ -234,7 +242,7 @@ package final class MountPort: Sendable {
 
   /// Whether the packet filter has the rules of Configs/mounts/mount-port.nft. Listing them needs
   /// privileges, so one of them forbids a datagram that nothing else sends.
-  private static var isProtected: Bool { MountSocket.direct(to: MountSocket.unusedAddress) }
+  private static var hasRules: Bool { MountSocket.direct(to: MountSocket.unusedAddress) }
 }
 
 /// An error that prevents a peer from binding its NFS listen address.

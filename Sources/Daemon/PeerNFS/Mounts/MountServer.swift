@@ -68,6 +68,8 @@ package final class MountServer: Sendable {
   package let counters = MountCounters()
   /// The COMPOUNDs that the peer has sent to the MDS on behalf of mounts.
   package let relayed: Fallbacks<RelayReason>
+  /// Whether other users are kept from port 2049. Otherwise only known clients may mount.
+  let isPortProtected = Atomic(false)
   private let client: MetadataClient
   private let threads: NIOThreadPool
   private let state = TableLock(State())
@@ -126,9 +128,8 @@ package final class MountServer: Sendable {
     guard isExpected || !arguments.flags.contains(.USE_PNFS_DS) else { return completion(false) }
     let isKnown =
       isExpected || store.withTable { $0.clients.values.contains { $0.owner.ownerid == name } }
-    guard isKnown || lease.exports?.isEmpty == false else {
-      return completion(false)
-    }
+    let takesNew = lease.exports?.isEmpty == false && isPortProtected.load(ordering: .relaxed)
+    guard isKnown || takesNew else { return completion(false) }
     check(connection, otherwise: isKnown, completion)
   }
 
