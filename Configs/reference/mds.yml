@@ -195,9 +195,10 @@ placement:
   first_read_bytes: 16KiB
   # How far from a client its data server may be: node, rack, zone or any. A client without a peer
   # within that distance reads from the metadata server. "node" keeps a faulty or compromised node
-  # from affecting the clients of other nodes. It does not limit where peers fetch blocks. Only the
-  # metadata server uses this key. Default any.
-  max_distance: any
+  # from affecting the clients of other nodes. It does not limit where peers fetch blocks. With another
+  # value, clients without a peer should run p2pnfs-watchdog; see docs/guides/mounting.md. Only the
+  # metadata server uses this key. Default node.
+  max_distance: node
   # In a zone of 64 peers or more, the number of peers in a rack that share the upload to another
   # rack (1 to 256). Lower values reach the last rack sooner but reduce throughput. With 16, a
   # rack of 40 feeds three racks. Use 256 if uplinks are no faster than a node's link. Default 16.

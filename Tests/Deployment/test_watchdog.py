@@ -17,8 +17,8 @@ def test_a_read_at_a_silent_peer_goes_to_the_mds(network, deb):
         host.install(deb)
     server.run(f"""mount -t tmpfs tmpfs /srv; head -c 8M /dev/urandom >/srv/large
         p2pnfs init /srv --clients {network.cidr} --no-metadata
-        echo 'localities: [{{cidr: {network.cidr}, node: node}}]' >>/etc/p2pnfs/mds.yml
-        systemctl reload p2pnfs-mds""")
+        echo 'placement: {{max_distance: any}}' >>/etc/p2pnfs/mds.yml
+        systemctl restart p2pnfs-mds""")
     # Doctor may notice that a container has no NFS client.
     node.run(f"p2pnfs join {server.address} --key-file - || p2pnfs status --ready",
              input=server.output(f"cat {KEY}"))

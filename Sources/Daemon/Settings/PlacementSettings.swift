@@ -19,8 +19,9 @@ public struct PlacementSettings: Hashable, Sendable {
     }
   }
 
-  /// How far from a client its data server may be; `any` by default. Metadata servers only.
-  public var maxDistance: MaxDistance { configuredDistance ?? .any }
+  /// How far from a client its data server may be; `node` by default, because Linux waits
+  /// for minutes at a host that has lost power. Metadata servers only.
+  public var maxDistance: MaxDistance { configuredDistance ?? .node }
   let configuredDistance: MaxDistance?
   /// The policy values that the file sets. Unset values use their defaults.
   public var policy: Policy

@@ -58,7 +58,7 @@ public struct PolicyFile: Hashable, Sendable {
 extension PolicyFile {
   private init(_ settings: NodeSettings) {
     policy = settings.placement.policy
-    if settings.placement.maxDistance != .any { startupKeys.append("placement.max_distance") }
+    if settings.placement.maxDistance != .node { startupKeys.append("placement.max_distance") }
     guard case .peer(let peer) = settings else { return }
     blockBytes = peer.cache.blockBytes
     cacheBytes = peer.cache.bytes

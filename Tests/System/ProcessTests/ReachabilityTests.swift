@@ -149,6 +149,17 @@ extension ProcessTests {
       #expect(peer.isRunning && copy.isRunning)
     }
 
+    @Test("by default, a host without a peer is not sent to that of another host")
+    func defaultDistance() async throws {
+      let (cluster, _, _) = try await Cluster.start { $0.maxDistance = nil }
+      try await cluster.peerNode.inside { try PeerReader(cluster).readWhole() }
+      let hasLayout = try await cluster.stranger.inside {
+        let client = try RawClient(to: cluster.mdsNode.address)
+        return try client.layout(of: client.open("large")) != nil
+      }
+      #expect(!hasLayout)
+    }
+
     @Test("reloaded localities and max_distance apply to a running peer, and why explains them")
     func localities() async throws {
       let cluster = try await Cluster.create()

@@ -13,6 +13,8 @@ struct ClusterTests {
       listen: 127.0.0.1:1
       exports: []
       state_dir: '/state: one'
+      placement:
+        max_distance: any
       admin:
         listen: 127.0.0.1:9701
         socket: false

@@ -120,7 +120,7 @@ public struct PeerRemoval: Sendable {
     try await updateTable(for: successor)
     if unit.isAvailable {
       try await ServiceUnit.systemctl("disable", "--quiet", "--now", unit.name)
-      try await ServiceUnit.systemctl("stop", "p2pnfs-port")
+      try await ServiceUnit.systemctl("stop", "p2pnfs-port", "p2pnfs-watchdog")
       if try await unit.query("is-failed") {
         try await ServiceUnit.systemctl("reset-failed", unit.name)
       }

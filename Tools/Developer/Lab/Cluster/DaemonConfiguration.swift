@@ -32,6 +32,8 @@ public struct MDSConfiguration: DaemonConfiguration {
   public var leaseSeconds: Int?
   /// False sets `layouts: none`, which makes the MDS a plain NFS server.
   public var grantsLayouts = true
+  /// `placement.max_distance`. By default, clients on nodes without a peer use those of others.
+  public var maxDistance: String? = "any"
   public var locality = Locality()
   /// The locality of each address range, by CIDR.
   public var localities: [String: Locality] = [:]
@@ -56,7 +58,7 @@ public struct MDSConfiguration: DaemonConfiguration {
     let values: Values = [
       "role": "mds", "listen": listen, "advertise": advertise,
       "exports": entries, "state_dir": stateDirectory,
-      "lease_seconds": leaseSeconds, "layouts": layouts,
+      "lease_seconds": leaseSeconds, "layouts": layouts, "placement.max_distance": maxDistance,
       "locality": try locality.mapping(), "localities": ranges.unlessEmpty,
       "gossip.listen": gossip.listen, "gossip.key_file": gossip.keyFile,
       "admin.listen": admin.listen, "admin.token_file": admin.tokenFile,
