@@ -77,6 +77,9 @@ exports:
     # xprtsec, sec, squash, anonuid, anongid or async for its hosts. Required.
     # This value admits only the server itself: add your networks, such as 10.0.0.0/8.
     clients: [127.0.0.1]
+    # A file in the format of exports(5) that replaces "clients" and the options of its entries. The
+    # server follows it within two seconds. See docs/reference/exports.md. Default: none.
+    # clients_from: /etc/exports
     # Whether requests must come from a source port below 1024, here and at the peers. Only root can
     # use such a port, and Linux mounts do by default. With false, every user of a client can claim
     # any user ID; it is needed for noresvport mounts and for NAT that changes ports. Default true.
@@ -212,8 +215,9 @@ placement:
   # duplicate transfers. Default 300ms.
   hedge_after: 300ms
   # How much shorter another peer's send queue must be before the metadata server moves a client to
-  # it (0ms to 60s). This affects only clients that have no peer on their own node. Lower values
-  # relieve busy peers sooner; higher values cache fewer blocks twice. Default 100ms.
+  # it (0ms to 60s). This affects only clients that have no peer on their own node, and only with a
+  # greater max_distance. Lower values relieve busy peers sooner; higher values cache fewer blocks
+  # twice. Default 100ms.
   client_hysteresis: 100ms
   # The number of blocks on the metadata server's link at one time, not counting stalled
   # uploads (1 to 256). Default 6.

@@ -132,6 +132,22 @@ def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reboots
     assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, "the peer lost its cache"
 
 
+def test_a_host_that_leaves_the_filers_list_is_refused(hosts):
+    server, filer, node, other = hosts
+    line = f"/listed {server.address}(ro) {node.address}(ro) {other.address}(ro)"
+    filer.run(f"mkdir -m 755 /listed; echo text >/listed/file; echo '{line}' >>/etc/exports")
+    filer.run("exportfs -r")
+    server.write("/etc/p2pnfs/exports", filer.output("cat /etc/exports") + "\n")
+    server.run(f"cp {CONFIGURATION} /root/before.yml")
+    print(server.output("p2pnfs init filer:/listed --from-exports /etc/p2pnfs/exports"))
+    read = f"mount {server.address}:/listed /media; trap 'umount /media' EXIT; cat /media/file"
+    assert node.output(read) == other.output(read) == "text"
+    filer.run(f"exportfs -u {other.address}:/listed")
+    wait_until(lambda: "clients_file_outdated" in problems(server), "the filer's new list")
+    assert node.succeeds(read) and not other.succeeds(read)
+    server.run(f"cp /root/before.yml {CONFIGURATION}; p2pnfs init")
+
+
 def test_init_with_a_mount_of_the_filer_names_the_filer(hosts):
     server = hosts[0]
     server.run("mount -o vers=4.2 filer:/data /media")

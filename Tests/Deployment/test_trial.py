@@ -89,7 +89,7 @@ def test_the_takeover_names_mounted_clients_and_changed_exports(hosts):
     node.run("umount /old /data")
     server.run("sed -i s/rw,/rw,insecure,/ /etc/exports; exportfs -r; exportfs 10.9.9.9:/opt")
     error = refusal(server, step("3."))
-    assert "secure" in error and "/opt is missing from mds.yml" in error
+    assert "/opt is missing from mds.yml" in error
     server.run("exportfs -r; p2pnfs init --force")
 
 
@@ -117,6 +117,14 @@ def test_a_node_keeps_working_through_the_takeover(hosts):
     before = server.output(STATE)
     server.run(step("3.") + "; p2pnfs init")
     assert server.output(STATE) == before
+
+
+def test_a_host_that_is_removed_after_the_takeover_is_refused(hosts):
+    server, node = hosts
+    server.run("cp /etc/exports /root; sed -i 's, [^(]*, 192.0.2.1,' /etc/exports")
+    wait_until(lambda: not node.succeeds("echo again >/data/new"), "the refusal")
+    server.run("cp /root/exports /etc")
+    wait_until(lambda: node.succeeds("echo written >/data/new"), "the admission")
 
 
 def test_enabling_the_kernels_server_again_is_reported(hosts):

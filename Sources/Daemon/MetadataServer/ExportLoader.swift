@@ -1,20 +1,37 @@
 import Backends
 import Exports
+import FilerClients
 import LocalDisk
+import NIOCore
 import Settings
 import Synchronization
+import Telemetry
 
 /// Turns the configured exports into those that are served, at the start and after each change.
 final class ExportLoader: Sendable {
   private struct State {
-    var configured: [ExportSettings]
+    private(set) var configured: [ExportSettings] = []
     /// In a trial, the contents of /var/lib/nfs/etab when it was last read.
     var table: [UInt8]?
     var lastFlush: String?
+    var isTrial = false
+    var files = ClientFiles()
+    /// The files as they were last read, which `files` follows once they stay the same.
+    var latestFiles = ClientFiles()
+    var faults: [Problem] = []
     var applied: [ExportSettings] = []
 
-    var current: [ExportSettings] {
-      table.map { KernelExports(table: $0).applied(to: configured) } ?? configured
+    mutating func configure(_ exports: [ExportSettings]) {
+      configured = exports
+      files.read(for: exports)
+    }
+
+    mutating func evaluate() -> [ExportSettings] {
+      if let table { return KernelExports(table: table).applied(to: configured) }
+      guard !isTrial else { return configured }
+      let result = files.applied(to: configured, after: applied)
+      faults = result.faults
+      return result.exports
     }
   }
 
@@ -27,9 +44,11 @@ final class ExportLoader: Sendable {
 
   /// Reads from the disk, so do not call it on an event loop.
   init(_ settings: MetadataServerSettings, store: any StateStore, named: NamedClients) {
-    var state = State(configured: settings.exports)
+    var state = State()
+    state.isTrial = settings.isTrial
+    state.configure(settings.exports)
     if settings.isTrial { state.table = KernelServer()?.table ?? (try? store.read(Self.document)) }
-    state.applied = state.current
+    state.applied = state.evaluate()
     self.state = Mutex(state)
     self.store = store
     self.named = named
@@ -40,10 +59,13 @@ final class ExportLoader: Sendable {
     state.withLock { $0.applied }.map { ExportDefinition($0, named: named) }
   }
 
+  /// The exports in service. It may block.
+  var current: [ExportSettings] { state.withLock { $0.applied } }
+
   /// Applies a configuration, and the current answers of the name service. It blocks.
   func reload(_ exports: [ExportSettings], in service: MetadataService) throws(StorageError) {
     try state.withLock { state throws(StorageError) in
-      state.configured = exports
+      state.configure(exports)
       try apply(&state, in: service)
     }
   }
@@ -65,16 +87,63 @@ final class ExportLoader: Sendable {
     }
   }
 
+  /// Applies a change of the files in `clients_from` once two calls in a row have seen it, because
+  /// a file may be half written. It blocks.
+  /// - Returns: whether the exports have changed.
+  func followFiles(in service: MetadataService, _ problems: ProblemTracker) -> Bool {
+    state.withLock { state in
+      let before = state.applied
+      var files = state.files
+      files.read(for: state.configured)
+      if exchange(&state.latestFiles, with: files) == files { adopt(files, &state, in: service) }
+      for fault in state.faults { problems.report(fault, for: .seconds(3)) }
+      return state.applied != before
+    }
+  }
+
+  /// Asks the filers of exports with `clients_from` for their clients. A list stays in force while
+  /// its filer does not reply. It blocks.
+  func followFilers(
+    in service: MetadataService, group: any EventLoopGroup, _ problems: ProblemTracker
+  ) {
+    // With a configured port, rpcbind may describe another server on the same host.
+    let filers = state.withLock { $0.configured }.filter { $0.clientsFile != nil }
+      .compactMap(\.filer).filter { $0.port == nil }
+    for host in Set(filers.map(\.host)) {
+      let options = FilerOptions(
+        address: FilerAddress(host: host, path: "/"), clientName: "", group: group,
+        problems: problems)
+      guard let list = options.listExports() else { continue }
+      state.withLock { state in
+        var files = state.files
+        files.lists[host] = list
+        adopt(files, &state, in: service)
+      }
+    }
+  }
+
+  private func adopt(_ files: ClientFiles, _ state: inout State, in service: MetadataService) {
+    guard files != state.files else { return }
+    var next = state
+    next.files = files
+    do {
+      try apply(&next, in: service)
+      state = next
+    } catch {
+      state.faults = [Problem(.clientsFileUnusable, subject: "clients_from", detail: "\(error)")]
+    }
+  }
+
   private func apply(_ state: inout State, in service: MetadataService) throws(StorageError) {
     let tree = service.operations.fileSystem
     tree.invalidateRights()
     named.names.invalidate()
     tree.disk.monitor.retireReplacedMounts()
-    let current = state.current
+    let current = state.evaluate()
     let exports = current.map { ExportDefinition($0, named: named) }
     // The new definitions do not know which hosts the names have matched so far.
     let changed = zip(current, exports).filter { [applied = state.applied] in
-      !applied.contains($0.0) || ClientList($0.0.clients).hasNames
+      !applied.contains($0.0) || ClientList($0.0.clients).hasNames || $0.0.listedHosts != nil
     }
     guard current != state.applied || !changed.isEmpty || !tree.serves(exports) else {
       return

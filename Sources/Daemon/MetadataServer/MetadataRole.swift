@@ -144,7 +144,7 @@ public struct MetadataRole: Service {
     let localities = TableLock(settings.localities)
     let kerberos = GSSServer(
       program: NFS4.program, keytab: settings.kerberos.keytab, problems: problems)
-    applyFlavors(of: settings, to: kerberos)
+    applyFlavors(of: exports.current, to: kerberos)
     let service = MetadataService(
       tree: tree, namedClients: named, policy: policy(localities), identity: identity(tree),
       reclaims: reclaims,
@@ -187,8 +187,8 @@ public struct MetadataRole: Service {
       guard settings.isTrial == self.settings.isTrial else {
         throw StartError("a change of 'trial' needs a restart; run 'p2pnfs init'")
       }
-      applyFlavors(of: settings, to: kerberos)
       try exports.reload(settings.exports, in: service)
+      applyFlavors(of: exports.current, to: kerberos)
     }
     let port = listener.localAddress?.port ?? settings.listen.port
     let nfs = Endpoint(host: settings.listen.host, port: port).description
@@ -220,6 +220,21 @@ public struct MetadataRole: Service {
         KernelServer.check(against: now, problems) { try exports.follow($0, in: service) }
       }
     }
+    func following(every seconds: Int64, _ body: @escaping @Sendable () -> Void) -> RepeatedTask {
+      loop.scheduleRepeatedAsyncTask(initialDelay: .zero, delay: .seconds(seconds)) { [live] _ in
+        guard case .mds(let now) = live.settings,
+          now.exports.contains(where: { $0.clientsFile != nil })
+        else { return loop.makeSucceededVoidFuture() }
+        return pool.runIfActive(eventLoop: loop, body)
+      }
+    }
+    let clientChecks = [
+      following(every: 1) {
+        guard exports.followFiles(in: service, problems) else { return }
+        applyFlavors(of: exports.current, to: kerberos)
+      },
+      following(every: 10) { [group] in exports.followFilers(in: service, group: group, problems) },
+    ]
     // Stores what the next leader would otherwise lack. It runs before a planned handover.
     let flush: @Sendable () -> Void = {
       service.maintenance.flush()
@@ -247,7 +262,7 @@ public struct MetadataRole: Service {
     await listener.close()
     service.clientConnections.resetStrandedWhenClosed()
     ticks.cancel()
-    kernelChecks.cancel()
+    for task in clientChecks + [kernelChecks] { task.cancel() }
     documents.flush(cluster)
     tree.disconnect()
     // Stop the worker threads first, because they send their replies on the event loops.
@@ -260,12 +275,14 @@ public struct MetadataRole: Service {
 
   /// Enables Kerberos only if it is configured. Linux uses it whenever a server accepts it, which
   /// would make mounts with `sec=sys` depend on the KDC.
-  private func applyFlavors(of settings: MetadataServerSettings, to kerberos: GSSServer) {
-    if settings.usesKerberos || settings.kerberos.keytab != nil { kerberos.enable() }
-    kerberos.keys.isRequired = settings.usesKerberos
+  private func applyFlavors(of exports: [ExportSettings], to kerberos: GSSServer) {
+    let usesKerberos = exports.contains { $0.flavors.contains { $0 != .sys } }
+    if usesKerberos || settings.kerberos.keytab != nil { kerberos.enable() }
+    kerberos.keys.isRequired = usesKerberos
     kerberos.keys.tick()
-    if settings.usesKerberos { IDMap.loadInBackground() }
-    for export in settings.exports where export.serve.metadata && !export.flavors.contains(.sys) {
+    if usesKerberos { IDMap.loadInBackground() }
+    for export in exports
+    where export.serve.metadata && !export.clients.isEmpty && !export.flavors.contains(.sys) {
       logger.notice(
         "serve.metadata has no effect on an export that requires Kerberos",
         metadata: ["export": "\(export.pseudo)"])
@@ -357,11 +374,21 @@ extension ExportDefinition {
         }
         return serve.allows(path, bytes: bytes)
       })
+    func matching(_ list: ClientList, in id: UInt32)
+      -> @Sendable (HostAddress) -> NamedClients.Match
+    {
+      let matcher = list.hasNames ? named?.matcher(for: list, export: id) : nil
+      return { matcher?.match($0) ?? list.options(of: $0) }
+    }
     let list = ClientList(export.clients)
-    let matcher = list.hasNames ? named?.matcher(for: list, export: exportID) : nil
+    let own = matching(list, in: exportID)
+    let filerList = export.listedHosts?.map { ClientEntry(host: $0, options: ClientOptions()) }
+    let listed = filerList.map { [exportID] in matching(ClientList($0), in: exportID) }
     isSuspended = export.isSuspended
     let match: @Sendable (HostAddress) -> NamedClients.Match = { [isSuspended] in
-      isSuspended ? .failed : matcher?.match($0) ?? list.options(of: $0)
+      if isSuspended { return .failed }
+      if let found = listed?($0), found.value?.isEmpty != false { return found }
+      return own($0)
     }
     self.match = match
     // A peer may fetch all public files, which a host that needs Kerberos could not read.
@@ -369,7 +396,7 @@ extension ExportDefinition {
       options.contains { requiresKerberos || $0.flavors.contains(.sys) }
     }
     let peerRanges =
-      !isSuspended && list.hosts.allSatisfy { suitsPeer($0.options) }
+      !isSuspended && listed == nil && list.hosts.allSatisfy { suitsPeer($0.options) }
       ? export.clients.flatMap(\.host.ranges) : []
     if serve.peers != CIDR.everyone || peerRanges != CIDR.everyone || list.hasNames {
       isPeerAllowed = { suitsPeer(match($0).value ?? []) && serve.admits(peer: $0) }

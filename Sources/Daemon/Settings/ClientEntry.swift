@@ -82,6 +82,11 @@ public struct ClientEntry: Hashable, Sendable {
   /// The entry's options, with the export's values for those that it does not set.
   public var options: ClientOptions
 
+  package init(host: ClientPattern, options: ClientOptions) {
+    self.host = host
+    self.options = options
+  }
+
   /// The entry in configuration syntax, with the options that differ from the export's.
   public func text(defaults: ClientOptions) -> String {
     let name = "\(host)".contains { "*?[@".contains($0) } ? "\"\(host)\"" : "\(host)"
@@ -213,7 +218,7 @@ extension ClientOptions {
   }
 
   /// The options in configuration syntax.
-  var values: KeyValuePairs<String, String> {
+  package var values: KeyValuePairs<String, String> {
     [
       "access": access.rawValue, "squash": squash.rawValue, "anonuid": "\(anonymousUID)",
       "anongid": "\(anonymousGID)", "secure": "\(isSecure)",

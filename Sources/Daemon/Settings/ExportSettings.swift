@@ -40,6 +40,10 @@ public struct ExportSettings: Hashable, Sendable {
   public var defaults: ClientOptions
   /// The clients that may use the export. Required, so that no export is open by omission.
   public var clients: [ClientEntry]
+  /// A file in the format of exports(5) that `clients` follows (key `clients_from`).
+  public var clientsFile: String?
+  /// The only hosts that may use the export, if its filer lists fewer than `clientsFile` does.
+  public var listedHosts: [ClientPattern]?
   /// Whether the server looks up a user's supplementary groups itself; false by default.
   public var managesGroups: Bool
   /// The access time policy (configuration key `atime`), `noatime` by default.
@@ -56,7 +60,7 @@ public struct ExportSettings: Hashable, Sendable {
     [
       "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
       "manage_gids", "atime", "xprtsec", "sec", "async", "revalidate_seconds", "serve",
-      "crossmnt", "nesting", "filer",
+      "crossmnt", "nesting", "filer", "clients_from",
     ] + FilerSettings.keys
 
   /// Whether at least one entry may write.
@@ -98,7 +102,16 @@ public struct ExportSettings: Hashable, Sendable {
       section.refuse("mountpoint", expected: above)
     }
     defaults = ClientOptions(section, defaults: ClientOptions())
-    clients = ClientEntry.list(section, defaults: defaults)
+    if section.has("clients_from") {
+      clientsFile = section.optional(
+        "clients_from", .absolutePath("the absolute path of a file such as /etc/exports"))
+      clients = []
+      for key in ["clients"] + defaults.values.map(\.key) where section.has(key) {
+        section.refuse(key, expected: "the key to be removed, because 'clients_from' decides that")
+      }
+    } else {
+      clients = ClientEntry.list(section, defaults: defaults)
+    }
     managesGroups = section.optional("manage_gids", .boolean) ?? false
     accessTimes = section.optional("atime", .word()) ?? .storage
     revalidateSeconds =
@@ -138,6 +151,9 @@ public struct ServeSettings: Hashable, Sendable {
     return peers.contains { $0.contains(address) }
   }
 
+  /// For an export that has the patterns of an enclosing one, its path there with a final slash.
+  var prefix = ""
+
   /// Whether peers may serve a file.
   /// - Parameters:
   ///   - relativePath: the path relative to the export's root, without a leading slash.
@@ -145,7 +161,7 @@ public struct ServeSettings: Hashable, Sendable {
   public func allows(_ relativePath: String, bytes: UInt64) -> Bool {
     if let maxBytes, bytes > UInt64(maxBytes) { return false }
     if include.isEmpty && exclude.isEmpty { return true }
-    let path = Array(relativePath.utf8)
+    let path = Array((prefix + relativePath).utf8)
     return (include.isEmpty || include.contains { $0.matches(pathBytes: path) })
       && !exclude.contains { $0.matches(pathBytes: path) }
   }

@@ -23,7 +23,7 @@ public struct KernelServer: Sendable {
   }
 
   /// `rootdir` of nfs.conf(5), to which the exported paths are relative.
-  private static var rootDirectory: String {
+  static var rootDirectory: String {
     var settings = KernelServerSettings()
     try? settings.read("/etc/nfs.conf")
     return (settings["exports.rootdir"]?.text.split(separator: "/") ?? []).map { "/" + $0 }.joined()

@@ -82,7 +82,19 @@ public struct MetadataServerSettings: Hashable, Sendable {
       ?? Endpoint(host: "0.0.0.0", port: 2049)
     advertise = root.list("advertise", .advertised, orOne: true, mayBeEmpty: true, limit: 1)?.first
     let exportSections = root.sections("exports", keys: ExportSettings.keys, limit: 1000)
-    exports = exportSections.map(ExportSettings.init)
+    let written = exportSections.map(ExportSettings.init)
+    // The MDS reports a file that it cannot use, which another machine need not have.
+    let files = Dictionary(
+      uniqueKeysWithValues: Set(written.compactMap(\.clientsFile)).map {
+        ($0, KernelExports((try? ExportsFile.followed($0).entries()) ?? []))
+      })
+    exports = written.map { export in
+      var export = export
+      if let file = export.clientsFile.flatMap({ files[$0] }) {
+        export.clients = file.admitting(export).clients
+      }
+      return export
+    }
     stateDirectory =
       root.required(
         "state_dir", .absolutePath("the absolute path of a directory, such as /var/lib/p2pnfs"))

@@ -60,8 +60,12 @@ extension MetadataServerSettings {
       values["\(key).nesting"] = export.nesting.rawValue
       values["\(key).pseudo"] = export.pseudo
       values["\(key).mountpoint"] = export.mountPoint
-      values["\(key).clients"] = list(export.clients.map { $0.text(defaults: export.defaults) })
-      for (option, value) in export.defaults.values { values["\(key).\(option)"] = value }
+      if let file = export.clientsFile {
+        values["\(key).clients_from"] = file
+      } else {
+        values["\(key).clients"] = list(export.clients.map { $0.text(defaults: export.defaults) })
+        for (option, value) in export.defaults.values { values["\(key).\(option)"] = value }
+      }
       values["\(key).manage_gids"] = "\(export.managesGroups)"
       values["\(key).atime"] = export.accessTimes.rawValue
       values["\(key).revalidate_seconds"] = "\(export.revalidateSeconds)"

@@ -7,7 +7,9 @@ extension ConfigurationGuide.Role {
   /// - Parameter hasFiler: whether the export has the keys of a filer or those of a local path.
   func referenceWithSamples(hasFiler: Bool = false) -> String {
     let others =
-      hasFiler ? /(?m)^    (?:path|mountpoint): .*$/ : /(?m)^    (?:filer\w*|local_locks): .*$/
+      hasFiler
+      ? /(?m)^    (?:path|mountpoint|clients|access|secure|sec|xprtsec|squash|anon.id|async): .*$/
+      : /(?m)^    (?:filer\w*|local_locks|clients_from): .*$/
     return reference.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
       .replacing(others, with: "")
   }

@@ -1,4 +1,5 @@
 import Settings
+import Support
 import Testing
 
 @Suite struct KernelExportsTests {
@@ -76,6 +77,54 @@ import Testing
     #expect(try applied(lines).map(\.crossesMounts) == [true, true])
     let mixed = try applied(lines + [line("/none/data/a", "a.lan")])
     #expect(mixed.map(\.crossesMounts) == [false, false])
+  }
+
+  @Test("an exports file gives an export its clients, with their access")
+  func file() throws {
+    let text = """
+      {role: mds, state_dir: /s, exports: [{path: /none/a, clients_from: /none/exports},
+        {path: /none/b, clients: c.lan}, {filer: "nas:/c", clients_from: /none/exports}]}
+      """
+    guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml") else {
+      return
+    }
+    let file = """
+      /none/a -rw a.lan 10.0.0.0/24(novel) 10.0.0.0/8 192.0.2.0/24(ro)
+      /none/b *(rw)
+      /top *(fsid=0)
+      /top/c @nodes(no_root_squash)
+      """
+    let table = KernelExports(try ExportsFile.parse(file, file: "exports"))
+    var exports = table.applied(to: settings.exports) { $0.path == "/none/a" }
+    exports[2] = table.admitting(exports[2])
+    #expect(
+      exports.map { $0.clients.map { $0.text(defaults: ClientOptions()) } } == [
+        ["{host: a.lan, access: rw}", "192.0.2.0/24"], ["c.lan"],
+        [#"{host: "@nodes", squash: none}"#],
+      ])
+    #expect(table.refusal(for: exports[0])?.hasPrefix("exports:1: 10.0.0.0/24: 'novel'") == true)
+  }
+
+  @Test(
+    "clients_from cannot be combined with what it decides", arguments: ["clients: a", "access: ro"])
+  func combined(key: String) {
+    let text = "{role: mds, state_dir: /s, exports: [{path: /a, clients_from: /e, \(key)}]}"
+    #expect(throws: ConfigurationError.self) { try NodeSettings.read(Array(text.utf8), file: "x") }
+  }
+
+  @Test("an added export keeps what the enclosing one excludes, and waits for its mount")
+  func added() throws {
+    let text = """
+      {role: mds, state_dir: /s,
+        exports: [{path: /none/a, clients_from: /none/exports, serve: {exclude: /b/secret}}]}
+      """
+    guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml") else {
+      return
+    }
+    let entries = try ExportsFile.parse("/none/a *\n/none/a/b *(mountpoint)", file: "exports")
+    let inner = try #require(KernelExports(entries).applied(to: settings.exports).last)
+    #expect(!inner.serve.allows("secret/key", bytes: 1) && inner.serve.allows("other", bytes: 1))
+    #expect(inner.mountPoint == "/none/a/b" && !inner.clients.isEmpty)
   }
 
   @Test("a new export within the trial's is added")

@@ -501,8 +501,8 @@ import Testing
           + "with 'path', 'pseudo', 'mountpoint', 'access', 'clients', 'secure', 'squash', "
           + "'anonuid', 'anongid', 'manage_gids', 'atime', 'xprtsec', 'sec', "
           + "'async', 'revalidate_seconds', 'serve', 'crossmnt', 'nesting', 'filer', "
-          + "'filer_version', 'filer_port', 'filer_delegates', 'local_locks', 'filer_ca_file', "
-          + "'filer_cert_file', 'filer_key_file'"
+          + "'clients_from', 'filer_version', 'filer_port', 'filer_delegates', 'local_locks', "
+          + "'filer_ca_file', 'filer_cert_file', 'filer_key_file'"
       ])
   }
 

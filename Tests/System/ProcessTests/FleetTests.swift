@@ -10,7 +10,7 @@ import Testing
 
 extension Daemon {
   /// Waits until a kind of problem is listed, or until it is not.
-  fileprivate func waitFor(_ kind: String, isListed: Bool = true) async throws {
+  func waitFor(_ kind: String, isListed: Bool = true) async throws {
     try await eventually("\(kind) is listed: \(isListed)", within: .seconds(90)) {
       try await status().problems.contains { $0.kind == kind } == isListed
     }

@@ -205,6 +205,6 @@ import Testing
 
   @Test("a syntax error stops the import", arguments: ["a *", "\"/a *", "/a *(rw, all_squash)"])
   func syntax(text: String) {
-    #expect(throws: SetupError.self) { _ = try convert(text) }
+    #expect(throws: ConfigurationError.self) { _ = try convert(text) }
   }
 }

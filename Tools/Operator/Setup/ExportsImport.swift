@@ -1,6 +1,7 @@
 import Glibc
 import NodeIdentity
 import Settings
+import Support
 
 /// Converts a kernel NFS server's exports (exports(5)) without giving any client more access.
 public struct ExportsImport {
@@ -77,7 +78,7 @@ public struct ExportsImport {
   /// - Parameter settingsFile: the server's nfs.conf(5); nil for the standard one, if it exists.
   /// - Throws: if a file cannot be read or has a syntax error.
   public init(file: String, port: Int, settingsFile: String? = nil) throws {
-    let entries = try Self.entries(in: file)
+    let entries = try ExportsFile(reading: file).entries()
     var host = Host.local
     host.mountPoints = try LocalHost.mountPoints()
     if let settingsFile, !LocalHost.exists(settingsFile) {
@@ -90,31 +91,7 @@ public struct ExportsImport {
   /// Gives a filer's directory the client entries that it has in a copy of that filer's exports.
   /// - Throws: if a file cannot be read, has a syntax error or does not export that directory.
   public init(file: String, filer: FilerSettings) throws {
-    try self.init(Self.entries(in: file), filer: filer, host: .local)
-  }
-
-  private static func entries(in file: String) throws -> [Entry] {
-    let others = try LocalHost.names(in: file + ".d")
-      .filter { $0.hasSuffix(".exports") && !$0.hasPrefix(".") }
-      .sorted { versionKey($0) < versionKey($1) }
-    return try ([file] + others.map { "\(file).d/\($0)" }).flatMap { path in
-      guard let text = try PrivateFile.read(path) else {
-        throw SetupError("\(path) does not exist; pass the NFS server's exports file")
-      }
-      return try ExportsFile.parse(text, file: path)
-    }
-  }
-
-  /// Pads numbers, because exportfs reads `9.exports` before `10.exports`.
-  private static func versionKey(_ name: String) -> String {
-    var key = ""
-    var rest = name[...]
-    while let isNumber = rest.first?.isNumber {
-      let run = rest.prefix { $0.isNumber == isNumber }
-      key += String(repeating: "0", count: isNumber ? max(0, 20 - run.count) : 0) + String(run)
-      rest = rest.dropFirst(run.count)
-    }
-    return key
+    try self.init(ExportsFile(reading: file).entries(), filer: filer, host: .local)
   }
 
   init(_ written: [ExportsFile.Entry], port: Int, host: Host) {
@@ -141,10 +118,8 @@ public struct ExportsImport {
   }
 
   init(_ entries: [ExportsFile.Entry], filer: FilerSettings, host: Host) throws {
-    // NFSv3 names a directory by its path, and NFSv4 by the path below the root.
-    let root = entries.first { $0.options.isRoot }?.path ?? "/"
     let all = Set(entries.map(\.path))
-    let paths = all.intersection([filer.path, (root + filer.path).normalizedPath])
+    let paths = Entry.paths(of: filer, in: entries)
     guard paths.count == 1, let path = paths.first else {
       throw SetupError(
         "\(filer.path) must be exactly one of the file's exports, which are: "
@@ -160,7 +135,7 @@ public struct ExportsImport {
           + "export of its own in mds.yml")
     }
     var export = ServerConfiguration.Export(
-      path: filer.path, clients: kept.flatMap(\.clients), filer: filer)
+      path: filer.path, clients: kept.flatMap(\.written), filer: filer)
     if !inner.isEmpty || !kept.allSatisfy(\.options.crossesMounts) {
       export.options.append("crossmnt: false")
     }
@@ -175,7 +150,7 @@ public struct ExportsImport {
   private mutating func sortNotes() {
     var seen = Set<Note>()
     notes = notes.filter { seen.insert($0).inserted }
-      .sorted { Self.versionKey($0.source) < Self.versionKey($1.source) }
+      .sorted { ExportsFile.versionKey($0.source) < ExportsFile.versionKey($1.source) }
   }
 
   // MARK: Directories
@@ -205,7 +180,7 @@ public struct ExportsImport {
       let entries = groups[path]?.entries ?? (isExcluded ? [] : inherited)
       guard let first = entries.first, let pseudo = pseudoPath(of: path, first, root: root, host)
       else { continue }
-      var export = ServerConfiguration.Export(path: path, clients: entries.flatMap(\.clients))
+      var export = ServerConfiguration.Export(path: path, clients: entries.flatMap(\.written))
       if pseudo != path { export.options.append("pseudo: \(pseudo.yamlScalar)") }
       let mountPoint =
         groups[path] == nil ? path : entries.compactMap { $0.mountPoint(on: host) }.max()
@@ -231,7 +206,7 @@ public struct ExportsImport {
           for entry in offered.joined() where hosts.isDisjoint(with: [entry.host, "*"]) {
             add(.restricted, client: entry, "'crossmnt' does not reach \(path); list it there")
           }
-        } else if export.clients != outer.entries.flatMap(\.clients) {
+        } else if export.clients != outer.entries.flatMap(\.written) {
           add(
             .note, export: first,
             "like the kernel's NFSv4 server, p2pnfs ignores this line for clients of "
@@ -262,37 +237,22 @@ public struct ExportsImport {
   // MARK: Clients
 
   /// Returns the entries of one directory that can apply, and whether none had to be left out.
-  ///
-  /// In exports(5) the first matching range applies, and in p2pnfs the longest prefix. The two
-  /// agree once ranges within an earlier range are removed.
   private mutating func usable(_ entries: [Entry], _ host: Host)
     -> (entries: [Entry], isComplete: Bool)
   {
     var kept: [Entry] = []
-    var earlier = Set<String>()
-    // The first refused entry, the first that may match any host, and the first within each range.
-    var refused: (first: String?, name: String?, within: [CIDR: String]) = (nil, nil, [:])
-    func refuse(_ entry: Entry) {
-      refused.first = refused.first ?? entry.host
-      if entry.range == nil { refused.name = refused.name ?? entry.host }
-      for range in entry.range?.enclosing ?? [] where refused.within[range] == nil {
-        refused.within[range] = entry.host
-      }
-    }
-    for entry in entries.sorted(by: { $0.kind < $1.kind }) {
-      let range = entry.range
-      let name = entry.kind == .flavor ? entry.client : entry.host
-      let shadowing = range?.enclosing.map(\.description) ?? [name, entry.host]
-      defer { earlier.insert(name) }
-      if shadowing.contains(where: earlier.contains) {
+    var isComplete = true
+    for (entry, verdict) in Entry.judge(entries, other: { $0.obstacle(on: host) }) {
+      switch verdict {
+      case .shadowed:
         add(.note, client: entry, "it never applies, because another entry takes precedence")
-      } else if let obstacle = entry.obstacle(on: host) {
+      case .refused(let obstacle):
         add(.refused, client: entry, obstacle + ". The entry is left out")
-        refuse(entry)
-      } else if let other = range.map({ refused.name ?? refused.within[$0] }) ?? refused.first {
+        isComplete = false
+      case .omitted(let other):
         add(.omitted, client: entry, "it could admit \(other); correct that entry first")
-        refuse(entry)
-      } else {
+        isComplete = false
+      case .kept:
         kept.append(entry)
         if entry.client.isEmpty {
           add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")
@@ -307,14 +267,14 @@ public struct ExportsImport {
         }
       }
     }
-    let options = kept.flatMap(\.clients).map(\.options)
+    let options = kept.flatMap(\.written).map(\.options)
     if options.contains(where: { $0["async"] != nil && $0["access"] != nil }) {
       add(.note, export: kept[0], "with 'async', a crash of this host can lose acknowledged writes")
     }
     if !kept.isEmpty, options.allSatisfy({ $0["sec"]?.contains("sys") == false }) {
       add(.note, export: kept[0], "with Kerberos, peers serve its files only with 'serve.private'")
     }
-    return (kept, refused.first == nil)
+    return (kept, isComplete)
   }
 
   // MARK: Addresses
@@ -353,30 +313,15 @@ public struct ExportsImport {
 }
 
 extension ExportsFile.Entry {
-  /// The kinds of client specification, in their order of precedence.
-  fileprivate enum Kind: Comparable { case host, network, wildcard, netgroup, everyone, flavor }
-
-  fileprivate var kind: Kind {
-    if client == "*" || client.isEmpty { return .everyone }
-    if client.hasPrefix("gss/") { return .flavor }
-    if client.hasPrefix("@") { return .netgroup }
-    if client.contains(where: { "*?[".contains($0) }) { return .wildcard }
-    return client.contains("/") ? .network : .host
-  }
-
-  fileprivate var range: CIDR? { CIDR(masking: client) ?? CIDR(client) }
-
-  /// The client specification in the configuration's syntax.
-  fileprivate var host: String {
-    if kind >= .everyone { return "*" }
-    return range?.description ?? (kind == .netgroup ? client : client.lowercased())
-  }
-
-  fileprivate var clients: [ServerConfiguration.Client] {
-    let all = options.clients(named: host)
-    guard kind == .flavor, var only = all.first else { return all }
-    only.options["sec"] = "[\(client.dropFirst("gss/".count))]"
-    return [only]
+  /// The entries of `clients` as they are written in the configuration.
+  fileprivate var written: [ServerConfiguration.Client] {
+    clients.map { client in
+      let changed = zip(client.options.values, ClientOptions().values).filter {
+        $0.value != $1.value
+      }
+      let options = Dictionary(uniqueKeysWithValues: changed.map { ($0.0.key, $0.0.value) })
+      return ServerConfiguration.Client(host: host, options: options)
+    }
   }
 
   fileprivate func mountPoint(on server: ExportsImport.Host) -> String? {
@@ -385,15 +330,9 @@ extension ExportsFile.Entry {
     }
   }
 
-  /// Returns why the entry cannot be converted; nil if it can.
+  /// Returns why the entry cannot be converted for this server; nil if it can.
   fileprivate func obstacle(on server: ExportsImport.Host) -> String? {
-    if ClientPattern.hasNumberRange(host) {
-      return "[...] matches one character; write node0[1-9] and node1[0-6] for node01 to node16"
-    }
-    if ClientPattern(host) == nil { return "it is neither a name nor a range such as 10.0.0.0/24" }
-    if let point = mountPoint(on: server), !path.isWithin(point) {
-      return "'mountpoint' must be the export's path or a directory above it"
-    }
-    return options.obstacle
+    guard let point = mountPoint(on: server), !path.isWithin(point) else { return nil }
+    return "'mountpoint' must be the export's path or a directory above it"
   }
 }

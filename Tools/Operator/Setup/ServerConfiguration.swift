@@ -34,6 +34,8 @@ public struct ServerConfiguration: Sendable {
   var port: Int
   /// The only address to listen on; nil for all.
   var address: IPAddress?
+  /// The exports file that all exports follow instead of listing their clients.
+  public var clientsFile: String?
 
   /// The contents of the file.
   public var text: String {
@@ -49,6 +51,12 @@ public struct ServerConfiguration: Sendable {
     }
     lines += ["state_dir: /var/lib/p2pnfs", "exports:"]
     for export in exports {
+      lines.append("  - " + export.location.joined(separator: "\n    "))
+      defer { lines += export.options.map { "    " + $0 } }
+      if let clientsFile {
+        lines.append("    clients_from: \(clientsFile.yamlScalar)")
+        continue
+      }
       let common = (export.clients.first?.options ?? [:]).filter { key, value in
         export.clients.allSatisfy { $0.options[key] == value }
       }
@@ -57,18 +65,29 @@ public struct ServerConfiguration: Sendable {
         let host = client.host.yamlScalar
         return own.isEmpty ? host : "{host: \(host)\(own.joined())}"
       }
-      lines.append("  - " + export.location.joined(separator: "\n    "))
       lines += common.merging(["access": "ro"]) { own, _ in own }.map { "    \($0): \($1)" }
         .sorted()
       lines +=
         clients.contains { $0.hasPrefix("{") }
         ? ["    clients:"] + clients.map { "      - " + $0 }
         : ["    clients: [\(clients.joined(separator: ", "))]"]
-      lines += export.options.map { "    " + $0 }
     }
     lines += ["gossip:", "  key_file: \(LocalHost.keyFile)"]
     lines += ["admin:", "  token_file: /etc/p2pnfs/admin-token"]
     return lines.joined(separator: "\n") + "\n"
+  }
+
+  /// Makes all exports follow the file from which they were imported.
+  /// - Throws: if the MDS would not accept that file.
+  public mutating func follow(_ file: String) throws {
+    let path = file.hasPrefix("/") ? file : LocalHost.canonical(file)
+    var status = stat()
+    guard !path.hasPrefix("/dev/"), stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG
+    else {
+      throw SetupError("the MDS follows \(file), so it must be a regular file; save it first")
+    }
+    _ = try ExportsFile.followed(path)
+    clientsFile = path
   }
 
   /// Parses `text` as the daemon would.

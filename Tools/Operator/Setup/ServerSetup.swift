@@ -104,7 +104,7 @@ public struct ServerSetup {
     for (export, lines) in zip(server.exports, findings) {
       let clients = export.clients.map { $0.text(defaults: export.defaults) }
         .joined(separator: ", ")
-      let access = export.defaults.access.rawValue
+      let access = export.clientsFile.map { "follows " + $0 } ?? export.defaults.access.rawValue
       LocalHost.report("Export \(export.pseudo) (\(access)) admits \(clients)")
       // A filer is examined after the start, which also starts the statd that its locks need.
       for line in lines + FilerProbe.findings(of: export, timeLimit: timeLimit) {
@@ -131,10 +131,11 @@ public struct ServerSetup {
   private static func importExports() throws -> ServerConfiguration {
     let result = try ExportsImport(file: Trial.exportsFile, port: Trial.port)
     for line in result.report { LocalHost.report(line) }
-    guard let configuration = result.configuration else {
+    guard var configuration = result.configuration else {
       throw SetupError(
         "\(Trial.exportsFile) has no export that can be converted; give a directory and --clients")
     }
+    try configuration.follow(Trial.exportsFile)
     return configuration
   }
 

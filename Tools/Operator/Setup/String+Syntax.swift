@@ -42,20 +42,4 @@ extension String {
       $0 <= " " || $0 == "\\" ? "\\" + String(512 + $0.value, radix: 8).dropFirst() : nil
     }
   }
-
-  /// The text with each `\ooo` replaced by that byte, as in fstab(5) and exports(5).
-  var octalUnescaped: String { String(decoding: utf8.octalUnescaped, as: UTF8.self) }
-
-  private var pathNames: [Substring] {
-    utf8.split(separator: UInt8(ascii: "/")).map(Substring.init)
-  }
-
-  /// An absolute path without repeated or trailing slashes.
-  var normalizedPath: String { "/" + pathNames.joined(separator: "/") }
-
-  /// The directory that contains an absolute path.
-  var parentPath: String { "/" + pathNames.dropLast().joined(separator: "/") }
-
-  /// Whether this absolute path is `directory` or is below it.
-  func isWithin(_ directory: String) -> Bool { pathNames.starts(with: directory.pathNames) }
 }

@@ -41,7 +41,8 @@ public enum Trial {
 
       p2pnfs now serves port 2049. Run 'mount -a' on the clients.
       Nodes that have joined need no other change. Their trial mounts stay read-only.
-      From now on, change the exports in \(ServerFile.path).
+      From now on, change the exports in \(ServerFile.path). Those with 'clients_from' take \
+      their clients from that file, without exportfs.
       If configuration management enables \(kernelUnit), change that too.
       'p2pnfs init --switch-back' returns to the kernel's server.
       """)
@@ -94,7 +95,9 @@ public enum Trial {
   static func differences(_ file: ServerFile, _ kernel: KernelServer?) -> [String] {
     do {
       let result = try ExportsImport(file: exportsFile, port: 2049)
-      let theirs = try result.configuration.map { try ServerFile($0.text).exportOptions } ?? [:]
+      var imported = result.configuration
+      imported?.clientsFile = file.settings.exports.compactMap(\.clientsFile).first
+      let theirs = try imported.map { try ServerFile($0.text).exportOptions } ?? [:]
       let ours = try ending(file).exportOptions
       var lines = result.notes.filter { $0.kind != .note }.map(\.description)
       // exportfs(8) can add exports that are in no file.

@@ -66,6 +66,13 @@ struct Config: ParsableCommand {
           print("not checked: \(secret) does not exist on this machine")
         }
         guard case .mds(let server) = settings else { return }
+        for file in Set(server.exports.compactMap(\.clientsFile)).sorted() {
+          do throws(ConfigurationError) {
+            _ = try ExportsFile.followed(file).entries()
+          } catch {
+            print("warning: clients_from cannot be used on this machine: \(error)")
+          }
+        }
         for export in server.exports where export.filer == nil && access(export.path, F_OK) != 0 {
           print(
             "warning: export \(export.path) does not exist on this machine, so it cannot be served")

@@ -21,7 +21,7 @@ struct InitCommand: AsyncParsableCommand {
       A further export of a filer is added to those in mds.yml.
 
         p2pnfs init filer:/data --clients 10.0.0.0/24
-        p2pnfs init filer:/data --from-exports exports
+        p2pnfs init filer:/data --from-exports /etc/p2pnfs/exports
 
       Beside the kernel's NFS server, it needs no arguments. It then starts a trial, which offers \
       that server's exports read-only on port 2051. --take-over and --switch-back move port 2049 \
@@ -65,7 +65,7 @@ struct InitCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Take the clients and their options from a copy of the filer's /etc/exports.",
+      "Take the clients and their options from a copy of the filer's /etc/exports, and follow it.",
       valueName: "FILE"), completion: .file())
   var fromExports: String?
 
@@ -139,7 +139,8 @@ struct InitCommand: AsyncParsableCommand {
     }
     if hasFilerOptions, directory.flatMap(FilerSettings.init(source:)) == nil {
       throw ValidationError(
-        "--from-exports, --filer-version and --filer-port need a filer's export, as in filer:/data")
+        "--from-exports, --filer-version and --filer-port need a filer's export, as in filer:/data"
+          + (fromExports == nil ? "" : "; for a local directory, set clients_from in mds.yml"))
     }
     if fromExports != nil, !clients.isEmpty || writable || sec != nil {
       throw ValidationError("--from-exports replaces --clients, --writable and --sec")
@@ -178,9 +179,10 @@ struct InitCommand: AsyncParsableCommand {
     if let filer, let fromExports {
       let result = try ExportsImport(file: fromExports, filer: filer)
       for line in result.report { print(line) }
-      guard let configuration = result.configuration else {
+      guard var configuration = result.configuration else {
         throw ValidationError("no entry of \(filer.path) can be converted; use --clients")
       }
+      try configuration.follow(fromExports)
       return configuration
     }
     var ranges = clients

@@ -1,7 +1,7 @@
 import Support
 
 /// The options of one client in exports(5).
-struct ExportOptions {
+package struct ExportOptions: Sendable {
   /// The options that can vary by security flavor.
   private struct Flags: Hashable {
     var isWritable = false
@@ -13,7 +13,7 @@ struct ExportOptions {
   /// Options that concern only older protocols or the kernel's implementation.
   private static let needless: Set<String> = [
     "wdelay", "no_wdelay", "hide", "nohide", "secure_locks", "auth_nlm", "insecure_locks",
-    "no_auth_nlm", "acl", "no_acl", "nordirplus", "reexport", "sign_fh",
+    "no_auth_nlm", "acl", "no_acl", "nordirplus", "reexport", "sign_fh", "uuid",
   ]
   /// Options without which an entry still gives its clients the same access, with the reasons why
   /// they are refused.
@@ -27,37 +27,38 @@ struct ExportOptions {
   private var latest = Flags()
   /// The flavors that `sec=` has listed, each with its own flags.
   private var listed: [(flavor: String, flags: Flags)] = []
-  /// The configuration keys that are the same for all flavors and are not at their defaults.
-  private var values: [String: String] = [:]
+  /// The options that are the same for all flavors.
+  private var common = ClientOptions()
   private var unsupported: String?
-  private(set) var isRoot = false
-  private(set) var crossesMounts = false
+  package private(set) var isRoot = false
+  package private(set) var crossesMounts = false
   /// The value of `mountpoint`, which is empty for the export's own path.
-  private(set) var mountPoint: String?
+  package private(set) var mountPoint: String?
   /// The options that are left out of the entry, with the reasons.
-  private(set) var refusals: [String: String] = [:]
+  package private(set) var refusals: [String: String] = [:]
   /// Options that do not do what the file's author probably expects.
-  private(set) var remarks: [String] = []
+  package private(set) var remarks: [String] = []
 
   /// Why the whole entry is refused; nil if it is not.
   var obstacle: String? {
-    unsupported ?? (clients(named: "").isEmpty ? "it has no supported security flavor" : nil)
+    unsupported ?? (runs.isEmpty ? "it has no supported security flavor" : nil)
   }
 
-  /// Returns one client entry for each run of flavors that have the same options.
-  func clients(named host: String) -> [ServerConfiguration.Client] {
-    var runs: [(flavors: [String], flags: Flags)] = listed.isEmpty ? [(["sys"], latest)] : []
-    for (flavor, flags) in listed where SecurityFlavor(rawValue: flavor) != nil {
+  /// One set of options for each run of flavors that have the same flags.
+  var runs: [ClientOptions] {
+    var runs: [(flavors: [SecurityFlavor], flags: Flags)] = listed.isEmpty ? [([.sys], latest)] : []
+    for (name, flags) in listed {
+      guard let flavor = SecurityFlavor(rawValue: name) else { continue }
       if runs.last?.flags != flags { runs.append(([], flags)) }
       runs[runs.count - 1].flavors.append(flavor)
     }
     return runs.map { flavors, flags in
-      var options = values
-      options["access"] = flags.isWritable ? "rw" : nil
-      options["squash"] = flags.squashesAll ? "all" : flags.squashesRoot ? nil : "none"
-      options["secure"] = flags.isSecure ? nil : "false"
-      options["sec"] = flavors == ["sys"] ? nil : "[\(flavors.joined(separator: ", "))]"
-      return ServerConfiguration.Client(host: host, options: options)
+      var options = common
+      options.access = flags.isWritable ? .readWrite : .readOnly
+      options.squash = flags.squashesAll ? .all : flags.squashesRoot ? .root : .none
+      options.isSecure = flags.isSecure
+      options.flavors = flavors
+      return options
     }
   }
 
@@ -79,6 +80,7 @@ struct ExportOptions {
       }
       let number = Int64(value).map { UInt32(truncatingIfNeeded: $0) } ?? .max
       let words = value.split(separator: ":")
+      let transports = words.compactMap { TransportSecurity(rawValue: String($0)) }
       switch name {
       case "sec":
         flavors = words
@@ -89,10 +91,11 @@ struct ExportOptions {
             refusals["sec=\(flavor)"] = "the flavors are sys, krb5, krb5i and krb5p"
           }
         }
-      case "anonuid" where number != .max, "anongid" where number != .max:
-        values[name] = number == 65534 ? nil : "\(number)"
-      case "xprtsec" where !words.isEmpty: values[name] = "[\(words.joined(separator: ", "))]"
-      case "sync", "async": values["async"] = name == "async" ? "true" : nil
+      case "anonuid" where number != .max: common.anonymousUID = number
+      case "anongid" where number != .max: common.anonymousGID = number
+      case "xprtsec" where !words.isEmpty && transports.count == words.count:
+        common.transports = transports
+      case "sync", "async": common.isAsync = name == "async"
       case "fsid": isRoot = value == "root" || value.wholeMatch(of: #/(0[xX])?0+/#) != nil
       case "crossmnt", "nocrossmnt": crossesMounts = name == "crossmnt"
       case "mountpoint", "mp": mountPoint = String(value)
