@@ -29,6 +29,22 @@ import Testing
     #expect(calls.first?.entries.first?.name?.hasPrefix("a|b") == true)
   }
 
+  @Test("names of NFSv3 keep their letters, in a lookup and in a listing")
+  func letters() async throws {
+    let name = words(12) + Array("données.bin".utf8)
+    let attributes = words(1, 1, 0o644, 1, 0, 0, 0, 5, 0, 8, 0, 0, 0, 1, 0, 7, 1, 0, 1, 0, 1, 0)
+    let lookup = try await decode(
+      marked(words(1, 0, 2, 100_003, 3, 3, 0, 0, 0, 0) + words(4, 1) + name),
+      marked(words(1, 1, 0, 0, 0, 0) + words(0, 4, 2, 0, 0)))
+    let entry = words(1, 0, 7) + name + words(0, 1) + attributes + words(1, 4, 2)
+    let start = words(1, 1, 0, 0, 0, 0, 0) + attributes + words(0, 0)
+    let listing = try await decode(
+      marked(words(1, 0, 2, 100_003, 3, 17, 0, 0, 0, 0) + words(4, 1, 0, 0, 0, 0, 512, 4096)),
+      marked(start + entry + words(0, 1)))
+    let names = (lookup.calls + listing.calls).flatMap(\.entries).map(\.name)
+    #expect(names == ["données.bin", "données.bin"])
+  }
+
   @Test("a call with krb5p is counted as encrypted")
   func privacy() async throws {
     let credential = words(6, 24, 1, 0, 1, 3, 4, 9)

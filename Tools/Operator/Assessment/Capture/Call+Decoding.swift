@@ -52,14 +52,16 @@ extension Call {
       kind = procedure == Self.setACLProcedure ? .write : .attributes
     } else if program == RPCExchange.nfsProgram {
       let replyBytes = UInt64(exchange.reply.byteCount)
-      guard isVersion3 ? decode3(call, reply, replyBytes) : decode4(call, reply, replyBytes),
+      guard
+        isVersion3 ? decode3(exchange, call, reply, replyBytes) : decode4(call, reply, replyBytes),
         file != nil || kind != .read
       else { return nil }
     }
   }
 
   private mutating func decode3(
-    _ call: DissectedMessage, _ reply: DissectedMessage, _ replyBytes: UInt64
+    _ exchange: RPCExchange, _ call: DissectedMessage, _ reply: DissectedMessage,
+    _ replyBytes: UInt64
   ) -> Bool {
     guard let procedure = call.number(.procedure), procedure < Self.kinds3.count else {
       return false
@@ -72,7 +74,7 @@ extension Call {
     let handles = reply.handles
     if kind == .list {
       // The directory's own attributes come first. An entry may lack both handle and attributes.
-      let names = Self.aligned(reply.numbers(.entryInode3), reply.texts(.entryName3))
+      let names = exchange.entryNames3
       let byInode = Dictionary(names) { first, _ in first }
       entries = Self.aligned(Array(all.dropFirst()), handles).compactMap { attributes, file in
         guard let name = attributes.inode.flatMap({ byInode[$0] }) else { return nil }
@@ -80,7 +82,7 @@ extension Call {
           ? nil : Entry(file: file, name: name, attributes: attributes)
       }
     } else if let found = handles.first {
-      entries = [Entry(file: found, name: call.text(.name3), attributes: all.first ?? Attributes())]
+      entries = [Entry(file: found, name: exchange.name3, attributes: all.first ?? Attributes())]
     } else if kind != .changeName {
       attributes = all.first ?? Attributes()
     }

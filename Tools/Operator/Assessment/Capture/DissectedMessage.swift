@@ -4,7 +4,6 @@ struct DissectedMessage {
   enum Field: Int, CaseIterable {
     case frame, flavor, gssService, status, handle
     case procedure, offset3, count3, size3, type3, mode3, inode3, ctimeSeconds, ctimeNanoseconds
-    case entryInode3, name3, entryName3
     case operation, operationCount, offset4, count4, dataLength, openType, shareAccess, lockType
     case size4, type4, mode4, inode4, change, name4, entryName4
 
@@ -25,9 +24,6 @@ struct DissectedMessage {
       case .inode3: "nfs.fattr3.fileid"
       case .ctimeSeconds: "nfs.ctime.sec"
       case .ctimeNanoseconds: "nfs.ctime.nsec"
-      case .entryInode3: "nfs.readdirplus.entry.fileid"
-      case .name3: "nfs.name"
-      case .entryName3: "nfs.readdirplus.entry.name"
       case .operation: "nfs.opcode"
       case .operationCount: "nfs.ops.count"
       case .offset4: "nfs.offset4"
@@ -80,7 +76,7 @@ struct DissectedMessage {
   }
 
   /// Long names are shortened, because the model keeps one for each file.
-  private static func text(_ bytes: ArraySlice<UInt8>) -> String {
+  static func text(_ bytes: some Collection<UInt8>) -> String {
     String(decoding: bytes.prefix(120), as: UTF8.self)
   }
 
