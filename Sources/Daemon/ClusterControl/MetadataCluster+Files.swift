@@ -55,25 +55,6 @@ extension MetadataCluster {
     return service.blocks.directories?.bundles(of: Array(name.utf8), in: parent.handle) ?? []
   }
 
-  /// Returns the files of a job.
-  ///
-  /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
-  /// been written, because peers cannot fetch a file until that long after its last change.
-  func files(of request: JobRequest) async throws(AdminRefusal) -> FileSelection {
-    let serveRules = service.serveRules
-    func list() async throws(AdminRefusal) -> FileSelection {
-      try await threads.run(for: request.allPaths) { () throws(AdminRefusal) in
-        try FileSelection(request, under: serveRules)
-      }
-      .get()
-    }
-    let found = try await list()
-    guard request.action.mayFetch, found.hasUnsettled,
-      (try? await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))) != nil
-    else { return found }
-    return try await list()
-  }
-
   package func refresh(_ path: String) async throws(AdminRefusal) {
     try await Refresh(service: service, threads: threads).run(path)
   }

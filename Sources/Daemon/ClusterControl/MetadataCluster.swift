@@ -252,63 +252,8 @@ package final class MetadataCluster: ClusterSource {
 
   // MARK: Jobs
 
-  /// How long after startup a job for all peers is delayed, because peers reconnect one by one.
-  private static let returnTime = Duration.seconds(5)
-
   package func issue(_ request: JobRequest) async throws(AdminRefusal) -> JobDocument {
-    guard request.peers != [] else { throw .emptyPeerList }
-    try await documents.load(self)
-    if request.peers == nil, now.sinceOrigin < Self.returnTime {
-      try? await Task.sleep(for: Self.returnTime - now.sinceOrigin)
-    }
-    let now = now
-    let (peers, unknown) = state.withLock { state in
-      state.handOverJobs(now: now)
-      return state.reports.peers(named: request.peers ?? [], includingUnresponsive: true, now: now)
-    }
-    guard unknown.isEmpty else {
-      throw .absent("no peer matches \(unknown.joined(separator: ", ")); see 'p2pnfs peers'")
-    }
-    guard !peers.isEmpty else { throw .conflict("no peers are reporting to this MDS") }
-    // The job keeps these for display, so a list appears only with its length.
-    let listedCount = request.listedPaths?.count ?? 0
-    guard request.allPaths.count <= JobTable.fileLimit else { throw Self.tooManyFiles }
-    let paths = (request.paths ?? []) + (listedCount > 0 ? ["(\(listedCount) listed)"] : [])
-    guard paths.isEmpty != request.action.takesFiles else {
-      throw .invalid(
-        request.action.takesFiles
-          ? "\(request.action.rawValue) requires paths"
-          : "\(request.action.rawValue) takes no paths")
-    }
-    if let rate = request.bytesPerSecond, rate < 1 {
-      throw .invalid("bytes_per_second must be greater than 0")
-    }
-    if let copies = request.copies, copies < 1 || request.action != .warm || request.peers != nil {
-      throw .invalid("copies must be at least 1, and is only for warming all peers")
-    }
-    if let copies = request.copies, copies > peers.count {
-      throw .invalid("\(copies) copies need as many peers, but only \(peers.count) are reporting")
-    }
-    let found = try await files(of: request)
-    let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
-    do throws(JobTable.Refusal) {
-      try state.withLock { state throws(JobTable.Refusal) in
-        let reports = state.reports
-        try state.jobs.issue(
-          id: id, request.action, paths: paths, files: found.files, skipped: found.skipped,
-          to: peers,
-          bytesPerSecond: request.bytesPerSecond, copies: request.copies, now: now,
-          peer: { reports.name(of: $0, now: now) })
-      }
-    } catch {
-      switch error {
-      case .tooManyJobs:
-        throw .conflict("\(JobTable.jobLimit) jobs are still running; wait or cancel one")
-      case .tooManyFiles: throw Self.tooManyFiles
-      case .nobody: throw .conflict("no peers are reporting to this MDS")
-      }
-    }
-    return try await saved(job: id)
+    try await saved(job: JobIssuer(cluster: self).issue(request))
   }
 
   /// Returns a job once its latest change is stored.
@@ -335,9 +280,6 @@ package final class MetadataCluster: ClusterSource {
     }
     return try await saved(job: id)
   }
-
-  static let tooManyFiles = AdminRefusal.conflict(
-    "more than \(JobTable.fileLimit) files selected; start one job per directory")
 }
 
 extension MetadataCluster {

@@ -37,20 +37,26 @@ package struct TreeSurvey: Sendable {
   /// - Parameters:
   ///   - within: see `PathResolver.walk`.
   ///   - limit: about the maximum number of entries to list.
+  ///   - isCancelled: ends the survey early.
   /// - Throws: the error of `body`.
   package static func run<Value, Failure>(
     _ paths: [String], within: [String]?, limit: Int, in tree: ExportTree,
+    isCancelled: @escaping @Sendable () -> Bool,
     _ body: (TreeSurvey) throws(Failure) -> Value
   ) throws(Failure) -> Value {
     try FilerMeter.$isPrefetching.withValue(true) {
       Freshness.$current.withValue(.since(MonotonicClock.now())) {
-        let survey = TreeSurvey(paths, within: within, limit: limit, in: tree)
+        let survey = TreeSurvey(
+          paths, within: within, limit: limit, in: tree, isCancelled: isCancelled)
         return Result { () throws(Failure) in try body(survey) }
       }
     }.get()
   }
 
-  private init(_ tops: [String], within: [String]?, limit: Int, in tree: ExportTree) {
+  private init(
+    _ tops: [String], within: [String]?, limit: Int, in tree: ExportTree,
+    isCancelled: @escaping @Sendable () -> Bool
+  ) {
     paths = tree.paths
     let findings = TableLock(Findings(budget: limit))
     var steps = Self.firstSteps(to: tops, in: tree)
@@ -59,6 +65,7 @@ package struct TreeSurvey: Sendable {
       concurrently(
         steps.map { step -> @Sendable () -> Void in
           { [self] in
+            guard !isCancelled() else { return }
             let further = take(step, within: within, findings)
             next.withLock { $0 += further }
           }

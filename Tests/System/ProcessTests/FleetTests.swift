@@ -33,6 +33,30 @@ extension ProcessTests {
       }
     }
 
+    @Test("a job whose files are still being listed is shown, and can be cancelled")
+    func slowListing() async throws {
+      let cluster = try await Cluster.create()
+      let slow = try StallableExport(for: cluster.mds)
+      let mds = try await cluster.mds.start {
+        $0.exports.append(Export(path: slow.path, pseudo: "/slow"))
+      }
+      try await cluster.peer.start()
+      defer { try? slow.setStalled(false) }
+      var id = ""
+      // Once the MDS has noticed the stall, it refuses the job. Such an attempt is repeated.
+      try await eventually("the job is accepted", within: .seconds(150)) {
+        try slow.setStalled(false)
+        try await mds.waitFor("export_unresponsive", isListed: false)
+        try slow.setStalled(true)
+        let output = try? await cluster.mds.command("warm", "--background", "/slow/\(UUID())")
+        id = output?.trimmingCharacters(in: .newlines) ?? ""
+        return !id.isEmpty
+      }
+      #expect(try await cluster.mds.command("jobs").contains("listing the files"))
+      _ = try await cluster.mds.command("jobs", "--cancel", id)
+      #expect(try await cluster.mds.command("jobs").contains("cancelled"))
+    }
+
     @Test("a peer serves the new data of a file that is replaced without a new ctime")
     func settableChangeTime() async throws {
       let cluster = try await Cluster.create()

@@ -65,7 +65,7 @@ struct JobOptions: ParsableArguments {
     let issued = try await node.body { () throws(AdminClient.Failure) in
       if isTerminal, action.takesFiles { show("listing the files") }
       defer { if isTerminal { show("\r\u{1b}[K") } }
-      // The MDS lists the files before it replies, and allows itself a minute.
+      // Except for `warm`, the MDS lists all files before it replies.
       return try await node.client(of: node.node, timeout: .seconds(60))
         .post("/v1/jobs", json: bytes)
     }

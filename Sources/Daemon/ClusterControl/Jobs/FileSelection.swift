@@ -23,20 +23,27 @@ struct FileSelection: Sendable {
   /// The directories whose small files travel in bundles, by their paths.
   private var bundled: [String: NfsFh4] = [:]
 
+  static let cancelled = AdminRefusal.conflict("the job was cancelled")
+
   /// Lists the files. May block on disk I/O.
-  init(_ request: JobRequest, under serveRules: ServeRules) throws(AdminRefusal) {
+  /// - Parameter isCancelled: ends the listing with an error.
+  init(
+    _ request: JobRequest, under serveRules: ServeRules, isCancelled: @escaping @Sendable () -> Bool
+  ) throws(AdminRefusal) {
     let tree = serveRules.tree
     let allowed = request.within?.compactMap { try? tree.paths.follow($0).path }
     self = try TreeSurvey.run(
-      request.allPaths, within: allowed, limit: JobTable.fileLimit, in: tree
+      request.allPaths, within: allowed, limit: JobTable.fileLimit, in: tree,
+      isCancelled: isCancelled
     ) { survey throws(AdminRefusal) in
-      try FileSelection(request, within: allowed, after: survey, under: serveRules)
+      try FileSelection(
+        request, within: allowed, after: survey, under: serveRules, isCancelled: isCancelled)
     }
   }
 
   private init(
     _ request: JobRequest, within allowed: [String]?, after survey: TreeSurvey,
-    under serveRules: ServeRules
+    under serveRules: ServeRules, isCancelled: () -> Bool
   ) throws(AdminRefusal) {
     let tree = serveRules.tree
     let action = request.action
@@ -46,6 +53,7 @@ struct FileSelection: Sendable {
     if action == .warm, request.copies == nil { bundled = survey.directories }
     var seen: Set<NfsFh4> = []
     for (index, path) in paths.enumerated() {
+      guard !isCancelled() else { throw Self.cancelled }
       let start =
         try index < required.count ? Self.object(at: path, in: tree) : follow(path, in: tree)
       guard let (top, real) = start else { continue }
@@ -56,9 +64,9 @@ struct FileSelection: Sendable {
         } catch {
           skipped.add(path, reason: Self.reason(error))
         }
-        return files.count <= JobTable.fileLimit
+        return files.count <= JobTable.fileLimit && !isCancelled()
       }
-      guard isWhole else { throw MetadataCluster.tooManyFiles }
+      guard isWhole else { throw isCancelled() ? Self.cancelled : JobIssuer.tooManyFiles }
       // A small file is also cached in a bundle of its directory.
       if [.evict, .verify].contains(action), top.type == .NF4REG, top.isMetadataServedByPeers,
         let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
@@ -70,7 +78,7 @@ struct FileSelection: Sendable {
     files += serveRules.distributed.packs(of: directories).map {
       JobFile(handle: Data($0.directory).base64EncodedString(), change: $0.id, size: 0)
     }
-    guard files.count <= JobTable.fileLimit else { throw MetadataCluster.tooManyFiles }
+    guard files.count <= JobTable.fileLimit else { throw JobIssuer.tooManyFiles }
     guard files.isEmpty, !paths.isEmpty else { return }
     let example = skipped.examples.first.map { "\($0.path): \($0.reason)" }
     throw .absent("no cacheable files found: \(example ?? "all are empty")")

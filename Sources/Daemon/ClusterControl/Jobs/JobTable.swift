@@ -3,7 +3,7 @@ import Support
 
 /// The MDS's table of jobs. It tracks what each peer has been sent and how far the peer has got.
 ///
-///     issued → sent (in parts, as the peer progresses) → running → done | failed | cancelled
+///     listing → sent (in parts, as the peer progresses) → running → done | failed | cancelled
 ///        └ unresponsive, until it reports                   └ lost, until it reports
 ///
 /// A peer that restarts is sent the job again from the beginning. Repeating finished work is cheap.
@@ -59,6 +59,8 @@ struct JobTable: Sendable {
   }
 
   private(set) var jobs: [Job] = []
+  /// The jobs whose files are still being listed. They are neither stored nor sent to peers.
+  private var listing: [Job] = []
 
   /// Creates an empty table.
   init() {}
@@ -67,16 +69,17 @@ struct JobTable: Sendable {
   /// - Parameters:
   ///   - id: a job ID that is unique in the cluster.
   ///   - paths: the paths as the operator specified them, for display only.
+  ///   - files: nil if they are yet to be listed; see `finishListing`.
   ///   - peer: looks up a peer. A job that waits only for unresponsive peers can be evicted.
   mutating func issue(
-    id: String, _ action: JobAction, paths: [String] = [], files: [JobFile] = [],
+    id: String, _ action: JobAction, paths: [String] = [], files: [JobFile]? = [],
     skipped: JobDocument.Skipped? = nil, to peers: some Collection<MemberID>,
     bytesPerSecond: Int? = nil, copies: Int? = nil, now: Instant,
     peer: (MemberID) -> Known? = { _ in ("?", "?", false) }
   ) throws(Refusal) {
     guard !peers.isEmpty else { throw .nobody }
-    guard files.count <= Self.fileLimit else { throw .tooManyFiles }
-    if jobs.count >= Self.jobLimit {
+    guard files?.count ?? 0 <= Self.fileLimit else { throw .tooManyFiles }
+    if jobs.count + listing.count >= Self.jobLimit {
       let ended = jobs.firstIndex(where: \.hasEnded)
       let lost = jobs.firstIndex { job in
         job.peers.allSatisfy { $1?.hasEnded ?? false || peer($0)?.isUnresponsive ?? true }
@@ -84,15 +87,40 @@ struct JobTable: Sendable {
       guard let oldest = ended ?? lost else { throw .tooManyJobs }
       jobs.remove(at: oldest)
     }
-    jobs.append(
+    listing.append(
       Job(
-        id: id, action: action, paths: paths, files: files, fileCount: files.count,
-        warmed: action.mayFetch ? Set(files.map(\.handle)) : [],
-        totalBytes: files.reduce(0) { $0.addingReportingOverflow(Int(clamping: $1.size)).0 },
+        id: id, action: action, paths: paths, files: [], fileCount: 0, warmed: [], totalBytes: 0,
         bytesPerSecond: bytesPerSecond, issued: now,
         peers: Dictionary(peers.map { ($0, nil) }) { first, _ in first },
         known: Dictionary(peers.map { ($0, peer($0) ?? ("?", "?", true)) }) { first, _ in first },
-        copies: copies, skipped: skipped))
+        copies: copies))
+    if let files { finishListing(id, files: files, skipped: skipped) }
+  }
+
+  func isListing(_ id: String) -> Bool { listing.contains { $0.id == id } }
+
+  /// Removes a job whose files are being listed, and returns it.
+  @discardableResult
+  mutating func removeListing(_ id: String) -> Job? {
+    listing.firstIndex { $0.id == id }.map { listing.remove(at: $0) }
+  }
+
+  /// Gives a job its files, unless it has been cancelled meanwhile. Peers then get it.
+  mutating func finishListing(_ id: String, files: [JobFile], skipped: JobDocument.Skipped?) {
+    guard var job = removeListing(id) else { return }
+    (job.files, job.fileCount, job.skipped) = (files, files.count, skipped)
+    job.warmed = job.action.mayFetch ? Set(files.map(\.handle)) : []
+    job.totalBytes = files.reduce(0) { $0.addingReportingOverflow(Int(clamping: $1.size)).0 }
+    jobs.append(job)
+  }
+
+  /// Ends a job whose files could not be listed.
+  mutating func failListing(_ id: String, reason: String) {
+    guard var job = removeListing(id) else { return }
+    var ended = JobProgress(id: id)
+    (ended.state, ended.reason) = (.failed, reason)
+    job.peers = job.peers.mapValues { _ in ended }
+    jobs.append(job)
   }
 
   /// Reassigns the unfinished jobs of a departed member to the member that now has its address. A
@@ -130,6 +158,7 @@ struct JobTable: Sendable {
   /// Cancels the remainder of a job.
   /// - Returns: whether an unfinished job with this ID exists.
   mutating func cancel(_ id: String) -> Bool {
+    finishListing(id, files: [], skipped: nil)
     guard let index = jobs.firstIndex(where: { $0.id == id }), !jobs[index].hasEnded else {
       return false
     }
@@ -194,7 +223,7 @@ struct JobTable: Sendable {
   /// Returns all jobs, newest first.
   /// - Parameter peer: looks up a peer; returns nil if the peer has been forgotten.
   func documents(now: Instant, peer: (MemberID) -> Known?) -> [JobDocument] {
-    jobs.reversed().map { job in
+    (jobs + listing).reversed().map { job in
       var peers = job.peers.map { id, progress in
         let known = peer(id)
         let (name, address, _) = known ?? job.known[id] ?? ("?", "?", true)
@@ -282,7 +311,7 @@ extension JobTable {
 
   /// The table sizes, for the gauges described in docs/design/state.md.
   var tableSizes: [TableSize] {
-    [TableSize("jobs", jobs.count)]
+    [TableSize("jobs", jobs.count + listing.count)]
   }
 }
 

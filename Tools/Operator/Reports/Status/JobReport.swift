@@ -13,6 +13,7 @@ public struct JobReport: Sendable {
     let ended = job.peers.count { ["done", "failed", "cancelled"].contains($0.state) }
     let peers = "\(ended) of \(job.peers.count) peers done"
     guard job.action.takesFiles else { return peers }
+    guard job.fileCount > 0 || job.hasEnded else { return "listing the files" }
     let done = job.peers.reduce(0.0) { $0 + Double($1.bytesDone) }
     let all = Double(job.totalBytes) * Double(min(job.copies ?? .max, job.peers.count))
     let share = all > 0 ? Quantity.percent(done / all) : "-"
