@@ -36,6 +36,11 @@ exec sleep infinity
 SIZES = {"small": 2**12, "large": 2**21}
 
 
+def values_file():
+    """The guide's values, for a kernel that cannot load the nftables rules."""
+    return example("Install the chart", "yaml") + "peer: {protectMountPort: false}\n"
+
+
 class Site(ClusterWithPods):
     """node1 has the volumes, and therefore the MDS. node2 has an NFS client and the peer."""
 
@@ -61,14 +66,13 @@ class Site(ClusterWithPods):
             self.create(manifest("PersistentVolume", name, spec={
                 **modes, **self.volume(name), "capacity": size, "nodeAffinity": affinity,
                 "claimRef": {"namespace": "p2pnfs", "name": claim}}))
-        (self.directory / "values.yaml").write_text(example("Install the chart", "yaml"))
+        (self.directory / "values.yaml").write_text(values_file())
         (self.directory / "reader.yaml").write_text(example("Use the files in a pod", "yaml"))
         namespace, helm, arguments = example("Install the chart").partition("helm ")
         self.shell(namespace)
         claim = {**modes, "resources": {"requests": size}}
         self.create(manifest("PersistentVolumeClaim", "models", spec=claim))
-        # This kernel cannot load the nftables rules.
-        self.shell(helm + arguments.rstrip() + " --set peer.protectMountPort=false")
+        self.shell(helm + arguments)
 
     def wait_for_the_peer(self):
         ready = f"curl --fail --noproxy '*' http://{self.node.address}:9700/readyz"
@@ -122,7 +126,7 @@ def test_the_mount_has_the_read_ahead_of_the_chart(site):
 @pytest.mark.parametrize("heading", ["Upgrade", "Roll back"])
 def test_the_pod_reads_on_while_all_daemons_are_replaced(site, heading):
     containers = site.containers()
-    values = example("Install the chart", "yaml") + "placement: {upload_slots: 5}\n"
+    values = values_file() + "placement: {upload_slots: 5}\n"
     (site.directory / "values.yaml").write_text(values)
     site.follow(heading)
     assert containers.isdisjoint(site.containers())

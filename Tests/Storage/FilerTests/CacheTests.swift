@@ -79,32 +79,44 @@ import VFS
     }
   }
 
-  /// Adds an object at a filer whose clock has just been set back by ten minutes, and runs `read`.
+  /// Adds an object at a filer whose clock has just been set back by ten minutes, or has always
+  /// been a day behind, and runs `read`.
   /// If the clock's tick has not ended by then, `change` follows and alters no timestamp.
   private func withinTick<Value>(
     _ mds: BackendFixture, _ node: ScriptedTree.Node, isCoarse: Bool = false,
-    read: () throws -> Value, change: (inout ScriptedTree, Int) -> Void
+    isFarBehind: Bool = false, read: () throws -> Value, change: (inout ScriptedTree, Int) -> Void
   ) throws -> Value {
     let filer = try #require(mds.filer)
-    try mds.place("earlier", "")
-    _ = try mds.walk("earlier")
+    if !isFarBehind {
+      try mds.place("earlier", "")
+      _ = try mds.walk("earlier")
+    }
     var node = node
-    node.changed = Nfstime4(seconds: Int64(time(nil)) - 600, nseconds: isCoarse ? 0 : 1)
+    let seconds = Int64(time(nil)) - (isFarBehind ? 86_400 : 600)
+    node.changed = Nfstime4(seconds: seconds, nseconds: isCoarse ? 0 : 1)
     let tickEnd = ContinuousClock.now + .milliseconds(isCoarse ? 2000 : 16)
-    let index = filer.withTree { $0.add("new", node) }
+    let index = filer.withTree { tree in
+      let index = tree.add("new", node)
+      if isFarBehind { tree.nodes[ScriptedTree.root].changed = node.changed }
+      return index
+    }
     defer { if ContinuousClock.now < tickEnd { filer.withTree { change(&$0, index) } } }
     return try read()
   }
 
-  @Test("peers miss no change after an NFSv3 filer's clock is set back", arguments: [false, true])
-  func contentsAfterSetBack(isCoarse: Bool) async throws {
+  @Test(
+    "peers miss no change after an NFSv3 filer's clock is set back", arguments: [false, true],
+    [false, true])
+  func contentsAfterSetBack(isCoarse: Bool, isFarBehind: Bool) async throws {
     try await Backend.nfsv3.run { mds in
       func read() throws -> String? {
         let object = try mds.walk("new")
         let version = try mds.tree.version(of: object)
         return version.isSettled ? try mds.readForPeer(object, version) : nil
       }
-      var shared = try withinTick(mds, .init(data: bytes("one")), isCoarse: isCoarse, read: read) {
+      var shared = try withinTick(
+        mds, .init(data: bytes("one")), isCoarse: isCoarse, isFarBehind: isFarBehind, read: read
+      ) {
         $0.nodes[$1].data = bytes("two")
       }
       try mds.waitUntil("peers get the file") {

@@ -230,11 +230,12 @@ package final class FilerObject: FileObject {
   }
 
   /// Returns when a further change is certain to get another ctime, even if the filer's clock has
-  /// been set back. It is nil for a ctime from before `RemoteClock.skewLimit`, and with NFSv4,
-  /// whose change attribute does not depend on that.
+  /// been set back. It is nil for a ctime that the clock has long passed, and with NFSv4, whose
+  /// change attribute does not depend on that.
   private func tickEnd(of snapshot: Snapshot) -> Instant? {
-    let age = Double(HostClock.coarse.seconds) - Double(snapshot.status.changed.seconds)
-    guard export.client.facts.version == .v3, age < RemoteClock.skewLimit else { return nil }
+    guard export.client.facts.version == .v3, export.versions.mayBeCurrent(snapshot.status) else {
+      return nil
+    }
     // A tick takes at most 10 ms on Linux and 16 ms on Windows. FAT counts in steps of two seconds.
     return snapshot.firstSeen + .milliseconds(snapshot.status.isCoarse ? 2000 : 20)
   }

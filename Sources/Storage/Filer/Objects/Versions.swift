@@ -89,6 +89,13 @@ final class Versions: Sendable {
     return delay < 1 || Double(now.seconds) - Double(changed.0) > RemoteClock.skewLimit + delay
   }
 
+  /// Whether the filer's clock may still be in the tick of an object's ctime.
+  func mayBeCurrent(_ status: FilerStatus) -> Bool {
+    let changed = (status.changed.seconds, status.changed.nseconds)
+    return Double(HostClock.coarse.seconds) - Double(changed.0) < RemoteClock.skewLimit
+      || clock.withLock { $0.mayShow(changed, uptime: MonotonicClock.now()) }
+  }
+
   /// Whether an earlier run may have seen these attributes.
   func isOld(_ status: FilerStatus) -> Bool { status.changed.seconds < startSeconds }
 

@@ -21,6 +21,13 @@ package struct RemoteClock: Sendable {
 
   package init() {}
 
+  /// Whether the clock may still show a ctime, however far it is behind this machine's.
+  package func mayShow(_ changed: SettlingClock.Time, uptime: Instant) -> Bool {
+    let tickEnd = changed.nanoseconds == 0 ? 2.1 : Double(changed.nanoseconds) / 1e9 + 0.1
+    return Double(changed.seconds) + tickEnd > origins[0] + uptime.sinceOrigin / .seconds(1)
+      * Self.rate
+  }
+
   /// Records a ctime, and returns whether the clock has certainly left it behind.
   package mutating func isSettled(
     _ changed: SettlingClock.Time, of object: Int, now: SettlingClock.Time, uptime: Instant
