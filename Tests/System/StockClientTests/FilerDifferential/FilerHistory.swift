@@ -121,6 +121,8 @@ struct FilerHistory {
         try await step(
           "for d in list(held): release(d)", by: \.holder, Place(volume: volume, host: host))
       }
+      // The login node removes the temporary names of its files.
+      noteChange(of: volume)
     }
     holds = [:]
     for host in site.nodes { try await survey(on: host) }
