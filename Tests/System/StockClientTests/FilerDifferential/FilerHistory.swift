@@ -137,6 +137,7 @@ struct FilerHistory {
   private mutating func happen(_ event: Event) async throws {
     let node = pick([0, 1])
     var repair: Task<Void, any Error>?
+    if event == .restartMDS || event == .killMDS { try await makeHeldFilesWritable() }
     switch event {
     case .reload:
       let settings = ["crossmnt: false", "filer_delegates: false"]
@@ -167,6 +168,18 @@ struct FilerHistory {
     try await steps()
     try await repair?.value
     if isQuotaFull { try await setQuota(isFull: false) }
+  }
+
+  /// Avoids the difference `changed-mode`, after which the two sides would hold different locks.
+  /// `HeldFiles` covers that case.
+  private func makeHeldFilesWritable() async throws {
+    let code = """
+      [os.fchmod(fd, 0o644) for fd in held.values() \
+      if attempt(lambda: os.fstat(fd).st_mode & 0o200) == 0]
+      """
+    for (place, all) in programs where place.host != .login {
+      _ = try await all.holder.results(of: code)
+    }
   }
 
   /// Limits the owner to one block of the ext4 volume, which is less than the owner already has.
