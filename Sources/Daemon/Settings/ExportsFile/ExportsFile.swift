@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import Support
 
@@ -6,14 +7,23 @@ package struct ExportsFile: Hashable, Sendable {
   private struct Part: Hashable {
     let path: String
     let text: String
-    /// Whether a user other than root and this process's own may be able to change it.
-    let isExposed: Bool
+
+    /// Whether it ends within an entry. A line without its last words can admit every host.
+    var seemsCut: Bool {
+      let lines = text.lines
+      guard let index = lines.lastIndex(where: { !$0.allSatisfy(\.isWhitespace) }),
+        !lines[index].contains("#")
+      else { return false }
+      let end = lines[index].last { !$0.isWhitespace }
+      return end == "\\" || index == lines.count - 1 && end != ")"
+    }
   }
 
   private var parts: [Part] = []
 
   /// Reads the files in the order of exportfs(8).
-  package init(reading file: String) throws(ConfigurationError) {
+  /// - Parameter isFollowed: whether to fail for a file that a program has open for writing.
+  package init(reading file: String, isFollowed: Bool = false) throws(ConfigurationError) {
     var others: [String] = []
     if let directory = opendir(file + ".d") {
       defer { closedir(directory) }
@@ -27,26 +37,61 @@ package struct ExportsFile: Hashable, Sendable {
       throw Self.failure(file + ".d", nil, "cannot list it; check that it is a readable directory")
     }
     for path in [file] + others.sorted(by: { Self.versionKey($0) < Self.versionKey($1) }) {
-      do {
-        let contents = try FileContents.read(path, limit: 64 << 20)
-        let text = String(fileBytes: contents.bytes)
-        let isExposed =
-          ![0, geteuid()].contains(contents.owner) || contents.permissions & 0o002 != 0
-        parts.append(Part(path: path, text: text, isExposed: isExposed))
-      } catch {
-        throw ConfigurationError(error, of: path)
+      let guarded = isFollowed ? open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1
+      defer {
+        if guarded >= 0 {
+          clinux_give_lease_back(guarded)
+          close(guarded)
+        }
       }
+      guard guarded < 0 || Self.excludeWriters(of: guarded) else {
+        throw Self.failure(path, nil, "a program has it open for writing")
+      }
+      let bytes = try FileContents.configuration(path, limit: 64 << 20)
+      guard !bytes.starts(with: [0xff, 0xfe]), !bytes.starts(with: [0xfe, 0xff]) else {
+        throw Self.failure(path, nil, "save the file as UTF-8")
+      }
+      parts.append(Part(path: path, text: String(fileBytes: bytes)))
     }
   }
 
+  /// Takes a read lease (fcntl(2)) where that is possible, so that new writers wait.
+  /// - Returns: false if the file has a writer.
+  private static func excludeWriters(of descriptor: Int32) -> Bool {
+    // NFS and SMB refuse a lease also if their server has granted none.
+    let remote: [UInt64] = [0x6969, 0xff53_4d42, 0xfe53_4d42]
+    var system = clinux_statfs()
+    guard clinux_fstatfs(descriptor, &system) == 0, !remote.contains(system.type) else {
+      return true
+    }
+    // F_SETSIG, because the default signal of a broken lease would end the process.
+    _ = fcntl(descriptor, 10, SIGURG)
+    return fcntl(descriptor, Int32(clinux_set_lease), Int32(F_RDLCK)) == 0 || errno != EAGAIN
+  }
+
+  /// Whether a user other than root and this process's own can change a file, or replace the
+  /// entries of a directory.
+  private static func isExposed(_ path: String) -> Bool {
+    var status = stat()
+    guard stat(path, &status) == 0 else { return false }
+    let isSticky = status.st_mode & S_IFMT == S_IFDIR && status.st_mode & 0o1000 != 0
+    let others: mode_t = [0, getegid()].contains(status.st_gid) ? 0o002 : 0o022
+    return ![0, geteuid()].contains(status.st_uid) || !isSticky && status.st_mode & others != 0
+  }
+
   /// Reads files that decide who may use an export.
-  /// - Throws: also if another user can change one of them, or if all are empty, as they are for a
-  ///   moment when a shell replaces them.
+  /// - Throws: also if another user can change them, if one may be half written, or if all are
+  ///   empty, as they are for a moment when a shell replaces them.
   package static func followed(_ file: String) throws(ConfigurationError) -> ExportsFile {
-    let result = try ExportsFile(reading: file)
-    if let part = result.parts.first(where: \.isExposed) {
+    let result = try ExportsFile(reading: file, isFollowed: true)
+    if let path = (result.parts.map(\.path) + [file + ".d", file.parentPath]).first(
+      where: isExposed)
+    {
+      throw failure(path, nil, "it decides who has access, so only root may own it and write to it")
+    }
+    if let part = result.parts.first(where: \.seemsCut) {
       throw failure(
-        part.path, nil, "it decides who has access, so only root may own it and write to it")
+        part.path, nil, "its last line may be incomplete; finish it, and end it with a line break")
     }
     guard !result.parts.allSatisfy(\.text.isEmpty) else { throw failure(file, nil, "it is empty") }
     return result
