@@ -27,6 +27,13 @@ struct ClientFiles: Equatable, Sendable {
     }
   }
 
+  /// Makes the files unusable that have other contents in `other`.
+  mutating func refuse(changesIn other: ClientFiles, because reason: String) {
+    for (file, result) in other.contents where result != contents[file] {
+      contents[file] = .failure(ExportsFile.failure(file, nil, reason))
+    }
+  }
+
   /// Gives exports the clients of their files. It blocks on their file systems.
   ///
   /// The clients of an export wait while its file is unusable, because the unreadable text may have

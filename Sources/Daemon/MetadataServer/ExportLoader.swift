@@ -92,6 +92,7 @@ final class ExportLoader: Sendable {
   /// - Returns: whether the exports have changed.
   func followFiles(in service: MetadataService, _ problems: ProblemTracker) -> Bool {
     state.withLock { state in
+      guard !state.isTrial else { return false }
       let before = state.applied
       var files = state.files
       files.read(for: state.configured)
@@ -130,6 +131,10 @@ final class ExportLoader: Sendable {
       try apply(&next, in: service)
       state = next
     } catch {
+      // The text that cannot be applied may have removed a client.
+      next = state
+      next.files.refuse(changesIn: files, because: "\(error)")
+      if next.files != state.files, (try? apply(&next, in: service)) != nil { state = next }
       state.faults = [Problem(.clientsFileUnusable, subject: "clients_from", detail: "\(error)")]
     }
   }

@@ -40,6 +40,9 @@ extension ProcessTests {
       try write("*(ro)")
       try await waitFor(.NFS4_OK)
       try await mds.waitFor("clients_file_unusable", isListed: false)
+      // The server cannot add this export, which must not keep the former clients in force.
+      try write("192.0.2.1(ro)\n\(cluster.exportPath)/none/../a *(ro)")
+      try await waitFor(.NFS4ERR_DELAY)
       for text in ["", "/mistyped *(ro)"] {
         try cluster.write(text, to: file)
         try await eventually("the problem is named") {

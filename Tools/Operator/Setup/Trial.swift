@@ -95,6 +95,10 @@ public enum Trial {
   static func differences(_ file: ServerFile, _ kernel: KernelServer?) -> [String] {
     do {
       let result = try ExportsImport(file: exportsFile, port: 2049)
+      // A trial follows the kernel, so it has not noticed a file that the MDS cannot use.
+      for path in Set(file.settings.exports.compactMap(\.clientsFile)) where file.settings.isTrial {
+        _ = try ExportsFile.followed(path)
+      }
       var imported = result.configuration
       imported?.clientsFile = file.settings.exports.compactMap(\.clientsFile).first
       let theirs = try imported.map { try ServerFile($0.text).exportOptions } ?? [:]

@@ -116,7 +116,7 @@ package struct ExportsFile: Hashable, Sendable {
     return key
   }
 
-  private static func failure(_ file: String, _ line: Int?, _ text: String) -> ConfigurationError {
+  package static func failure(_ file: String, _ line: Int?, _ text: String) -> ConfigurationError {
     ConfigurationError(problems: [.init(file: file, line: line, .other(text))])
   }
 
