@@ -145,6 +145,11 @@ def test_a_host_that_leaves_the_filers_list_is_refused(hosts):
     filer.run(f"exportfs -u {other.address}:/listed")
     wait_until(lambda: "clients_file_outdated" in problems(server), "the filer's new list")
     assert node.succeeds(read) and not other.succeeds(read)
+    # The last list outlives a restart during which the filer does not tell a new one.
+    filer.run("rpcinfo -d mountd 3")
+    server.run("systemctl restart p2pnfs-mds")
+    assert node.succeeds(read) and not other.succeeds(read)
+    filer.run("systemctl restart nfs-mountd")
     server.run(f"cp /root/before.yml {CONFIGURATION}; p2pnfs init")
 
 

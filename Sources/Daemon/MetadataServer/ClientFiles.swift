@@ -14,10 +14,24 @@ extension Problem.Kind {
 
 /// What is known about the files in `clients_from`, and about the clients that their filers list.
 struct ClientFiles: Equatable, Sendable {
+  /// The clients of each directory, by the filer's host.
+  typealias Lists = [String: [String: [String]]]
+
   /// The contents of each file, or the reason why it cannot be read.
   private var contents: [String: Result<ExportsFile, ConfigurationError>] = [:]
-  /// The clients of each directory, by the filer's host.
-  var lists: [String: [String: [String]]] = [:]
+  var lists = Lists()
+
+  /// Keeps the part of a filer's list that may concern some exports. A directory that is missing
+  /// keeps its last clients, because mountd lists nothing while its server is being stopped.
+  mutating func record(_ list: [String: [String]], of host: String, for filers: [FilerSettings]) {
+    let paths = filers.filter { $0.host == host }.map(\.path)
+    let new = Dictionary(list.map { ($0.key.normalizedPath, $0.value) }) { $0 + $1 }
+    // An NFSv4 path lacks the directory that is the filer's root.
+    lists[host] = new.merging(lists[host] ?? [:]) { new, _ in new }.filter { entry in
+      paths.contains { $0 == "/" || entry.key.hasSuffix($0) }
+    }
+    lists = lists.filter { entry in filers.contains { $0.host == entry.key } }
+  }
 
   /// Reads the files of some exports, and blocks meanwhile.
   mutating func read(for exports: [ExportSettings]) {
@@ -60,7 +74,8 @@ struct ClientFiles: Equatable, Sendable {
       for index in own {
         guard let filer = exports[index].filer else { continue }
         exports[index] = table.admitting(exports[index])
-        let listed = table.path(of: filer).flatMap { lists[filer.host]?[$0] } ?? []
+        let list = lists[filer.host] ?? [:]
+        let listed = table.path(of: filer).flatMap { list[$0] } ?? list[filer.path] ?? []
         if let missing = Self.restrict(&exports[index], to: listed) {
           faults.append(Problem(.clientsFileOutdated, subject: file, detail: "\(missing)"))
         }

@@ -1,6 +1,7 @@
 import Backends
 import Exports
 import FilerClients
+import FoundationEssentials
 import LocalDisk
 import NIOCore
 import Settings
@@ -18,6 +19,7 @@ final class ExportLoader: Sendable {
     var files = ClientFiles()
     /// The files as they were last read, which `files` follows once they stay the same.
     var latestFiles = ClientFiles()
+    var storedLists = ClientFiles.Lists()
     var faults: [Problem] = []
     var applied: [ExportSettings] = []
 
@@ -37,6 +39,8 @@ final class ExportLoader: Sendable {
 
   /// A copy of the table, because a trial can start before the kernel's server does.
   private static let document = "etab"
+  /// A copy of the filers' lists, or a restart would admit the removed hosts again.
+  private static let listsDocument = "filer-clients"
 
   private let state: Mutex<State>
   private let store: any StateStore
@@ -48,6 +52,12 @@ final class ExportLoader: Sendable {
     state.isTrial = settings.isTrial
     state.configure(settings.exports)
     if settings.isTrial { state.table = KernelServer()?.table ?? (try? store.read(Self.document)) }
+    if let bytes = try? store.read(Self.listsDocument),
+      let lists = try? JSONDecoder().decode(ClientFiles.Lists.self, from: Data(bytes))
+    {
+      state.storedLists = lists
+      state.files.lists = lists
+    }
     state.applied = state.evaluate()
     self.state = Mutex(state)
     self.store = store
@@ -117,8 +127,12 @@ final class ExportLoader: Sendable {
       guard let list = options.listExports() else { continue }
       state.withLock { state in
         var files = state.files
-        files.lists[host] = list
+        files.record(list, of: host, for: filers)
         adopt(files, &state, in: service)
+        guard files.lists != state.storedLists, let data = try? JSONEncoder().encode(files.lists),
+          (try? store.replace(Self.listsDocument, with: Array(data))) != nil
+        else { return }
+        state.storedLists = files.lists
       }
     }
   }

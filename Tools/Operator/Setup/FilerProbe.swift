@@ -100,9 +100,18 @@ final class FilerProbe {
       filer.version == nil
         ? "Set 'filer_version: \(client.facts.version.rawValue)', because filehandles become stale "
           + "if a later start chooses another version." : nil,
-      squashing(in: export), owners, acls, locks, delegations,
+      listing(of: export), squashing(in: export), owners, acls, locks, delegations,
     ]
     return lines.compactMap { $0 } + sample.lines
+  }
+
+  private func listing(of export: ExportSettings) -> String? {
+    guard let file = export.clientsFile else { return nil }
+    let paths = filer.port == nil ? options.listExports()?.keys.map(\.normalizedPath) : nil
+    guard paths?.contains(where: { filer.path == "/" || $0.hasSuffix(filer.path) }) != true else {
+      return nil
+    }
+    return "The filer does not list its clients, so remove a host from \(file) as well as there."
   }
 
   private func entry(named name: String, _ found: FileAttributes, handle: NfsFh4)
