@@ -78,12 +78,14 @@ def test_import_reads_a_file_as_exportfs_does(server):
         exportfs -ra || true; exportfs -s >/root/exportfs""")
 
     def converted(file):
-        document = json.loads(server.output(f"p2pnfs config import --json {file}"))
+        document = json.loads(server.output(f"p2pnfs config import --copy --json {file}"))
         exports = yaml.safe_load(document["configuration"])["exports"]
         return [{**e, "clients": sorted(e["clients"], key=str)} for e in exports]
 
     assert len(converted("/etc/exports")) == 6
     assert converted("/etc/exports") == converted("/root/exportfs")
+    followed = yaml.safe_load(server.output("p2pnfs config import"))["exports"]
+    assert [e["clients_from"] for e in followed] == ["/etc/exports"] * 6
 
 
 def test_init_explains_mistakes_before_it_writes(server):

@@ -109,7 +109,7 @@ def export(sample):
     shell("""
         exportfs -r; exportfs -f
         rpc.mountd -F -N 3 >/run/lab/mountd.log 2>&1 & echo $! >/run/mountd.pid
-        /run/programs/p2pnfs config import >/etc/imported.yml""")
+        /run/programs/p2pnfs config import --copy >/etc/imported.yml""")
 
 
 def serve(metadata):

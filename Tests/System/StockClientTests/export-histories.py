@@ -115,7 +115,7 @@ class Server:
         lines = [f"/srv/{path} {entries}\n" for path, entries in self.exports.items() if entries]
         Path("/etc/exports").write_text("".join(lines))
         shell("""exportfs -r 2>/dev/null || true; exportfs -f
-            /run/programs/p2pnfs config import >/etc/imported.yml 2>/dev/null""")
+            /run/programs/p2pnfs config import --copy >/etc/imported.yml 2>/dev/null""")
         exports = re.search(r"exports:\n( .*\n)+", Path("/etc/imported.yml").read_text())[0]
         exports = re.sub("- path.*", "\\g<0>\n    serve: {metadata: true, private: true}", exports)
         base = Path("/etc/base.yml").read_text()

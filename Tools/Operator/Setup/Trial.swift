@@ -10,8 +10,14 @@ import Settings
 /// The MDS keeps the trial's port in both states, so the peers that joined there need no change.
 public enum Trial {
   static let port = 2051
-  static let exportsFile = "/etc/exports"
+  /// The file in which the site goes on listing its clients.
+  public static let exportsFile = "/etc/exports"
   private static let kernelUnit = "nfs-server"
+
+  /// Whether a path leads to `exportsFile`.
+  public static func isExportsFile(_ path: String) -> Bool {
+    LocalHost.canonical(path) == LocalHost.canonical(exportsFile)
+  }
 
   /// Replaces the kernel's server. If the MDS does not start, it restores the trial.
   /// - Parameter force: whether to proceed although clients are mounted or the exports differ.

@@ -12,7 +12,8 @@ extension Config {
         Reads FILE, FILE.d/*.exports and nfs.conf, and prints a configuration for the metadata \
         server that gives each client the same access. Differences are listed on standard error, \
         followed by the options that p2pnfs cannot honour. Run it on the NFS server, because it \
-        looks up the mounted file systems.
+        looks up the mounted file systems. The result follows later changes of /etc/exports. The \
+        clients of any other file are copied.
 
           p2pnfs config import /etc/exports --output /etc/p2pnfs/mds.yml
           p2pnfs init
@@ -44,6 +45,9 @@ extension Config {
     @Option(help: "The TCP port for NFS. Choose another to run beside the kernel's server.")
     var port: UInt16 = 2049
 
+    @Flag(help: "List the clients of /etc/exports in the configuration, instead of following it.")
+    var copy = false
+
     @Flag(help: "Replace an output file that differs, and save it with the suffix .bak.")
     var force = false
 
@@ -57,14 +61,16 @@ extension Config {
 
     func run() throws {
       let result = try ExportsImport(file: file, port: Int(port), settingsFile: nfsConf)
-      _ = try result.configuration?.settings()
+      var configuration = result.configuration
+      if !copy, Trial.isExportsFile(file) { try configuration?.follow(Trial.exportsFile) }
+      _ = try configuration?.settings()
       if json {
-        let document = Document(configuration: result.configuration?.text, notes: result.notes)
+        let document = Document(configuration: configuration?.text, notes: result.notes)
         print(String(decoding: try JSONText.encoded(document, isPretty: true), as: UTF8.self))
       } else {
         for line in result.report { printError(line) }
       }
-      guard let converted = result.configuration else {
+      guard let converted = configuration else {
         printError("p2pnfs: \(file) has no export that can be converted")
         throw Exit.failed
       }
