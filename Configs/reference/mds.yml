@@ -120,7 +120,8 @@ exports:
     # to path: * matches within a name and ** across directories; ?, [a-z] and {a,b} work as in the
     # shell. As in .gitignore, a pattern without a slash matches at any depth, and the name of a
     # directory covers its contents. In "exclude", so does a wildcard that matches a directory.
-    # Quote the patterns, because YAML gives * a special meaning.
+    # An exclusion may also begin with the export's name or with /mnt/NAME, and ".pem" there also
+    # means "*.pem". Write ? for a space. Quote the patterns, because * is special in YAML.
     serve:
       # A file must match one of these patterns. Default, and with []: all files.
       # include: ["**"]

@@ -44,7 +44,8 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
   /// inside a set or after a backslash.
   /// - Parameters:
   ///   - roots: the export's own paths. A pattern that begins with one also matches without it.
-  ///   - isExclusion: whether a directory that only a wildcard matches covers its contents too.
+  ///   - isExclusion: whether a directory that only a wildcard matches covers its contents too,
+  ///     and an ambiguous pattern has all of its meanings.
   public init?(_ text: String, roots: [String] = [], isExclusion: Bool = false) {
     guard (1...Self.byteLimit).contains(text.utf8.count), var forms = Self.expanded(text) else {
       return nil
@@ -56,13 +57,55 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
         forms.append("/" + (rest.isEmpty ? "**" : rest))
       }
     }
+    if isExclusion { forms += forms.flatMap { Self.otherReadings(of: $0, roots: roots) } }
     alternatives = forms.compactMap { Self.components(of: $0, isExclusion: isExclusion) }
     guard alternatives.count == forms.count else { return nil }
     description = text
   }
 
+  /// Returns what else a pattern may mean: `.pem` an extension, and `/mnt/data/secrets` or
+  /// `data/secrets` a path that begins with the export. Excluding too much costs only speed.
+  private static func otherReadings(of form: String, roots: [String]) -> [String] {
+    if form.hasPrefix("."), form.dropFirst().allSatisfy({ $0.isLetter || $0.isNumber }) {
+      return ["*" + form]
+    }
+    let names = form.split(separator: "/")
+    func isExport(_ head: ArraySlice<Substring>, at root: String) -> Bool {
+      let root = root.split(separator: "/")
+      guard form.hasPrefix("/") else { return root.suffix(head.count) == head }
+      if head.last == root.last || head.count == 2 && head.first == "mnt" { return true }
+      return head.first == root.first && head.elementsEqual(root) { $0 == "*" || $0 == $1 }
+    }
+    return names.indices.dropFirst().compactMap { cut -> String? in
+      let rest = "/" + names[cut...].joined(separator: "/")
+      let isEverything = rest.allSatisfy { $0 == "*" || $0 == "/" }
+      return !isEverything && roots.contains { isExport(names[..<cut], at: $0) } ? rest : nil
+    }
+  }
+
+  /// The entries of the export's root, of which one must exist if anything is to match; nil if the
+  /// pattern can begin with a wildcard.
+  package var topNames: [String]? {
+    var names: [String] = []
+    for components in alternatives {
+      guard case .pattern(let tokens)? = components.first else { return nil }
+      var bytes: [UInt8] = []
+      for token in tokens {
+        guard case .byte(let byte) = token else { return nil }
+        bytes.append(byte)
+      }
+      names.append(String(decoding: bytes, as: UTF8.self))
+    }
+    return names
+  }
+
   /// Returns what to write instead of text that is valid, but cannot be what its author means.
-  static func correction(for text: String) -> String? {
+  static func correction(for text: String, isExclusion: Bool) -> String? {
+    // The expressions below are slow, and a file can have 100,000 patterns.
+    let isPlain = text.allSatisfy { $0.isLetter || $0.isNumber || "*?/._-".contains($0) }
+    if isPlain, !text.split(separator: "/").contains(where: { $0 == "." || $0 == ".." }) {
+      return nil
+    }
     let mistakes: [(isMade: Bool, correction: String)] = [
       (text.hasPrefix("!"), "a pattern without '!'; use both 'include' and 'exclude' instead"),
       (
@@ -83,12 +126,23 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
         text.contains(#/^\s|[^\\]\s$|\{[^}]*,\s/#),
         "a pattern without spaces around its names, or a backslash before them"
       ),
+      (
+        text.contains(where: \.isNewline) || isExclusion && text.contains(#/[^\\]\s/#),
+        "a list with one pattern in each entry, such as [secrets, private], or '?' for a space "
+          + "that is part of a name"
+      ),
+      (
+        text.contains(#/(^|[^\\])\{[^{},]*\}|\[:\w+:\]/#),
+        "alternatives such as {a,b} or a range such as [0-9], or a backslash before a brace that "
+          + "is part of a name"
+      ),
     ]
     return mistakes.first(where: \.isMade)?.correction
   }
 
   /// Returns the texts for which the braces stand; nil if there are too many.
   private static func expanded(_ text: String) -> [String]? {
+    guard text.contains("{") else { return [text] }
     var (pending, done) = ([text], [String]())
     while let next = pending.popLast() {
       guard pending.count + done.count < alternativeLimit else { return nil }

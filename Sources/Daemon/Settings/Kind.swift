@@ -155,7 +155,9 @@ extension Kind<Glob> {
   static func glob(roots: [String], isExclusion: Bool) -> Kind {
     Kind(expected: "a pattern such as \"lib/**/*.so*\"") { text throws(InvalidValue) in
       guard let glob = Glob(text, roots: roots, isExclusion: isExclusion) else { return nil }
-      if let correction = Glob.correction(for: text) { throw InvalidValue(expected: correction) }
+      if let correction = Glob.correction(for: text, isExclusion: isExclusion) {
+        throw InvalidValue(expected: correction)
+      }
       return glob
     }
   }

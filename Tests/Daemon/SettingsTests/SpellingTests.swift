@@ -43,6 +43,10 @@ import Testing
       ("clients: [all]", "for all hosts"),
       ("serve: {exclude: '*.key *.pem'}", "one pattern in each"),
       ("serve: {exclude: '*.{key, pem}'}", "without spaces"),
+      ("serve: {exclude: secrets private}", "one pattern in each"),
+      ("serve:\n      exclude: |-\n        *.key\n        *.pem", "one pattern in each"),
+      ("serve: {exclude: 'key{1..9}'}", "[0-9]"), ("serve: {exclude: '*.{pem}'}", "{a,b}"),
+      ("serve: {exclude: '[[:upper:]]*'}", "[0-9]"),
     ] as [(String, String)])
   func refused(line: String, cause: String) {
     let found = problems(configuration(line))
@@ -54,11 +58,22 @@ import Testing
     arguments: [
       "secrets", "/secrets", "secrets/", "./secrets", "secrets/*", "secrets/**", "sec*",
       "/srv/a/secrets", "/data/secrets/", "*.{key,pem}", "{secrets,other}", "**/deep",
+      "/mnt/data/secrets", "/mnt/shared/secrets", "data/secrets", "srv/a/secrets", "/srv/*/secrets",
+      "/pool/a/secrets", ".key",
     ])
   func exclusion(pattern: String) throws {
     let serve = try #require(try mds(configuration("serve: {exclude: '\(pattern)'}"))).exports[0]
       .serve
     #expect(!serve.allows("secrets/deep/host.key", bytes: 1) && serve.allows("lib/a.so", bytes: 1))
+  }
+
+  @Test(
+    "an exclusion leaves other files alone",
+    arguments: ["data/**", "data", ".*", "src/lib", "/opt/lib", "*/lib", "my\\ lib", "./lib/b.so"])
+  func otherFiles(pattern: String) throws {
+    let serve = try #require(try mds(configuration("serve: {exclude: '\(pattern)'}"))).exports[0]
+      .serve
+    #expect(serve.allows("lib/a.so", bytes: 1))
   }
 
   @Test("only a directory's name includes its contents")

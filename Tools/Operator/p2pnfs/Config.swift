@@ -77,6 +77,14 @@ struct Config: ParsableCommand {
           print(
             "warning: export \(export.path) does not exist on this machine, so it cannot be served")
         }
+        for export in server.exports where export.filer == nil && access(export.path, X_OK) == 0 {
+          for pattern in export.serve.exclude {
+            let exists = pattern.topNames?.contains { access(export.path + "/" + $0, F_OK) == 0 }
+            guard exists == false else { continue }
+            print(
+              "warning: '\(pattern)' excludes nothing in \(export.path), to which it is relative")
+          }
+        }
       } catch {
         printError("\(error)")
         throw Exit.configuration
