@@ -432,6 +432,7 @@ extension ExportDefinition {
     managesGroups = export.managesGroups
     updatesAccessTimes = export.accessTimes != .noatime
     requiresAccessTimes = export.accessTimes == .relatime
+    if !serve.exclude.isEmpty { isExcluded = { serve.excludes($0) } }
     hasServeRules = !serve.include.isEmpty || !serve.exclude.isEmpty || serve.maxBytes != nil
   }
 }

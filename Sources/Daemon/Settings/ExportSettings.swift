@@ -166,6 +166,12 @@ public struct ServeSettings: Hashable, Sendable {
       && !exclude.contains { $0.matches(pathBytes: path) }
   }
 
+  /// Whether `exclude` matches a path, which is relative to the export's root.
+  public func excludes(_ relativePath: [UInt8]) -> Bool {
+    let path = Array(prefix.utf8) + relativePath
+    return exclude.contains { $0.matches(pathBytes: path) }
+  }
+
   /// - Parameter roots: the paths under which the export is known.
   init(_ section: Section, roots: [String]) {
     func patterns(_ key: String) -> [Glob] {

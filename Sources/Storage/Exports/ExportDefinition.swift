@@ -53,6 +53,9 @@ public struct ExportDefinition: Sendable {
   /// its size. The path is nil if the server does not know it, and then only rules that do not
   /// depend on it can allow the file.
   public var mayServe: @Sendable (_ path: String?, _ sizeBytes: UInt64) -> Bool
+  /// Whether a pattern keeps all that is at a path off the peers, a directory's listing included;
+  /// nil if there is no such pattern.
+  public var isExcluded: (@Sendable (_ path: [UInt8]) -> Bool)?
 
   /// Whether the peer at an address may cache and serve files of the export; nil if every peer may.
   /// It must reject hosts that may not use the export as clients.

@@ -62,6 +62,7 @@ import VFS
     export.servesMetadata = true
     export.servesPrivateFiles = servesPrivate
     export.mayServe = { path, _ in path != "sub/key" }
+    export.isExcluded = { $0.starts(with: "sub/patients".utf8) }
     export.hasServeRules = true
     tree = try ExportTree(fixture.tree([export], options))
     serveRules = ServeRules(tree)
@@ -155,6 +156,15 @@ import VFS
     host.clock.withLock { $0 += duration }
     for check in directories.dueChecks().values { check() }
     return try name().low > 0
+  }
+
+  @Test("an excluded directory has no object")
+  func excludedDirectory() throws {
+    for name in ["patients", "patients/a", "other"] { try fixture.directory("export/sub/" + name) }
+    #expect(try entries("sub/other").isEmpty)
+    for path in ["sub/patients", "sub/patients/a"] {
+      #expect(throws: OriginFailure.refused) { try object(path) }
+    }
   }
 
   @Test("an object lists all names and says what a peer may decide")

@@ -73,6 +73,19 @@ import Testing
     #expect(![0, second].contains(scanner.version))
   }
 
+  @Test("a directory's listing is withdrawn once a pattern excludes it")
+  func directory() throws {
+    let fixture = try TreeFixture()
+    for name in ["private", "free"] { try fixture.directory("export/" + name) }
+    var definition = export(fixture) { _, _ in true }
+    definition.isExcluded = { $0 == Array("private".utf8) }
+    let serveRules = ServeRules(ExportTree(try fixture.tree([definition])))
+    let ids = try distribute(["private", "free"], under: serveRules)
+    serveRules.distributed.table.withLock { $0.suspectAll(below: nil) }
+    for check in DistributionCheck.due(under: serveRules, now: .zero) { check.run() }
+    #expect(refused(ids, under: serveRules) == [ids[0]])
+  }
+
   @Test("a file that a client moves or grows out of the rules is withdrawn without a scan")
   func late() throws {
     let fixture = try TreeFixture()

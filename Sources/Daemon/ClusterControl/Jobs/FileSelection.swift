@@ -158,7 +158,8 @@ struct FileSelection: Sendable {
     if object.type == .NF4DIR {
       guard object.isMetadataServedByPeers else { return }
       if [.evict, .verify].contains(action) { directories.insert(handle) }
-      guard action == .warm, serveRules.isPublic(object) else { return }
+      guard action == .warm, serveRules.isPublic(object), !serveRules.isExcluded(directory: object)
+      else { return }
     } else {
       guard version.size > 0 else { return }
       // A file that has just become private may still be cached or pinned.

@@ -97,7 +97,7 @@ package struct DirectoryScanner {
   package enum Failure: Error {
     /// The directory is being changed.
     case changing
-    /// The directory is too large, or does not look the same to all clients.
+    /// The directory is too large or excluded, or does not look the same to all clients.
     case unsuitable
     case status(Nfsstat4)
   }
@@ -249,6 +249,7 @@ package struct DirectoryScanner {
   package mutating func scanHead() throws(Failure) -> Result {
     let directoryWatch = watch?(inspector.directory)
     var own = try describe(([], 0))
+    guard !serveRules.isExcluded(directory: inspector.directory) else { throw .unsuitable }
     let before = try observe()
     let isComplete = own.entry.flags.contains(.stable) && before.version == own.seen.version
     if !isComplete {
@@ -587,7 +588,9 @@ package struct DirectoryScanner {
     let classes = try Self.attempt { [inspector, serveRules] () throws(Nfsstat4) in
       try serveRules.classes(of: inspector.directory)
     }
-    guard classes.contains(snapshot.permissionClass) else { return [snapshot.fileid] }
+    guard classes.contains(snapshot.permissionClass),
+      !serveRules.isExcluded(directory: inspector.directory)
+    else { return [snapshot.fileid] }
     if snapshot.listed != nil { return try differences(fromIncomplete: snapshot) }
     guard snapshot.paged == nil else { return nil }
     let names = try names(from: snapshot.start)

@@ -62,6 +62,8 @@ public struct DistributionCheck: Sendable {
       throw .NFS4ERR_ACCESS
     }
     guard var source = entry.source else { return nil }
+    // `RuleScanner` finds only regular files.
+    if definition.isExcluded?(source.path) == true { throw .NFS4ERR_ACCESS }
     if let day = source.checkedDay {
       guard today.distance(to: day).magnitude < Self.retentionDays else { throw .NFS4ERR_STALE }
       guard isSuspect else { return source }

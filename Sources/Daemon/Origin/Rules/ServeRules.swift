@@ -136,6 +136,12 @@ public final class ServeRules: Sendable {
       || isAllowedByAllNames(object)
   }
 
+  /// Whether `exclude` keeps a directory's listing off the peers, or might if its path were known.
+  public func isExcluded(directory: ExportedObject) -> Bool {
+    guard let isExcluded = directory.definition?.isExcluded else { return false }
+    return tree.relativePath(of: directory).map(isExcluded) ?? true
+  }
+
   /// Whether peers may serve a file that has several names.
   private func isAllowedByAllNames(_ object: ExportedObject) -> Bool {
     let file = FileID(hashing: object.handle.bytes)
