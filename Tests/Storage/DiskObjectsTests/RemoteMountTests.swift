@@ -12,8 +12,11 @@ import Testing
   }
 
   @Test(
-    "versions expire until a file shows that the file system has ctimes of its own",
-    arguments: [(UInt64(0x6573_5546), "fuse.sshfs", false), (0x4d44, "vfat", true)])
+    "versions expire until a file shows a real ctime, which vouches only for files like it",
+    arguments: [
+      (UInt64(0x6573_5546), "fuse.bindfs", false), (0x6573_5546, "fuse.mergerfs", true),
+      (0xfe53_4d42, "cifs", true), (0x4d44, "vfat", true),
+    ])
   func expiry(magic: UInt64, type: String, isForGood: Bool) throws {
     var status = try Linux.status(of: Linux.open(path: "/proc/self/exe", flags: O_RDONLY))
     status.mtime = status.ctime
@@ -26,7 +29,7 @@ import Testing
     #expect(versionCount() == 30)
     var restored = status
     restored.mtime.seconds -= 1
-    #expect(mount.expires(restored) == isForGood)
+    #expect(mount.expires(restored) == (type == "vfat"))
     #expect(versionCount() == (isForGood ? 30 : 1))
   }
 

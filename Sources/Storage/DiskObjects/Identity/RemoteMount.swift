@@ -18,7 +18,7 @@ package final class RemoteMount: Sendable {
   private let clock = Mutex(RemoteClock())
   /// Whether programs may be able to set the ctime, so that a replaced file can look unchanged.
   private let doubtsChangeTimes: Atomic<Bool>
-  private let lacksChangeTimes: Bool
+  private let traits: FileSystemTraits
   /// How long a version lasts while the ctime is in doubt.
   private let lifetimeSeconds = Atomic<Int64>(1)
   /// It starts at the current time, so that no earlier process has used its values.
@@ -27,8 +27,8 @@ package final class RemoteMount: Sendable {
   init(_ traits: FileSystemTraits, root: FileStatus, lifetime: Duration) {
     // Cluster file systems keep their caches coherent.
     hasShortCache = traits.isSharedBetweenHosts
-    lacksChangeTimes = traits.lacksChangeTimes
-    doubtsChangeTimes = Atomic(traits.lacksChangeTimes || traits.hasHiddenSource)
+    self.traits = traits
+    doubtsChangeTimes = Atomic(traits.lacksChangeTimes || traits.mayLackChangeTimes)
     setLifetime(lifetime)
     _ = isSettled(root, now: HostClock.coarse)
   }
@@ -37,15 +37,15 @@ package final class RemoteMount: Sendable {
     lifetimeSeconds.store(max(1, lifetime.components.seconds), ordering: .relaxed)
   }
 
-  /// Whether the version of an object expires. A FUSE daemon without ctimes shows the mtime
-  /// instead, so one regular file whose two times differ ends the doubt.
+  /// Whether the version of an object expires. A file system without ctimes shows the mtime
+  /// instead, so a regular file whose two times differ has a real one.
   package func expires(_ status: FileStatus) -> Bool {
     guard doubtsChangeTimes.load(ordering: .relaxed) else { return false }
     let hasOwnTime =
       (status.ctime.seconds, status.ctime.nanoseconds)
       > (status.mtime.seconds, status.mtime.nanoseconds)
-    guard hasOwnTime, status.type == .NF4REG, !lacksChangeTimes else { return true }
-    doubtsChangeTimes.store(false, ordering: .relaxed)
+    guard hasOwnTime, status.type == .NF4REG, !traits.lacksChangeTimes else { return true }
+    if traits.hasUniformChangeTimes { doubtsChangeTimes.store(false, ordering: .relaxed) }
     return false
   }
 

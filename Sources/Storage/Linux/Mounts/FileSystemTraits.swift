@@ -92,6 +92,10 @@ package struct FileSystemTraits: Hashable, Sendable {
   package private(set) var repeatsDirectoryTimes = false
   /// It stores no ctime, and shows the mtime instead, which programs can set.
   package private(set) var lacksChangeTimes = false
+  /// It shows what a daemon or a server gives as the ctime, which may be the mtime.
+  package private(set) var mayLackChangeTimes = false
+  /// If one of its files has a real ctime, all do. That is not so in a union or an object store.
+  package private(set) var hasUniformChangeTimes = false
   /// Files can share blocks, so it supports CLONE.
   package private(set) var sharesBlocks = false
   /// The kernel's NFS server exports the same files. No lease is then taken, not even to test for
@@ -175,6 +179,7 @@ extension FileSystemTraits {
   private mutating func apply(driver: String?, options: [String]) {
     guard let driver else {
       isChangedElsewhere = !isLocal && !isImage
+      mayLackChangeTimes = hasHiddenSource
       hasMultigrainTimestamps = false
       return
     }
@@ -186,6 +191,13 @@ extension FileSystemTraits {
     let caseless = ["vfat", "msdos", "exfat", "cifs", "smb3", "nocase", "caseinsensitive"]
     isSharedBetweenHosts = shared.contains(driver)
     lacksChangeTimes = ["vfat", "msdos", "exfat"].contains(driver)
+    mayLackChangeTimes =
+      hasHiddenSource || ["9p", "afs", "cifs", "smb3", "virtiofs"].contains(driver)
+    // bindfs has no subtype with libfuse 2.
+    hasUniformChangeTimes = [
+      "fuse", "fuseblk", "fuse.bindfs", "fuse.ceph-fuse", "fuse.glusterfs", "fuse.juicefs",
+      "virtiofs",
+    ].contains(driver)
     isChangedElsewhere =
       !isImage && (isSharedBetweenHosts || remote.contains(driver) || driver.hasPrefix("fuse"))
     if ([driver] + options).contains(where: caseless.contains) { caseFolding = .always }
