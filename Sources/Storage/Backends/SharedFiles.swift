@@ -19,6 +19,11 @@ package struct SharedFiles: Sendable {
   private var disk: PosixTree { tree.disk }
   private var reader: PeerReader { PeerReader(tree.disk) }
 
+  /// How long an object's version lasts at most, where programs may be able to set its ctime.
+  package func versionLifetime(of object: ExportedObject) -> Duration? {
+    object.disk.flatMap { disk.versionLifetime(of: $0) }
+  }
+
   // MARK: Saving round trips
 
   /// Runs `body` for a peer's request about a file or directory that it already knows. A filer's

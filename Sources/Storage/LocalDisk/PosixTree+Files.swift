@@ -174,6 +174,14 @@ extension PosixTree: LocalWriterDetection {
     return file.export.definition.revalidateTime
   }
 
+  /// How long an object's version lasts at most; nil if it lasts until the object changes.
+  package func versionLifetime(of object: PosixObject) -> Duration? {
+    guard case .file(let file) = object.backing, let remote = file.mount.remote,
+      let status = try? host.lastSeenStatus(of: file.descriptor), remote.expires(status)
+    else { return nil }
+    return file.export.definition.revalidateTime
+  }
+
   public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
     guard case .file(let file) = object.backing else { return }
     try host.revalidate(file, maxAge: maxAge)

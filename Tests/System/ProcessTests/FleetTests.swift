@@ -79,6 +79,10 @@ extension ProcessTests {
           return read == [UInt8](repeating: byte, count: 64)
         }
       }
+      let refusal = await #expect(throws: (any Error).self) {
+        try await cluster.mds.command("warm", "/fuse/file")
+      }
+      #expect(String(describing: refusal).contains("revalidate_seconds"))
     }
 
     private static func stalledExport() async throws {

@@ -172,6 +172,15 @@ struct FileSelection: Sendable {
           path, reason: "its export requires Kerberos; read it as a user on each node instead")
       }
     }
+    if [.warm, .pin].contains(action),
+      let lifetime = serveRules.tree.shared.versionLifetime(of: object), lifetime < .seconds(60)
+    {
+      guard object.type != .NF4DIR else { return }
+      return skipped.add(
+        path,
+        reason: "programs may be able to set its ctime, so cached data lasts only for "
+          + "'revalidate_seconds'; raise that to at least 60")
+    }
     hasUnsettled = hasUnsettled || !version.isSettled
     var file = JobFile(
       handle: Data(handle).base64EncodedString(), change: version.change,
