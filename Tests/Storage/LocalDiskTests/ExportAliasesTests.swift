@@ -53,15 +53,18 @@ import Testing
     withExtendedLifetime(open) {}
   }
 
-  @Test("a file that is mounted in two places has aliases", .needs(.tmpfs))
-  func boundMounts() throws {
+  @Test(
+    "a file that is mounted in two places has aliases", .needs(.tmpfs), arguments: [false, true])
+  func boundMounts(afterStart: Bool) throws {
     let fixture = try TreeFixture()
     for name in ["d", "again"] { try fixture.directory("export/" + name) }
     try fixture.file("export/d/f")
     let target = fixture.path("export/again")
+    let running = afterStart ? try fixture.tree() : nil
     try #require(mount(fixture.path("export/d"), target, nil, UInt(MS_BIND), nil) == 0)
     defer { umount2(target, Int32(MNT_DETACH)) }
-    let tree = try fixture.tree()
+    _ = running?.monitor.checkFileSystems()
+    let tree = try running ?? fixture.tree()
     let (one, other) = (try tree.walk("d/f"), try tree.walk("again/f"))
     #expect(tree.otherHandles(of: one) == [other.handle])
     #expect(tree.otherHandles(of: other) == [one.handle])

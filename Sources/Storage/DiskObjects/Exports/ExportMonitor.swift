@@ -33,7 +33,10 @@ public final class ExportMonitor: Sendable {
     // The mount table reports no change if a directory above a mount point is renamed.
     let places = registry.exports.map(mountTracker.places)
     let hasMoved = lastPlaces.withLock { exchange(&$0, with: places) } != places
-    if replacementWatch.haveChanged || hasMoved { retireReplacedMounts() }
+    if replacementWatch.haveChanged || hasMoved {
+      retireReplacedMounts()
+      registry.updateAliases()
+    }
     var problems: [Problem] = []
     for export in registry.exports {
       let definition = export.definition

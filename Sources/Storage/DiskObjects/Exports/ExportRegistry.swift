@@ -410,8 +410,9 @@ public final class ExportRegistry: Sendable {
 
   // MARK: Aliases
 
-  /// Computes the export aliases, at startup and on reload. A later mount is not known until the
-  /// next reload.
+  /// Computes the export aliases again, after a change of the mount table.
+  func updateAliases() { replacing.withLock { _ in findAliases(exports) } }
+
   private func findAliases(_ exports: [Export]) {
     let mounts = MountInfo.all()
     var subtrees: [ExportAliases.Subtree] = []
