@@ -40,17 +40,29 @@ final class YAMLEvents {
     defer { yaml_event_delete(&raw) }
     var event = Event(type: raw.type, line: raw.start_mark.line + 1)
     var anchor: UnsafeMutablePointer<UInt8>?
+    var tag: UnsafeMutablePointer<UInt8>?
     switch raw.type {
     case YAML_ALIAS_EVENT: event.text = String(cString: raw.data.alias.anchor)
-    case YAML_SEQUENCE_START_EVENT: anchor = raw.data.sequence_start.anchor
-    case YAML_MAPPING_START_EVENT: anchor = raw.data.mapping_start.anchor
+    case YAML_SEQUENCE_START_EVENT:
+      anchor = raw.data.sequence_start.anchor
+      tag = raw.data.sequence_start.tag
+    case YAML_MAPPING_START_EVENT:
+      anchor = raw.data.mapping_start.anchor
+      tag = raw.data.mapping_start.tag
     case YAML_SCALAR_EVENT:
       let scalar = raw.data.scalar
       anchor = scalar.anchor
+      tag = scalar.tag
       event.isPlain = scalar.style == YAML_PLAIN_SCALAR_STYLE
       event.text = String(
         decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
     default: break
+    }
+    // Without its tag, "! 10.0.0.5" would mean the opposite of what its author intends.
+    if let name = tag.map({ String(cString: $0) }), !name.hasPrefix("tag:yaml.org,") {
+      throw Problem(
+        line: event.line, found: "a YAML tag",
+        expected: "a value without '!', which negates nothing")
     }
     event.anchor = anchor.map { String(cString: $0) }
     return event
