@@ -116,7 +116,7 @@ key in [{{ quote . }}, "managedFields"] || key in pair[1] && pair[0][key] == pai
 
 {{/* "true" if any client may write to this export, and otherwise empty. */}}
 {{- define "p2pnfs.isWritable" -}}
-{{ if contains `"access":"rw"` (toJson .options) }}true{{ end }}
+{{ if contains `"access":"rw"` (lower (toJson .options)) }}true{{ end }}
 {{- end }}
 
 {{/* mds.yml without the keys of mds.config. */}}
