@@ -97,6 +97,7 @@ def test_init_explains_mistakes_before_it_writes(server):
 
 def test_a_wrong_range_is_explained_and_can_be_corrected(server, node):
     server.run("umask 077; p2pnfs init /srv/data --clients 192.0.2.0/24")
+    assert server.output("stat -c %a /etc/p2pnfs/read-token") == "600"
     key = server.output(f"cat {KEY}")
     assert "no export admits" in refusal(node, f"p2pnfs join {server.address} --key {key}")
     error = refusal(server, "p2pnfs init /srv/data --clients 10.42.0.0/24")

@@ -316,7 +316,7 @@ def test_a_failover_pair_with_layouts_is_upgraded_and_rolled_back(network, relea
     settings["advertise"] = service
     settings["failover"] = {
         "cluster": "a", "endpoints": [etcd], "ca_file": "/etc/p2pnfs/etcd.crt", "lease_seconds": 30}
-    files = "/etc/p2pnfs/{key,admin-token} /etc/systemd/system/p2pnfs-mds.service.d/*"
+    files = "/etc/p2pnfs/{key,*-token} /etc/systemd/system/p2pnfs-mds.service.d/*"
     for file in pair[0].output(f"ls {files}").split():
         pair[1].write(file, pair[0].run(f"cat {file}").stdout, mode="600")
     for host in pair:

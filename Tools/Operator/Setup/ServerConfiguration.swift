@@ -36,6 +36,8 @@ public struct ServerConfiguration: Sendable {
   var address: IPAddress?
   /// The exports file that all exports follow instead of listing their clients.
   public var clientsFile: String?
+  /// Whether there is a read-only token for the dashboard.
+  var hasReadToken = false
 
   /// The contents of the file.
   public var text: String {
@@ -74,6 +76,7 @@ public struct ServerConfiguration: Sendable {
     }
     lines += ["gossip:", "  key_file: \(LocalHost.keyFile)"]
     lines += ["admin:", "  token_file: /etc/p2pnfs/admin-token"]
+    if hasReadToken { lines.append("  read_token_file: /etc/p2pnfs/read-token") }
     return lines.joined(separator: "\n") + "\n"
   }
 

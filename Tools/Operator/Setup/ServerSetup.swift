@@ -52,6 +52,8 @@ public struct ServerSetup {
       configuration == nil && kernel != nil
       && (!Self.isConfigured || force && directory == nil && current?.settings.isTrial == true)
     var new = imports ? try Self.importExports() : configuration
+    // Repeating the command that has made a file without that token must find no difference.
+    new?.hasReadToken = current.map { $0.settings.admin.readTokenFile != nil } ?? true
     try new?.pinVersions(keeping: current?.settings.exports ?? [])
     var file = try new.map { try ServerFile($0.text) } ?? ServerFile.installed()
     let running = await Self.runningValues(of: current ?? file)
