@@ -74,7 +74,7 @@ exports:
     # The clients that may use it, including the peers. In order of precedence: addresses and host
     # names, ranges (the narrowest first), wildcards ("*.example.org"), netgroups ("@nodes") and
     # "*". An entry such as {host: admin, access: rw, squash: none} overrides access, secure,
-    # xprtsec, sec, squash, anonuid, anongid or async for its hosts. Required.
+    # xprtsec, sec, squash, anonuid, anongid or async for its hosts. Required without clients_from.
     # This value admits only the server itself: add your networks, such as 10.0.0.0/8.
     clients: [127.0.0.1]
     # A file in the format of exports(5) that replaces "clients" and the options of its entries. The
@@ -140,8 +140,8 @@ exports:
       # unencrypted on the cache disks. See "Private files" in docs/guides/securing-a-cluster.md. Default false.
       # private: true
       # Whether a peer asks for a user's rights to each file. By default it asks once for all files
-      # with the same owner, group, mode, ACL and SELinux label. Set it if a filer or a security
-      # module decides by anything else. Default false.
+      # with the same owner, group, mode, ACL and SELinux label. Set it if a security module
+      # decides by anything else. Filers and FUSE daemons are always asked. Default false.
       # check_each_file: true
 
 # The directory for persistent state: the secret that authenticates filehandles and blocks, client
@@ -199,8 +199,9 @@ placement:
   first_read_bytes: 16KiB
   # How far from a client its data server may be: node, rack, zone or any. A client without a peer
   # within that distance reads from the metadata server. "node" keeps a faulty or compromised node
-  # from affecting the clients of other nodes. It does not limit where peers fetch blocks. With another
-  # value, clients without a peer should run p2pnfs-watchdog; see docs/guides/mounting.md. Only the
+  # from affecting the clients of other nodes, unless it can advertise their addresses; see
+  # peer_addresses. It does not limit where peers fetch blocks. With another value, clients
+  # without a peer should run p2pnfs-watchdog; see docs/guides/mounting.md. Only the
   # metadata server uses this key. Default node.
   max_distance: node
   # In a zone of 64 peers or more, the number of peers in a rack that share the upload to another
