@@ -94,6 +94,9 @@ public struct ExportedObject: FileObject {
   public func isExported(to address: HostAddress) -> Bool { !clientOptions(at: address).isEmpty }
 
   var disk: PosixObject? { if case .disk(let object) = kind { object } else { nil } }
+  /// Whether it is a file that a program on its filer may still be changing through a mapping.
+  package var isYoung: Bool { filer?.writeBackTime != nil }
+
   var filer: FilerObject? { if case .filer(let object) = kind { object } else { nil } }
 }
 

@@ -231,6 +231,12 @@ package struct SharedFiles: Sendable {
     return (contents, nil)
   }
 
+  /// Returns for how long the versions of some files may still end although nothing changes.
+  package func timeUntilLasting(of objects: [ExportedObject]) -> Duration {
+    Dictionary(grouping: objects.compactMap(\.filer), by: \.exportID).values
+      .map { $0[0].export.contents.timeUntilLasting(of: $0) }.max() ?? .zero
+  }
+
   /// Returns the error that `read` is expected to report, without any side effect.
   package func obstacle(toReading object: ExportedObject) -> Nfsstat4? {
     guard !object.isRemote, let file = try? object.disk.map(disk.openUnchecked) else { return nil }

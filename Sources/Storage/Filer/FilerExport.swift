@@ -101,9 +101,7 @@ package final class FilerExport: Sendable {
         longHandles: try LongHandles(
           store: store, document: "filer-handles-\(suffix)", problems: problems))
       versions = try Versions(
-        delegations: watcher.map { ReadDelegations(client: $0, meter: options.meter) },
-        store: store,
-        document: "filer-versions-\(suffix)", problems: problems)
+        watcher: watcher, store: store, document: "filer-versions-\(suffix)", problems: problems)
       leftovers = try LeftoverNames(store: store, document: "filer-hidden-\(suffix)")
       rootFSID = root.fsid
       fileSystems.withLock { $0[root.fsid] = limits }
@@ -259,9 +257,9 @@ package final class FilerExport: Sendable {
     let isWanted = definition.filerMayDelegate
     guard isResponsive || !isWanted else { return isWatcherDue.store(true, ordering: .relaxed) }
     let watcher = isWanted ? options.delegatingClient(beside: client) : nil
-    guard watcher !== versions.delegations?.client, watcher != nil || !isWanted else { return }
-    let former = versions.watch(with: watcher.map { ReadDelegations(client: $0, meter: meter) })
-    if let former, former.client !== client { former.client.shutDown(keepsLocks: false) }
+    guard watcher !== versions.delegations.watcher, watcher != nil || !isWanted else { return }
+    let former = versions.watch(with: watcher)
+    if former !== client { former?.shutDown(keepsLocks: false) }
   }
 
   /// Follows the exported directory to new settings for the connection. It may block.
@@ -305,7 +303,7 @@ package final class FilerExport: Sendable {
     let keepsState = keepsLocks && (isInGrace || openCount.load(ordering: .relaxed) > 0)
     client.shutDown(keepsLocks: keepsState)
     if !keepsState { options.route.forget() }
-    if let watcher = versions.delegations?.client, watcher !== client {
+    if let watcher = versions.delegations.watcher, watcher !== client {
       watcher.shutDown(keepsLocks: false)
     }
     queue.sync { accessTimes.removeAll() }
@@ -345,7 +343,7 @@ package final class FilerExport: Sendable {
         leftovers.sweep(in: self)
         guard isResponsive else { return }
         if isWatcherDue.exchange(false, ordering: .relaxed) { replaceWatcher() }
-        versions.delegations?.probe(every: definition.revalidateTime)
+        versions.delegations.probe(every: definition.revalidateTime)
         versions.save()
         accessTimes.flush()
       }

@@ -111,7 +111,7 @@ import VFS
     let now = Nfstime4(seconds: Int64(Date().timeIntervalSince1970) + 600, nseconds: 1)
     try await run(grants: false, changed: now) { mds, names in
       let objects = try names.map { try #require(try mds.walk($0).filer) }
-      let delegations = try #require(objects[0].export.versions.delegations)
+      let delegations = objects[0].export.versions.delegations
       let errors = delegations.protect(objects, as: KnownReaders.root, isOpen: false)
       #expect(errors == objects.map { _ in nil })
       #expect(try !doVersionsLast(mds))

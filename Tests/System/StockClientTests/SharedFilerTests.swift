@@ -120,9 +120,11 @@ extension StockClients {
       }
     }
 
-    @Test("p2pnfs refresh of a file reveals a store to a mapped page on the filer")
+    /// The second store moves no timestamp, because the page is still dirty.
+    @Test("a node without cached pages sees a store to a mapped page on the filer")
     func mappedAtFiler() async throws {
-      let shares = filerShares()
+      let refreshed = filerShares(revalidateSeconds: 3600)
+      let shares = filerShares() + refreshed
       let paths = shares.map { "/mnt/\($0.source)/mapped/file" }.joined(separator: " ")
       let writer = try bed.filer.guest.start(
         """
@@ -137,8 +139,11 @@ extension StockClients {
       for share in shares { try await bed.readFromPeer("cat mapped/file", in: share) }
       try await bed.filer.guest.check("echo > /tmp/mapped")
       try await writer.check()
+      for share in refreshed { try await bed.command("refresh /\(share)/mapped/file") }
+      try await Task.sleep(for: Self.staleTime)
+      try await bed.clients[0].dropCaches()
       for share in shares {
-        try await bed.command("refresh /\(share)/mapped/file")
+        #expect(try await bed.run("cat mapped/file", on: bed.login, in: share) == "two\n")
         #expect(try await bed.seen("cat mapped/file", in: share) == "two\n", "\(share)")
       }
     }

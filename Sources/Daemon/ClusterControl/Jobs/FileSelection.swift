@@ -17,6 +17,9 @@ struct FileSelection: Sendable {
   private(set) var skipped = JobDocument.Skipped()
   /// Whether a file has just been written, so that peers cannot fetch it yet.
   private(set) var hasUnsettled = false
+  /// For how long a file's version may still end, because it may be mapped on its filer.
+  private(set) var timeUntilLasting = Duration.zero
+  private var young: [ExportedObject] = []
   private var handles: Set<NfsFh4> = []
   /// The directories whose packs belong to the job.
   private var directories: Set<[UInt8]> = []
@@ -79,6 +82,7 @@ struct FileSelection: Sendable {
       JobFile(handle: Data($0.directory).base64EncodedString(), change: $0.id, size: 0)
     }
     guard files.count <= JobTable.fileLimit else { throw JobIssuer.tooManyFiles }
+    timeUntilLasting = tree.shared.timeUntilLasting(of: exchange(&young, with: []))
     guard files.isEmpty, !paths.isEmpty else { return }
     let example = skipped.examples.first.map { "\($0.path): \($0.reason)" }
     throw .absent("no cacheable files found: \(example ?? "all are empty")")
@@ -182,6 +186,7 @@ struct FileSelection: Sendable {
           + "'revalidate_seconds'; raise that to at least 60")
     }
     hasUnsettled = hasUnsettled || !version.isSettled
+    if action == .warm, object.isYoung { young.append(object) }
     var file = JobFile(
       handle: Data(handle).base64EncodedString(), change: version.change,
       size: object.type == .NF4DIR ? 0 : version.size)

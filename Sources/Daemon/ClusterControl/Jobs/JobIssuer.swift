@@ -107,7 +107,8 @@ struct JobIssuer: Sendable {
   /// Returns the files of a job.
   ///
   /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
-  /// been written, because peers cannot fetch a file until that long after its last change.
+  /// been written, because peers cannot fetch a file until that long after its last change. For
+  /// `warm` it does the same, for up to a minute, if a file may be mapped on its filer.
   private func files(of request: JobRequest, isCancelled: @escaping @Sendable () -> Bool)
     async throws(AdminRefusal) -> FileSelection
   {
@@ -118,10 +119,14 @@ struct JobIssuer: Sendable {
       }
       .get()
     }
-    let found = try await list()
-    guard request.action.mayFetch, found.hasUnsettled,
-      (try? await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))) != nil
-    else { return found }
+    var found = try await list()
+    if request.action.mayFetch, found.hasUnsettled {
+      try? await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))
+      found = try await list()
+    }
+    guard found.timeUntilLasting > .zero else { return found }
+    // The filer's clock is read from a coarser one than that of this timer.
+    try? await Task.sleep(for: found.timeUntilLasting + .milliseconds(100))
     return try await list()
   }
 }

@@ -85,7 +85,7 @@ package struct FilerContents {
     let user = try isWriting ? export.writer(caller) : export.user(caller)
     var open: (any FilerOpen)?
     if isWriting {
-      export.versions.delegations?.release(object)
+      export.versions.delegations.release(object)
       do throws(Nfsstat4) {
         open = try export.client.open(object.remote, access: access, as: user)
       } catch {
@@ -209,7 +209,7 @@ package struct FilerContents {
     func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
       let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
       if isExposed(object),
-        let error = export.versions.delegations?.protect(
+        let error = export.versions.delegations.protect(
           [object], as: user, isOpen: file.user != nil)[0]
       {
         throw error
@@ -319,16 +319,27 @@ package struct FilerContents {
   }
 
   private func isExposed(_ object: FilerObject) -> Bool {
-    guard let delegations = export.versions.delegations, case let seen = object.lastSeen else {
-      return false
+    let seen = object.lastSeen
+    return seen.isSettled && export.versions.delegations.isExposed(object, seen)
+  }
+
+  /// Returns for how long a program on the filer may still change one of these files unnoticed. No
+  /// version of that file lasts until then. The filer is asked for delegations that rule this out.
+  package func timeUntilLasting(of objects: [FilerObject]) -> Duration {
+    let delegations = export.versions.delegations
+    let young = objects.filter { $0.writeBackTime != nil }
+    let exposed = young.filter(isExposed)
+    for (user, files) in Dictionary(grouping: exposed, by: export.readers.likeliest) {
+      _ = delegations.protect(files, as: user, isOpen: false)
     }
-    return seen.isSettled && delegations.isExposed(object, seen.status)
+    return young.filter(delegations.mayBeMapped).compactMap(\.writeBackTime).max() ?? .zero
   }
 
   /// Reads ranges, and ensures that any later change of their files gives them other versions.
   ///
   /// A far filer gets both kinds of call at once. To slip in between, a writer would have to take a
-  /// delegation and return it unasked, because Linux grants no other one soon after a recall.
+  /// delegation and return it unasked, because Linux grants no other one soon after a recall. A
+  /// program with a mapping would only have to end, so the READ of a young file waits.
   /// - Parameter others: work that shares the round trip.
   /// - Returns: also the errors for the files that are not protected, by the filer's handles.
   private func protectAndRead(
@@ -339,13 +350,14 @@ package struct FilerContents {
     let exposed = objects.filter { seen.insert($0.remote).inserted && isExposed($0) }
     let protected = TableLock<(errors: [Nfsstat4?], at: Instant)>(([], .zero))
     let protect: @Sendable () -> Void = { [export] in
-      let errors = export.versions.delegations?.protect(exposed, as: user, isOpen: false) ?? []
+      let errors = export.versions.delegations.protect(exposed, as: user, isOpen: false)
       protected.withLock { $0 = (errors, MonotonicClock.now()) }
     }
     let read = { @Sendable [export] in
       (ticket: Ticket(), replies: export.client.read(ranges, as: user), at: MonotonicClock.now())
     }
-    let overlaps = !exposed.isEmpty && export.meter.isFar
+    let overlaps =
+      !exposed.isEmpty && export.meter.isFar && exposed.allSatisfy { $0.writeBackTime == nil }
     if !exposed.isEmpty, !overlaps { protect() }
     let first = concurrently(beside: (overlaps ? [protect] : []) + others, read)
     let (errors, protectedAt) = protected.withLock { $0 }
@@ -397,7 +409,11 @@ package struct FilerContents {
   /// - Throws: the error with which data was lost.
   package func commit(_ file: FilerFile) throws(Nfsstat4) {
     try export.requireReach()
-    file.hasUnstableData.store(false, ordering: .releasing)
+    let wasWritten = file.hasUnstableData.exchange(false, ordering: .acquiringAndReleasing)
+    defer {
+      // After overlapping WRITEs, the MDS first sees their result when the client closes the file.
+      if wasWritten { file.object.inode.state.withLock { $0.ownChangeAt = MonotonicClock.now() } }
+    }
     if let open = try? file.writing() { return try export.client.commit(through: open) }
     try export.readers.attempt(on: file.object) { reader throws(Nfsstat4) in
       let open = AnonymousOpen(file.object.remote, access: .write, user: file.user ?? reader)

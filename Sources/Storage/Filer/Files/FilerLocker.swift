@@ -87,7 +87,7 @@ package struct FilerLocker {
     let protect: @Sendable () -> Void = { [export] in
       let reply = export.client.readDelegations(of: [open.file], as: open.user)[0]
       guard let granted = (try? reply.get())?.delegation else { return }
-      export.versions.delegations?.recordGrant()
+      export.versions.delegations.recordGrant()
       delegation.withLock { $0 = granted }
     }
     let locks = concurrently(beside: open.access.contains(.write) ? [] : [protect]) { [export] in
@@ -207,6 +207,7 @@ final class FilerLockHolder: RangeLockHolder {
     object.state.withLock { $0.lastHolder = Weak(self) }
     // The holder must see what the previous one has written.
     object.inode.invalidate()
+    object.export.versions.delegations.endIfMapped(object, readBefore: MonotonicClock.now())
     return nil
   }
 

@@ -62,6 +62,8 @@ package struct FilerInspector {
     }
     // Peers follow links without telling the MDS.
     if object.type == .NF4LNK { export.accessTimes.recordUse(of: object) }
+    // Peers rely on this version for a further `revalidate_seconds`.
+    export.versions.delegations.endIfMapped(object, readBefore: since)
     let isHere = seen.status.fsid == directory.inode.key.fsid
     // What the MDS learns about a file's rights later changes its class or its pack.
     let traits =

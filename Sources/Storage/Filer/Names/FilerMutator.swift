@@ -88,6 +88,7 @@ package struct FilerMutator {
       return (made, [Effect(made.directory, [(name, made.attributes.filehandle)])])
     }
     let object = try export.names.entry(made.attributes, named: name, in: directory, ticket)
+    object.state.withLock { $0.snapshot.foreignChange = nil }
     export.verdicts.record(made.rights, of: user, to: object, ticket)
     return Created(
       object: object, file: nil, attributesSet: FilerAttributes.set(made.set, of: asked),
@@ -258,7 +259,7 @@ package struct FilerMutator {
   ) throws(Nfsstat4) -> (Value, [ChangeInfo4]) {
     let before = directories.map { $0.cached(since: .distantPast) }
     for object in others {
-      export.versions.delegations?.release(object)
+      export.versions.delegations.release(object)
       export.recentOpens.withLock { $0[object.remote] = nil }
     }
     let begun = (directories + others).map { $0.inode.beginChange() }

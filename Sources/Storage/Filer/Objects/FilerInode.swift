@@ -35,6 +35,8 @@ final class FilerInode: Sendable {
     var modifiedSerial: UInt64 = 0
     /// Like `changedSerial`, but `invalidate` does not move it.
     var ownSerial: UInt64 = 0
+    /// When the last of those changes, or a COMMIT, ended.
+    var ownChangeAt = Instant.distantPast
     var objects: [Weak<FilerObject>] = []
 
     func includesOwnChanges(_ ticket: Ticket) -> Bool {
@@ -73,6 +75,7 @@ final class FilerInode: Sendable {
       let isAlone = state.includesOwnChanges(begun)
       state.changedSerial = Ticket.next()
       state.ownSerial = state.changedSerial
+      state.ownChangeAt = MonotonicClock.now()
       if isModified { state.modifiedSerial = state.changedSerial }
       return isAlone ? Ticket(sentAt: begun.sentAt, serial: state.changedSerial) : nil
     }

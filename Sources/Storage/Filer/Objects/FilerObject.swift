@@ -26,6 +26,9 @@ package final class FilerObject: FileObject {
     var epochStart = Instant.zero
     /// When the MDS first received these attributes.
     var firstSeen = MonotonicClock.now()
+    /// The last ctime that a store to a mapped page may have set, and when the MDS first saw it. It
+    /// is nil if only the MDS has changed the object since its creation.
+    var foreignChange: (time: Nfstime4, seenAt: Instant)?
   }
 
   /// A name of the object.
@@ -104,7 +107,8 @@ package final class FilerObject: FileObject {
     inode = export.inodes.inode(
       FilerInode.Key(host: export.host, fsid: status.fsid, fileid: status.fileid))
     let never = Ticket(sentAt: .distantPast, serial: 0)
-    state = Mutex(State(snapshot: Snapshot(status: status, ticket: never)))
+    let change = (status.changed, MonotonicClock.now())
+    state = Mutex(State(snapshot: Snapshot(status: status, ticket: never, foreignChange: change)))
     let others = inode.objects
     inode.state.withLock { $0.objects = $0.objects.filter { $0.value != nil } + [Weak(self)] }
     withExtendedLifetime(others) {}
@@ -132,6 +136,9 @@ package final class FilerObject: FileObject {
     let limit = type == .NF4REG ? Self.volatileTime.file : Self.volatileTime.directory
     return MonotonicClock.now() - time < limit && !export.acceptsLateChanges
   }
+
+  /// For how much longer the file is *young*; see `WriteBackClock.remainingTime`.
+  package var writeBackTime: Duration? { export.versions.writeBack.remainingTime(of: lastSeen) }
 
   /// Whether it is a directory that the MDS is changing, or has changed since its last attributes.
   /// New attributes would probably be out of date when they arrive.
@@ -184,8 +191,8 @@ package final class FilerObject: FileObject {
       throw .NFS4ERR_STALE
     }
     var next = Snapshot(status: status, ticket: ticket, epochStart: ticket.sentAt)
-    let (includesOwnChanges, modifiedSerial, ownSerial) = inode.state.withLock {
-      ($0.includesOwnChanges(ticket), $0.modifiedSerial, $0.ownSerial)
+    let (includesOwnChanges, modifiedSerial, ownSerial, ownChangeAt) = inode.state.withLock {
+      ($0.includesOwnChanges(ticket), $0.modifiedSerial, $0.ownSerial, $0.ownChangeAt)
     }
     guard includesOwnChanges else { return next }
     let hasAged = export.versions.isSettled(status, sentAt: ticket.sentAt)
@@ -204,6 +211,14 @@ package final class FilerObject: FileObject {
       if !isEqual, previous.ticket.serial >= max(1, ownSerial) {
         state.changedByOthersAt = next.firstSeen
       }
+      // A store that moves the ctime moves the mtime too.
+      let isOwn =
+        ownSerial > previous.ticket.serial
+        && (status.modified == previous.status.modified
+          || ticket.sentAt < ownChangeAt + Self.cacheTime)
+      next.foreignChange =
+        isEqual || isOwn ? previous.foreignChange : (status.changed, next.firstSeen)
+      export.versions.writeBack.observe(status, after: previous)
       if status.linkCount > 0 { state.isUnlinked = false }
       // A tick of whole seconds is too long for `awaitTick`.
       let mayRepeat = status.isCoarse && tickEnd(of: next).map { ticket.sentAt < $0 } == true
@@ -251,7 +266,7 @@ package final class FilerObject: FileObject {
 
   /// The change attribute that clients and peers see.
   func change(_ snapshot: Snapshot) -> Changeid4 {
-    snapshot.isSettled ? export.versions.change(of: self, snapshot.status) : snapshot.transient
+    snapshot.isSettled ? export.versions.change(of: self, snapshot) : snapshot.transient
   }
 
   /// Returns the ACL that belongs to a snapshot, or a newer one; nil if the filer does not show it.
@@ -332,7 +347,7 @@ package final class FilerObject: FileObject {
   func changing<Value>(
     modifies: Bool, _ body: () throws(Nfsstat4) -> (Value, FileAttributes?)
   ) throws(Nfsstat4) -> Value {
-    if type == .NF4REG { export.versions.delegations?.release(self) }
+    if type == .NF4REG { export.versions.delegations.release(self) }
     let begun = inode.beginChange()
     let result = Result(catching: body)
     let ticket = inode.endChange(begun, isModified: modifies && (try? result.get()) != nil)

@@ -17,6 +17,11 @@ import Telemetry
 /// Nothing is hidden on a file system that grants no delegations, so its versions *last*. Linux
 /// also declines when it is busy or a file is in demand, so only many refusals for idle files show
 /// that.
+///
+/// On any filer, a local program can store to a mapped page of a *young* file unnoticed
+/// (`WriteBackClock`). Such a version expires in the same way, and ends with the file's youth. A
+/// grant shows that the file has no writable mapping, and a new one would move the ctime. The MDS
+/// need not keep a delegation for that, so it delays no writer.
 final class ReadDelegations: Sendable {
   /// What the next run of the MDS must know.
   struct Grants: Codable, Sendable {
@@ -34,6 +39,27 @@ final class ReadDelegations: Sendable {
     var proof: (delegation: (any FilerDelegation)?, at: Instant, lifetime: Duration)?
     /// Whether the previous token has ended because the file had no delegation.
     var hasLapsed = false
+    /// Whether the file was young and had no delegation when it was last protected.
+    var mayBeMapped = false
+    let createdAt = MonotonicClock.now()
+  }
+
+  /// What is needed of a file in one state.
+  private struct File {
+    let seen: FilerObject.Snapshot
+    /// Its `FilerObject.identity`.
+    let key: UInt64
+    let isYoung: Bool
+    let isOutOfReach: Bool
+
+    init(_ object: FilerObject, _ seen: FilerObject.Snapshot) {
+      self.seen = seen
+      key = object.identity(in: seen.status)
+      isYoung = object.export.versions.writeBack.remainingTime(of: seen) != nil
+      isOutOfReach = object.export.isOutOfReach
+    }
+
+    var fileSystem: UInt64 { seen.status.fileSystem }
   }
 
   /// The evidence about one file system.
@@ -52,7 +78,9 @@ final class ReadDelegations: Sendable {
     var entries = BoundedCache<UInt64, Entry>(capacity: 65_536)
     /// The token of all other files. The previous run's delegations are gone, so it is random.
     var token = UInt64.random(in: 0...(.max))
-    var grants = Grants()
+    /// Is part of the token of a young file without an entry.
+    var youngToken = UInt64.random(in: 0...(.max))
+    var grants: Grants
     var areGrantsChanged = false
     /// By `FilerStatus.fileSystem`.
     var surveys = BoundedCache<UInt64, Survey>(capacity: fileSystemLimit)
@@ -69,19 +97,18 @@ final class ReadDelegations: Sendable {
   /// The number of file systems whose versions can last.
   private static let fileSystemLimit = 1024
 
-  /// An NFSv4.2 client of the filer, whose handles are the same in all versions of NFS.
-  let client: any FilerClient
-  private let meter: FilerMeter
-  private let state = Mutex(State())
+  /// An NFSv4.2 client of the filer, whose handles are the same in all versions of NFS. It is nil
+  /// if no write delegation can hide an overwrite.
+  let watcher: (any FilerClient)?
+  private let state: Mutex<State>
 
-  init(client: any FilerClient, meter: FilerMeter) {
-    self.client = client
-    self.meter = meter
+  /// - Parameter grants: what the previous run has stored.
+  init(watcher: (any FilerClient)?, grants: Grants?) {
+    self.watcher = watcher
+    state = Mutex(State(grants: (watcher == nil ? nil : grants) ?? Grants()))
   }
 
   var count: Int { state.withLock { $0.entries.count } }
-
-  func resume(_ grants: Grants) { state.withLock { $0.grants = grants } }
 
   /// Returns what must be stored; nil if it has not changed since the last call.
   func takeChangedGrants() -> Grants? {
@@ -90,88 +117,135 @@ final class ReadDelegations: Sendable {
 
   // MARK: Tokens
 
-  func token(of object: FilerObject, _ status: FilerStatus) -> UInt64 {
+  func token(of object: FilerObject, _ seen: FilerObject.Snapshot) -> UInt64 {
+    let status = seen.status
     guard status.type == .NF4REG else { return 0 }
     let (key, now) = (status.fileSystem, HostClock.coarse.seconds)
+    let file = File(object, seen)
     return state.withLock { state in
       let lasting = state.grants.lastingTokens[key]
-      if now >= state.grants.doubtUntil || lasting != nil, Self.isIdle(status) {
+      if watcher != nil, now >= state.grants.doubtUntil || lasting != nil, Self.isIdle(status) {
         state.surveys[key, default: Survey()].candidates[status.fileid] = Weak(object)
       }
       if lasting != nil { state.surveys.update(key) { $0.isDue = true } }
-      return current(object, status, &state)?.token ?? lasting ?? state.token
+      return current(file, &state)?.token ?? firstToken(of: file, state)
     }
+  }
+
+  /// The token of a file without an entry. That of a young file does not outlast a restart.
+  private func firstToken(of file: File, _ state: State) -> UInt64 {
+    if file.isYoung { return state.youngToken ^ file.seen.transient }
+    return watcher == nil ? 0 : state.grants.lastingTokens[file.fileSystem] ?? state.token
   }
 
   private static func isIdle(_ status: FilerStatus) -> Bool {
     status.changed.seconds < HostClock.coarse.seconds - idleSeconds
   }
 
-  private func current(_ object: FilerObject, _ status: FilerStatus, _ state: inout State) -> Entry?
-  {
-    let key = object.identity(in: status)
-    guard let entry = state.entries.use(key) else { return nil }
-    guard let proof = entry.proof, state.grants.lastingTokens[status.fileSystem] == nil else {
-      return entry
+  private func mayHideOverwrites(of file: File, _ state: State) -> Bool {
+    watcher != nil && state.grants.lastingTokens[file.fileSystem] == nil
+  }
+
+  private func current(_ file: File, _ state: inout State) -> Entry? {
+    guard let entry = state.entries.use(file.key) else { return nil }
+    if !mayHideOverwrites(of: file, state) {
+      guard entry.mayBeMapped else { return entry }
+      if !file.isYoung, !file.isOutOfReach {
+        state.entries[file.key] = nil
+        return nil
+      }
     }
+    guard let proof = entry.proof else { return entry }
     let now = MonotonicClock.now()
     if proof.delegation?.isValid == true {
-      state.entries.update(key) { $0.proof?.at = now }
+      state.entries.update(file.key) { $0.proof?.at = now }
       return entry
     }
     // An outage takes the delegation, and must not stop the readers of the file.
-    if proof.delegation == nil || meter.isOutOfReach, now < proof.at + proof.lifetime {
+    if proof.delegation == nil || file.isOutOfReach, now < proof.at + proof.lifetime {
       return entry
     }
-    state.entries[key] = Entry(token: .random(in: 0...(.max)), hasLapsed: proof.delegation == nil)
-    return state.entries[key]
+    state.entries[file.key] = Entry(
+      token: .random(in: 0...(.max)), hasLapsed: proof.delegation == nil,
+      mayBeMapped: entry.mayBeMapped)
+    return state.entries[file.key]
   }
 
   /// Whether `protect` must be called before a settled file is read.
-  func isExposed(_ object: FilerObject, _ status: FilerStatus) -> Bool {
-    state.withLock { state in
-      state.grants.lastingTokens[status.fileSystem] == nil
-        && current(object, status, &state)?.proof == nil
+  func isExposed(_ object: FilerObject, _ seen: FilerObject.Snapshot) -> Bool {
+    let file = File(object, seen)
+    return state.withLock { state in
+      (file.isYoung || mayHideOverwrites(of: file, state)) && current(file, &state)?.proof == nil
     }
+  }
+
+  /// Whether a file is young, and no delegation has shown that it has no writable mapping.
+  func mayBeMapped(_ object: FilerObject) -> Bool {
+    let file = File(object, object.lastSeen)
+    return file.isYoung
+      && state.withLock { current(file, &$0) }.map { $0.proof == nil || $0.mayBeMapped } ?? true
   }
 
   /// Ensures that any later change of some files gives them other versions.
   /// - Parameter isOpen: whether the user has opened the files, and may read them despite a
   ///   refusal.
-  /// - Returns: for each file, the filer's refusal to open it or an I/O error, if there was one.
+  /// - Returns: for each file, the filer's refusal to open it or an I/O error, if there was one and
+  ///   a write delegation may remain.
   func protect(_ objects: [FilerObject], as user: AuthsysParms, isOpen: Bool) -> [Nfsstat4?] {
     guard let export = objects.first?.export else { return [] }
     let lifetime = max(FilerObject.cacheTime, export.definition.revalidateTime)
-    let (statuses, sentAt) = (objects.map(\.lastSeen.status), MonotonicClock.now())
-    let replies = client.readDelegations(of: objects.map(\.remote), as: user)
+    let (files, sentAt) = (objects.map { File($0, $0.lastSeen) }, MonotonicClock.now())
+    let replies =
+      export.definition.filerMayDelegate || watcher != nil
+      ? (watcher ?? export.client).readDelegations(of: objects.map(\.remote), as: user)
+      : objects.map { _ in .success(.impossible) }
     var isRehashed = false
     defer {
       let problem = Problem(.filerFilesRehashed, subject: export.definition.pseudo)
       if isRehashed { export.problems.report(problem, for: .seconds(60)) }
     }
-    record(replies, statuses)
+    record(replies, files.map(\.seen.status))
     // On a slow link, a version must still outlast the READ that follows.
     let start = max(sentAt, MonotonicClock.now() - lifetime / 3)
-    return objects.indices.map { index in
-      let (object, status, reply) = (objects[index], statuses[index], replies[index])
-      if case .failure(let error) = reply, !isOpen || error == .NFS4ERR_DELAY { return error }
-      let delegation = (try? reply.get())?.delegation
+    return zip(files, replies).map { file, reply in
       state.withLock { state in
-        guard state.grants.lastingTokens[status.fileSystem] == nil else { return }
-        var entry = current(object, status, &state) ?? Entry(token: state.token)
-        isRehashed = isRehashed || entry.hasLapsed && delegation == nil
-        entry.proof = entry.proof ?? (delegation, start, lifetime)
-        // The evicted file must not return to a token that it has had.
-        if state.entries.insert(entry, forKey: object.identity(in: status)) != nil {
-          state.token = .random(in: 0...(.max))
+        let mayHide = mayHideOverwrites(of: file, state)
+        guard mayHide || file.isYoung else { return nil }
+        if mayHide, case .failure(let error) = reply, !isOpen || error == .NFS4ERR_DELAY {
+          return error
         }
+        let delegation = mayHide ? (try? reply.get())?.delegation : nil
+        var entry = current(file, &state) ?? Entry(token: firstToken(of: file, state))
+        isRehashed = isRehashed || mayHide && entry.hasLapsed && delegation == nil && !file.isYoung
+        if entry.proof == nil {
+          entry.proof = (delegation, start, lifetime)
+          entry.mayBeMapped = if case .success(.granted) = reply { false } else { file.isYoung }
+        }
+        // The evicted file must not return to a token that it has had.
+        if let evicted = state.entries.insert(entry, forKey: file.key) {
+          state.token = .random(in: 0...(.max))
+          if sentAt - evicted.value.createdAt < WriteBackClock.delay {
+            state.youngToken = .random(in: 0...(.max))
+          }
+        }
+        return nil
       }
-      return nil
+    }
+  }
+
+  /// Ends a file's version if a mapped page may have changed since its contents were read.
+  func endIfMapped(_ object: FilerObject, readBefore time: Instant) {
+    let key = object.identity(in: object.lastSeen.status)
+    state.withLock { state in
+      state.entries.update(key) { entry in
+        if entry.mayBeMapped, entry.proof?.at ?? time < time { entry.proof?.lifetime = .zero }
+      }
     }
   }
 
   /// Returns a file's delegation, because the MDS is about to change the file itself.
   func release(_ object: FilerObject) {
+    guard watcher != nil else { return }
     let key = object.identity(in: object.lastSeen.status)
     state.withLock { state in
       guard state.entries[key] != nil else { return }
@@ -190,6 +264,7 @@ final class ReadDelegations: Sendable {
   // MARK: File systems that grant none
 
   private func record(_ replies: [Result<DelegationReply, Nfsstat4>], _ statuses: [FilerStatus]) {
+    guard watcher != nil else { return }
     let now = HostClock.coarse.seconds
     state.withLock { state in
       for case (.success(let reply), let status) in zip(replies, statuses) {
@@ -204,7 +279,9 @@ final class ReadDelegations: Sendable {
   }
 
   /// Records a delegation that the filer has granted for another purpose.
-  func recordGrant() { state.withLock { recordGrant(&$0, now: HostClock.coarse.seconds) } }
+  func recordGrant() {
+    if watcher != nil { state.withLock { recordGrant(&$0, now: HostClock.coarse.seconds) } }
+  }
 
   private func recordGrant(_ state: inout State, now: Int64) {
     guard state.grants.doubtUntil < now + Self.doubtSeconds.least else {
@@ -213,6 +290,7 @@ final class ReadDelegations: Sendable {
     if !state.grants.lastingTokens.isEmpty {
       state.entries.removeAll()
       state.token = .random(in: 0...(.max))
+      state.youngToken = .random(in: 0...(.max))
     }
     state.surveys.removeAll()
     state.grants = Grants(doubtUntil: now + Self.doubtSeconds.least + Self.doubtSeconds.margin)
@@ -235,6 +313,7 @@ final class ReadDelegations: Sendable {
   /// Asks for one file of each file system in use whose versions last, once in `interval`. Where
   /// that is still open, it asks for enough files to decide it. It may block.
   func probe(every interval: Duration) {
+    guard let watcher else { return }
     let now = MonotonicClock.now()
     let due = state.withLock { state in
       state.surveys.map { $0 }.compactMap { key, survey -> ([Weak<FilerObject>], Int)? in
@@ -249,7 +328,7 @@ final class ReadDelegations: Sendable {
     for (user, files) in Dictionary(grouping: objects, by: { $0.export.readers.likeliest(for: $0) })
     {
       record(
-        client.readDelegations(of: files.map(\.remote), as: user), files.map(\.lastSeen.status))
+        watcher.readDelegations(of: files.map(\.remote), as: user), files.map(\.lastSeen.status))
     }
   }
 }

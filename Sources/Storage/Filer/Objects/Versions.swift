@@ -1,4 +1,5 @@
 import Exports
+import FilerClients
 import Linux
 import NFSv4
 import NIOCore
@@ -30,7 +31,8 @@ final class Versions: Sendable {
   /// It starts at the current time, so that no earlier process has used its values.
   private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
-  private let watcher: Mutex<ReadDelegations?>
+  let writeBack = WriteBackClock()
+  private let current: Mutex<ReadDelegations>
   private let store: any StateStore
   private let document: String
   private let problems: ProblemTracker
@@ -40,34 +42,34 @@ final class Versions: Sendable {
   private let isStored = Atomic(true)
   private let saving = Mutex(())
 
+  /// - Parameter watcher: see `ReadDelegations.watcher`.
   /// - Throws: if a shared store cannot be read.
   init(
-    delegations: ReadDelegations?, store: any StateStore, document: String, problems: ProblemTracker
+    watcher: (any FilerClient)?, store: any StateStore, document: String, problems: ProblemTracker
   ) throws(StorageError) {
     let stored = try store.readJSON(Ended.self, from: document) ?? Ended()
-    if let grants = stored.grants { delegations?.resume(grants) }
     ended = Mutex(stored)
-    watcher = Mutex(delegations)
+    current = Mutex(ReadDelegations(watcher: watcher, grants: stored.grants))
     self.store = store
     self.document = document
     self.problems = problems
   }
 
-  /// Nil unless the filer can hide a change from all attributes.
-  var delegations: ReadDelegations? { watcher.withLock { $0 } }
+  var delegations: ReadDelegations { current.withLock { $0 } }
 
-  /// Starts or stops to watch for hidden changes. That ends all versions, because none of them may
-  /// return after such a change.
+  /// Starts or stops to watch for hidden overwrites. That ends all versions, because none of them
+  /// may return after such a change.
   /// - Returns: the previous watcher.
-  func watch(with delegations: ReadDelegations?) -> ReadDelegations? {
-    ended.withLock { ended in
+  func watch(with watcher: (any FilerClient)?) -> (any FilerClient)? {
+    let grants = ended.withLock { ended in
       ended.endAll()
       ended.grants?.lastingTokens = [:]
-      if let grants = ended.grants { delegations?.resume(grants) }
+      return ended.grants
     }
     isStored.store(false, ordering: .releasing)
     save()
-    return watcher.withLock { exchange(&$0, with: delegations) }
+    let delegations = ReadDelegations(watcher: watcher, grants: grants)
+    return current.withLock { exchange(&$0, with: delegations) }.watcher
   }
 
   /// Returns a change attribute that has never been reported, and is higher than any settled one.
@@ -100,13 +102,13 @@ final class Versions: Sendable {
   func isOld(_ status: FilerStatus) -> Bool { status.changed.seconds < startSeconds }
 
   /// Returns the change attribute of a settled object.
-  func change(of object: FilerObject, _ status: FilerStatus) -> Changeid4 {
-    let fingerprint = status.fingerprint
+  func change(of object: FilerObject, _ seen: FilerObject.Snapshot) -> Changeid4 {
+    let fingerprint = seen.status.fingerprint
     let (count, period) = ended.withLock { ($0.counts[fingerprint] ?? 0, $0.period) }
     var bytes = ByteBuffer()
-    let token = delegations?.token(of: object, status) ?? 0
+    let token = delegations.token(of: object, seen)
     bytes.writeMultipleIntegers(fingerprint, count, period, token)
-    return status.packedChangeTime &+ xxh3Hash64(bytes, seed: 0) >> 34
+    return seen.status.packedChangeTime &+ xxh3Hash64(bytes, seed: 0) >> 34
   }
 
   /// Gives an object with these attributes another change attribute. Call `save` afterwards.
@@ -123,7 +125,7 @@ final class Versions: Sendable {
   @discardableResult
   func save() -> Bool {
     saving.withLock { _ in
-      let grants = delegations?.takeChangedGrants()
+      let grants = delegations.takeChangedGrants()
       if let grants { ended.withLock { $0.grants = grants } }
       guard !isStored.exchange(true, ordering: .acquiringAndReleasing) || grants != nil else {
         return true
@@ -141,14 +143,14 @@ final class Versions: Sendable {
 
   func expire(now: Instant) {
     clock.withLock { $0.sightings.expire(unusedFor: .seconds(300), now: now) }
-    delegations?.expire(now: now)
+    delegations.expire(now: now)
   }
 
   var tableSizes: [TableSize] {
     [
       TableSize("remote_ctimes", clock.withLock { $0.sightings.count }),
       TableSize("ended_versions", ended.withLock { $0.counts.count }),
-      TableSize("filer_delegations", delegations?.count ?? 0),
+      TableSize("filer_delegations", delegations.count),
     ]
   }
 }

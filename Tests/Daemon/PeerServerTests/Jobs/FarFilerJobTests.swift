@@ -1,4 +1,5 @@
 import AdminAPI
+import Foundation
 import InProcessCluster
 import NFSClient
 import RawNFS
@@ -59,6 +60,27 @@ import Testing
 
   private func traffic(of cluster: InProcessCluster) throws -> FilerDocument {
     try #require(cluster.mds.status().filers?.first)
+  }
+
+  @Test("warm caches the lasting version of a file that may be mapped on the filer")
+  func youngFile() async throws {
+    try await withCluster { cluster, filer in
+      let end = Int64(Date().timeIntervalSince1970) + 6
+      filer.with { server in
+        server.grantsDelegations = false
+        server.add(
+          "young",
+          .init(
+            data: Array(repeating: 1, count: 2 << 20),
+            changed: .init(seconds: end - 60, nseconds: 1)))
+      }
+      let request = JobRequest(action: .warm, paths: ["/data/young"])
+      #expect(try await run(request, in: cluster).isComplete)
+      try await Task.sleep(for: .seconds(max(0, Double(end + 1) - Date().timeIntervalSince1970)))
+      let before = try cluster.mds.counter("blocks") + cluster.mds.counter("blocks_described")
+      #expect(try await run(request, in: cluster).isComplete)
+      #expect(try cluster.mds.counter("blocks") + cluster.mds.counter("blocks_described") == before)
+    }
   }
 
   @Test("warm reads each small file once for all peers, in the bundles that their mounts use")
