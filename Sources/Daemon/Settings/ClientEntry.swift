@@ -42,7 +42,8 @@ public enum ClientPattern: Hashable, Sendable, CustomStringConvertible {
   /// Whether text has a range as in Slurm's `node[01-16]`. A pattern would take that for a set of
   /// single characters.
   public static func hasNumberRange(_ text: String) -> Bool {
-    text.contains(#/\[[^\]]*(\d\d-\d+[\],]|\d-\d\d+[\],]|\d,\d)/#)
+    text.utf8.contains(UInt8(ascii: "["))
+      && text.contains(#/\[[^\]]*(\d\d-\d+[\],]|\d-\d\d+[\],]|\d,\d)/#)
   }
 
   /// The pattern as it is written, without quotes.
