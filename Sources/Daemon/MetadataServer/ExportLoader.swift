@@ -1,7 +1,6 @@
 import Backends
 import Exports
 import FilerClients
-import FoundationEssentials
 import LocalDisk
 import NIOCore
 import Settings
@@ -52,12 +51,9 @@ final class ExportLoader: Sendable {
     state.isTrial = settings.isTrial
     state.configure(settings.exports)
     if settings.isTrial { state.table = KernelServer()?.table ?? (try? store.read(Self.document)) }
-    if let bytes = try? store.read(Self.listsDocument),
-      let lists = try? JSONDecoder().decode(ClientFiles.Lists.self, from: Data(bytes))
-    {
-      state.storedLists = lists
-      state.files.lists = lists
-    }
+    let lists = try? store.readJSON(ClientFiles.Lists.self, from: Self.listsDocument)
+    state.files.lists = lists ?? [:]
+    state.storedLists = state.files.lists
     state.applied = state.evaluate()
     self.state = Mutex(state)
     self.store = store
@@ -129,8 +125,8 @@ final class ExportLoader: Sendable {
         var files = state.files
         files.record(list, of: host, for: filers)
         adopt(files, &state, in: service)
-        guard files.lists != state.storedLists, let data = try? JSONEncoder().encode(files.lists),
-          (try? store.replace(Self.listsDocument, with: Array(data))) != nil
+        guard files.lists != state.storedLists,
+          (try? store.writeJSON(files.lists, to: Self.listsDocument)) != nil
         else { return }
         state.storedLists = files.lists
       }
