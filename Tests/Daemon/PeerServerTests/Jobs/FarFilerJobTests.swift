@@ -77,9 +77,9 @@ import Testing
       let request = JobRequest(action: .warm, paths: ["/data/young"])
       #expect(try await run(request, in: cluster).isComplete)
       try await Task.sleep(for: .seconds(max(0, Double(end + 1) - Date().timeIntervalSince1970)))
-      let before = try cluster.mds.counter("blocks") + cluster.mds.counter("blocks_described")
+      let before = try traffic(of: cluster).filerReadBytes
       #expect(try await run(request, in: cluster).isComplete)
-      #expect(try cluster.mds.counter("blocks") + cluster.mds.counter("blocks_described") == before)
+      #expect(try traffic(of: cluster).filerReadBytes == before)
     }
   }
 
