@@ -173,8 +173,9 @@ extension StockClients {
       let (nfsd, client) = try await (filerBoot, clientBoot)
       let filer = nfsd.guest
       defer { for guest in [filer, client, a.guest, b.guest] { guest.kill() } }
-      try await filer.check(
-        "set -e; mkdir /mnt/data; cd /mnt/data; \(Self.populate); cp -a /mnt/data /mnt/copy")
+      // The version of a file that the filer has just written outlasts no MDS.
+      try await nfsd.populate(
+        "mkdir /mnt/data; cd /mnt/data; \(Self.populate); cp -a /mnt/data /mnt/copy")
       for server in [a, b] {
         try await nfsd.mount("data", on: server.guest, at: "/mnt/direct", version: version)
         try await server.configure(
