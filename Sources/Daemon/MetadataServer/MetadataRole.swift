@@ -276,7 +276,7 @@ public struct MetadataRole: Service {
   /// Enables Kerberos only if it is configured. Linux uses it whenever a server accepts it, which
   /// would make mounts with `sec=sys` depend on the KDC.
   private func applyFlavors(of exports: [ExportSettings], to kerberos: GSSServer) {
-    let usesKerberos = exports.contains { $0.flavors.contains { $0 != .sys } }
+    let usesKerberos = exports.contains(where: \.usesKerberos)
     if usesKerberos || settings.kerberos.keytab != nil { kerberos.enable() }
     kerberos.keys.isRequired = usesKerberos
     kerberos.keys.tick()

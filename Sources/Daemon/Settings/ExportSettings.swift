@@ -72,6 +72,9 @@ public struct ExportSettings: Hashable, Sendable {
   /// The flavors that at least one entry may use.
   public var flavors: Set<SecurityFlavor> { Set(clients.flatMap(\.options.flavors)) }
 
+  /// Whether any entry lists a Kerberos flavor.
+  public var usesKerberos: Bool { flavors.contains { $0 != .sys } }
+
   /// Removes every option that lets the server change the directory.
   mutating func makeReadOnly() {
     defaults.access = .readOnly

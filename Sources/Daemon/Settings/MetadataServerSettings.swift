@@ -182,7 +182,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
   public var replacesKernelServer: Bool { listen.port == 2049 && trial == nil }
 
   /// Whether any export lists a Kerberos flavor.
-  public var usesKerberos: Bool { exports.contains { $0.flavors.contains { $0 != .sys } } }
+  public var usesKerberos: Bool { exports.contains(where: \.usesKerberos) }
 
   /// Reports exports with `serve.metadata` whose clients cannot be referred to peers.
   private func checkMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
