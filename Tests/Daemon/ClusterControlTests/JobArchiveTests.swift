@@ -17,7 +17,7 @@ import Testing
   private var table = JobTable()
 
   init() throws {
-    try table.issue(id: "x", .warm, paths: ["/a"], files: Self.files, to: [1, 2], now: .zero)
+    try table.add(id: "x", .warm, paths: ["/a"], files: Self.files, to: [1, 2], now: .zero)
   }
 
   private func save() throws { try archive.save(table, clockStart: .seconds(1000)) }
@@ -90,7 +90,7 @@ import Testing
     try restart()
     #expect(table.jobs.map(\.fileCount) == [600])
     for number in 0..<JobTable.jobLimit {
-      try table.issue(id: "\(number)", .drain, to: [1], now: .zero)
+      try table.add(id: "\(number)", .drain, to: [1], now: .zero)
     }
     try save()
     #expect(try names().count == JobTable.jobLimit + 1)

@@ -12,7 +12,7 @@ import Testing
     _ action: JobAction = .warm, files: [JobFile] = files
   ) throws -> JobTable {
     var book = JobTable()
-    try book.issue(id: "x", action, paths: ["/a"], files: files, to: [1, 2], now: .zero)
+    try book.add(id: "x", action, paths: ["/a"], files: files, to: [1, 2], now: .zero)
     return book
   }
 
@@ -90,11 +90,11 @@ import Testing
   func missed() throws {
     var book = JobTable()
     for id in ["x", "y"] {
-      try book.issue(
+      try book.add(
         id: id, .evict, files: Self.files, to: [1], now: .zero, peer: { _ in ("", "", true) })
     }
-    try book.issue(id: "drain", .drain, to: [1], now: .zero)
-    try book.issue(id: "z", .warm, files: Self.files, to: [1], now: .zero)
+    try book.add(id: "drain", .drain, to: [1], now: .zero)
+    try book.add(id: "z", .warm, files: Self.files, to: [1], now: .zero)
     #expect(book.reported([], by: 1).map(\.id) == ["x", "drain"])
     var done = progress(known: 1250, done: 1250, .done)
     #expect(book.reported([done], by: 1).map(\.id) == ["y", "drain"])
@@ -105,7 +105,7 @@ import Testing
   @Test("a new member at the address of a departed one inherits its unfinished jobs")
   func successor() throws {
     var book = JobTable()
-    try book.issue(
+    try book.add(
       id: "x", .drain, to: [1, 2, 3], now: .zero,
       peer: { ("peer\($0.rawValue)", "\($0.rawValue)", false) })
     _ = book.reported([progress(known: 0, done: 0, .done)], by: 1)
@@ -141,34 +141,30 @@ import Testing
   func limit() throws {
     var book = try book(.drain, files: [])
     for number in 1..<JobTable.jobLimit {
-      try book.issue(id: "\(number)", .drain, to: [1], now: .zero)
+      try book.add(id: "\(number)", .drain, to: [1], now: .zero)
     }
     #expect(throws: JobTable.Refusal.tooManyJobs) {
-      try book.issue(id: "new", .drain, to: [1], now: .zero)
+      try book.add(id: "new", .drain, to: [1], now: .zero)
     }
     // A job that waits for a live peer is kept; one that waits only for dead peers is evicted.
     var same = book
     #expect(throws: JobTable.Refusal.tooManyJobs) {
-      try same.issue(id: "new", .drain, to: [1], now: .zero, peer: { ("", "", $0 == 2) })
+      try same.add(id: "new", .drain, to: [1], now: .zero, peer: { ("", "", $0 == 2) })
     }
-    try same.issue(id: "new", .drain, to: [2], now: .zero, peer: { ("", "", $0 == 1) })
+    try same.add(id: "new", .drain, to: [2], now: .zero, peer: { ("", "", $0 == 1) })
     _ = book.reported([progress(known: 0, done: 0, .done)], by: 1)
     _ = book.reported([progress(known: 0, done: 0, .done)], by: 2)
-    try book.issue(id: "new", .drain, to: [1], now: .zero)
+    try book.add(id: "new", .drain, to: [1], now: .zero)
     let names = book.documents(now: .zero) { _ in ("", "", false) }.map(\.id)
     #expect(names.first == "new")
     #expect(!names.contains("x"))
   }
 
-  @Test("a job with no peers or too many files is rejected")
+  @Test("a job with no peers is rejected")
   func refusals() throws {
     var book = JobTable()
     #expect(throws: JobTable.Refusal.nobody) {
-      try book.issue(id: "x", .drain, to: [], now: .zero)
-    }
-    let many = Array(repeating: Self.files[0], count: JobTable.fileLimit + 1)
-    #expect(throws: JobTable.Refusal.tooManyFiles) {
-      try book.issue(id: "x", .warm, files: many, to: [1], now: .zero)
+      try book.add(id: "x", .drain, to: [], now: .zero)
     }
   }
 
@@ -180,5 +176,16 @@ import Testing
     let answer = ReportReply(intervalSeconds: 2, jobs: book.reported([], by: 1))
     #expect(try answer.json().count < 65_536)
     #expect(try ReportReply(json: answer.json()) == answer)
+  }
+}
+
+extension JobTable {
+  /// Issues a job, and gives it its files.
+  mutating func add(
+    id: String, _ action: JobAction, paths: [String] = [], files: [JobFile] = [],
+    to peers: [MemberID], now: Instant, peer: (MemberID) -> Known? = { _ in ("?", "?", false) }
+  ) throws(Refusal) {
+    try issue(id: id, action, paths: paths, to: peers, now: now, peer: peer)
+    finishListing(id, files: files, skipped: nil)
   }
 }

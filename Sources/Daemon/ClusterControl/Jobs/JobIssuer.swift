@@ -56,7 +56,7 @@ struct JobIssuer: Sendable {
       try cluster.state.withLock { state throws(JobTable.Refusal) in
         let reports = state.reports
         try state.jobs.issue(
-          id: id, request.action, paths: paths, files: nil, to: peers,
+          id: id, request.action, paths: paths, to: peers,
           bytesPerSecond: request.bytesPerSecond, copies: request.copies, now: now,
           peer: { reports.name(of: $0, now: now) })
       }
@@ -64,7 +64,6 @@ struct JobIssuer: Sendable {
       switch error {
       case .tooManyJobs:
         throw .conflict("\(JobTable.jobLimit) jobs are still running; wait or cancel one")
-      case .tooManyFiles: throw Self.tooManyFiles
       case .nobody: throw .conflict("no peers are reporting to this MDS")
       }
     }

@@ -27,7 +27,6 @@ struct JobTable: Sendable {
   /// The reason why a job is rejected.
   enum Refusal: Error, Hashable, Sendable {
     case tooManyJobs
-    case tooManyFiles
     case nobody
   }
 
@@ -65,20 +64,17 @@ struct JobTable: Sendable {
   /// Creates an empty table.
   init() {}
 
-  /// Adds a job for the given peers.
+  /// Adds a job for the given peers, which get it after `finishListing`.
   /// - Parameters:
   ///   - id: a job ID that is unique in the cluster.
   ///   - paths: the paths as the operator specified them, for display only.
-  ///   - files: nil if they are yet to be listed; see `finishListing`.
   ///   - peer: looks up a peer. A job that waits only for unresponsive peers can be evicted.
   mutating func issue(
-    id: String, _ action: JobAction, paths: [String] = [], files: [JobFile]? = [],
-    skipped: JobDocument.Skipped? = nil, to peers: some Collection<MemberID>,
+    id: String, _ action: JobAction, paths: [String] = [], to peers: some Collection<MemberID>,
     bytesPerSecond: Int? = nil, copies: Int? = nil, now: Instant,
     peer: (MemberID) -> Known? = { _ in ("?", "?", false) }
   ) throws(Refusal) {
     guard !peers.isEmpty else { throw .nobody }
-    guard files?.count ?? 0 <= Self.fileLimit else { throw .tooManyFiles }
     if jobs.count + listing.count >= Self.jobLimit {
       let ended = jobs.firstIndex(where: \.hasEnded)
       let lost = jobs.firstIndex { job in
@@ -94,7 +90,6 @@ struct JobTable: Sendable {
         peers: Dictionary(peers.map { ($0, nil) }) { first, _ in first },
         known: Dictionary(peers.map { ($0, peer($0) ?? ("?", "?", true)) }) { first, _ in first },
         copies: copies))
-    if let files { finishListing(id, files: files, skipped: skipped) }
   }
 
   func isListing(_ id: String) -> Bool { listing.contains { $0.id == id } }
