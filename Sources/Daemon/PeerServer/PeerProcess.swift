@@ -358,6 +358,7 @@ struct PeerProcess {
             within(PeerRole.closeLimit) { store.checkpoint() }
           }
         }
+        await server.mounts.endDelegations()
         if client.isRegistered { await reporter.sendLast() }
         await client.stop { wasRegistered in
           // The MDS now recalls layouts and makes clients disconnect. Keep serving them until then.

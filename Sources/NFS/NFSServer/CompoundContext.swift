@@ -1,6 +1,7 @@
 import ClusterWire
 import NFSSessions
 import NFSv4
+import ONCRPC
 import Support
 import VFS
 
@@ -86,6 +87,19 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var shareAccessBits: UInt32 {
     attributes.contains(bit: FATTR4.OPEN_ARGUMENTS)
       ? OPEN4.shareAccessBits | OPEN4.extendedShareAccessBits : OPEN4.shareAccessBits
+  }
+
+  /// Returns the context in which a peer's request acts for a user of a client that it relays; nil
+  /// if the credential is invalid.
+  func acting(for client: ClientRecord, as credential: OpaqueAuth) -> Self? {
+    guard let principal = try? RPCPrincipal(credential) else { return nil }
+    var caller = Caller(
+      principal: principal, address: client.address, isPrivileged: client.isPrivileged,
+      transport: client.transport)
+    caller.relay = client.relay
+    return Self(
+      clientid: client.clientid, caller: caller, ticket: ticket, attributes: attributes,
+      began: began)
   }
 
   /// Sets the current filehandle and clears the current stateid.

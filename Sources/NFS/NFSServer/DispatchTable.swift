@@ -111,6 +111,7 @@ extension MetadataOperations {
     case .OP_REGISTER_DS: try row(REGISTER_DS.self, registerDs)
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
     case .OP_PROXY_REOPEN: try row(PROXY_REOPEN.self, proxyReopen)
+    case .OP_PROXY_DELEGATE: try row(PROXY_DELEGATE.self, proxyDelegate)
     case .OP_PROXY_OPEN: try row(PROXY_OPEN.self, proxyOpen, [.inline])
     case .OP_PROXY_SYNC: try row(PROXY_SYNC.self, proxySync, [.inline])
 
@@ -215,6 +216,9 @@ extension MetadataOperations {
       let arguments = try? PROXY_REOPEN4args(from: &decoder)
       let file = arguments?.entries.first?.key.handle ?? arguments?.reads.first
       return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
+    case .OP_PROXY_DELEGATE:
+      let file = try? PROXY_DELEGATE4args(from: &decoder).files.first
+      return file.map { UInt64(fileSystem.exportID(of: $0.handle)) } ?? current
     case .OP_CLONE, .OP_LINK, .OP_RENAME:
       // Two exports get a queue of their own, because either of them may hang.
       return saved == current ? current : saved << 32 | current

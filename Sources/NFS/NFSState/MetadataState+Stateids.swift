@@ -82,6 +82,27 @@ extension MetadataState {
     return directives + endLayoutIfClosed(file, by: clientid)
   }
 
+  /// Removes and recalls the proxied delegations that a PROXY_DELEGATE names.
+  public mutating func endProxied(_ arguments: PROXY_DELEGATE4args, now: Instant)
+    -> [MetadataDirective]
+  {
+    let clientid = arguments.clientid
+    func proxied(_ others: some Sequence<StateidOther>) -> [DelegationState] {
+      others.compactMap { delegations[$0] }.filter { $0.clientid == clientid && $0.isProxied }
+    }
+    var directives: [MetadataDirective] = []
+    for held in proxied(arguments.returned) {
+      directives += (try? delegreturn(held.stateid, clientid: clientid, file: held.file)) ?? []
+    }
+    let all = arguments.recallsAll ? Array(index.clients[clientid]?.delegations.ids ?? []) : []
+    for held in proxied(arguments.recallsAll ? all : arguments.recalled) {
+      directives += delegations.recall(held.stateid.other, now: now, in: &index)
+      // The peer's previous process may have taken the client's DELEGRETURN after this recall.
+      if held.recalled != nil, arguments.recallsAll { directives.append(.recallDelegation(held)) }
+    }
+    return directives
+  }
+
   /// Resolves the stateid of an I/O operation and checks its access (RFC 8881 §8.2, §9.1.2).
   /// - Parameter access: OPEN4_SHARE_ACCESS_READ or _WRITE.
   /// - Throws: NFS4ERR_OPENMODE; NFS4ERR_LOCKED for a special stateid that conflicts with a share

@@ -166,7 +166,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       losers.insert(holder)
       // Place the hold first, or the file would briefly appear free of conflicts.
       let hold = grants.blockChanges(delegation.file, for: holder, in: &index)
-      delegations.revoke(delegation, hold: hold, in: &index)
+      delegations.revoke(delegation, hold: hold, now: now, in: &index)
       directives += endLayoutIfClosed(delegation.file, by: holder)
       directives += void(revocation: hold, at: (heard[holder] ?? now) + lease, now: now)
     }

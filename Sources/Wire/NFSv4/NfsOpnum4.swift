@@ -80,4 +80,5 @@ public enum NfsOpnum4: UInt32, Sendable {
   case OP_PROXY_OPEN = 0x5032_5003
   case OP_PROXY_REOPEN = 0x5032_5004
   case OP_PROXY_SYNC = 0x5032_5005
+  case OP_PROXY_DELEGATE = 0x5032_5006
 }

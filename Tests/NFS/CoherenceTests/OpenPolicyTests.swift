@@ -8,7 +8,7 @@ import Testing
 @Suite struct OpenPolicyTests {
   private var policy = OpenPolicy()
 
-  private func file(_ type: NfsFtype4 = .NF4REG, size: UInt64 = 1, isRemote: Bool = false) throws
+  private func file(_ type: NfsFtype4 = .NF4REG, size: UInt64 = 1) throws
     -> ListedFile
   {
     var attributes = FileAttributes()
@@ -18,7 +18,7 @@ import Testing
     let entry = DirectoryObject.Entry(
       name: [1], cookie: 3, handle: handle, attributes: Fattr4(attributes))
     let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
-    return try #require(ListedFile(entry, .init(.init(id: 1), isRemote: isRemote), in: source))
+    return try #require(ListedFile(entry, .init(.init(id: 1)), in: source))
   }
 
   @Test("the MDS answers an OPEN that writes or denies", arguments: 1...3, 0...3)
@@ -31,10 +31,10 @@ import Testing
   }
 
   @Test("a peer opens only regular files that it can pin")
-  mutating func kinds() throws {
+  func kinds() throws {
     let limit = PROXY_REOPEN.fileLimitBytes
     let files = try [file(size: limit), file(size: limit + 1), file(.NF4LNK)]
-    let decisions = files.map { policy.decide(on: $0, now: .zero) }
+    let decisions = files.map { policy.decide(on: $0) }
     #expect(decisions == [.answer, .tooLarge, .notRegular])
   }
 
@@ -42,15 +42,7 @@ import Testing
   mutating func locked() throws {
     let file = try file()
     policy.recordLock(on: file.id)
-    let decision = policy.decide(on: file, now: .zero)
+    let decision = policy.decide(on: file)
     #expect(decision == .wantsDelegation)
-  }
-
-  @Test("only frequent opens of a local file earn a delegation", arguments: [false, true], [0, 1])
-  mutating func repeated(isRemote: Bool, pause: Int) throws {
-    let file = try file(isRemote: isRemote)
-    let decisions = (0..<40).map { policy.decide(on: file, now: .seconds(100 + $0 * pause)) }
-    let isWorthwhile = !isRemote && pause == 0
-    #expect(decisions.contains(.wantsDelegation) == isWorthwhile)
   }
 }

@@ -72,7 +72,7 @@ public enum ReplyShape {
       reader(LISTXATTRS.self), reader(LOCK.self), reader(LOCKT.self), reader(LOCKU.self),
       reader(LOOKUP.self), reader(LOOKUPP.self), reader(NVERIFY.self),
       reader(OPEN.self), reader(OPEN_DOWNGRADE.self),
-      reader(PROXY_REOPEN.self), reader(PROXY_SYNC.self),
+      reader(PROXY_REOPEN.self), reader(PROXY_SYNC.self), reader(PROXY_DELEGATE.self),
       reader(PROXY_OPEN.self), reader(PUTFH.self), reader(PUTPUBFH.self), reader(PUTROOTFH.self),
       reader(READ.self), reader(READDIR.self), reader(READLINK.self), reader(READ_PLUS.self),
       reader(RECLAIM_COMPLETE.self), reader(REGISTER_DS.self), reader(REMOVE.self),

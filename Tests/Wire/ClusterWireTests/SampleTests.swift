@@ -23,7 +23,8 @@ import XDR
     PROXY_REOPEN4args.self, PROXY_REOPEN4resok.self, RelayStatement1.self, PROXY_SYNC4args.self,
     PROXY_SYNC4resok.self, REGISTER_DS4args.self,
     REGISTER_DS4resok.self, UNREGISTER_DS4args.self, Loan1.self, BORROW1args.self, BORROW1res.self,
-    REVALIDATE1args.self, REVALIDATE1res.self,
+    REVALIDATE1args.self, REVALIDATE1res.self, PROXY_DELEGATE4args.self,
+    PROXY_DELEGATE4resok.self,
   ]
   private let file = URL(filePath: #filePath).deletingLastPathComponent().appending(
     path: "Samples.txt")

@@ -27,7 +27,7 @@ MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTes
 KERNELS = {
     "6.12": (r"StockClientTests\.FailoverTests/", r"StockClientTests\." + MAIN_CLIENT_TESTS),
     "newest": (r".*[./](TLSMountTests/|KerberosMountTests/withTLS|OtherFilerTests/mutualTLS)",
-               r".*/(KerberosMountTests/|CachedNameTests/requests)"),
+               r".*/(KerberosMountTests/|CachedNameTests/requests|PeerDelegationTests/)"),
 }
 # Tests that run on a further kernel too only with --long.
 LONG_REPEATS = r".*/KerberosMountTests/(?!flavors|faults|owners)"

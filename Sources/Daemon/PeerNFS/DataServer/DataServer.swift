@@ -164,9 +164,19 @@ package final class DataServer: RPCService {
       guard isForMount else { return start(request, by: caller, on: connection) }
       var compound = compound
       try? compound.translate { stateid, _ in stateid }
-      // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has an open file.
-      if compound.operations.first?.opnum == .OP_DESTROY_SESSION { mounts.lease.reopener.flush() }
-      relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
+      guard let id = compound.operations.first?.arguments(DESTROY_SESSION.self)?.sessionid else {
+        return relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
+      }
+      // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has state of the client.
+      mounts.lease.reopener.flush()
+      mounts.delegator.endAll(of: id.high) { [self, compound] in
+        connection.eventLoop.execute { [self] in
+          guard connection.channel.isActive else {
+            return connection.reply(to: request, .systemErr)
+          }
+          relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
+        }
+      }
     }
   }
 
@@ -591,7 +601,11 @@ package final class DataServer: RPCService {
         if open.verdict == .gone { compound.askAboutFileSystem(at: pin.file.source.directory) }
       }
       try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
-        try mounts.store.withTable { table throws(Detour) in
+        guard opnum != .OP_DELEGRETURN else {
+          mounts.delegator.forget(stateid, of: context.requester.clientid)
+          return stateid
+        }
+        return try mounts.store.withTable { table throws(Detour) in
           try table.translate(stateid, for: opnum, context)
         }
       }

@@ -157,6 +157,15 @@ struct DirectoryView: Sendable {
     return try usable(file, now: context.now)
   }
 
+  /// Returns the object that lists a file, if the peer may still open the file from it.
+  mutating func source(of file: ListedFile, _ context: Call.Context) throws(Detour) -> Directory {
+    let source = try directory(file.source.directory, part: file.source.part, context)
+    guard OpenPolicy.confirm(file, in: source, &cache, now: context.now) else {
+      throw .relay(.changed)
+    }
+    return source
+  }
+
   // MARK: Permissions
 
   /// Returns the caller's rights to a file.

@@ -24,17 +24,20 @@ final class MountOperations: Sendable {
 
   /// How long the READs of a file are relayed after a lock has found that it has a writer.
   private static let writerMemory = Duration.seconds(30)
+  private static let delegatedAccessTime = Bitmap4(attributes: [FATTR4.TIME_DELEG_ACCESS])
 
   private let lease: DirectoryLease
   private let store: MountStore
   private let reader: ObjectReader
+  private let delegator: Delegator
   private let now: @Sendable () -> Instant
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
   private let direct = TableLock(DirectWindows())
   private let policy = TableLock(OpenPolicy())
 
-  init(lease: DirectoryLease, reader: ObjectReader, now: @escaping @Sendable () -> Instant) {
+  init(lease: DirectoryLease, reader: ObjectReader, delegator: Delegator, now: @escaping @Sendable () -> Instant) {
+    self.delegator = delegator
     self.now = now
     self.lease = lease
     store = lease.store
@@ -82,6 +85,10 @@ final class MountOperations: Sendable {
         else { throw .relay(.operation) }
         return properties.encode(mask: mask, to: &encoder)
       }
+      // Linux takes these attributes for those of the version that it has cached.
+      if let delegated = delegatedFile(returnedAfter: run, context) {
+        return delegated.encodeAttributes(mask, to: &encoder)
+      }
       do throws(Detour) {
         try file(&context).encodeAttributes(mask, to: &encoder)
       } catch {
@@ -116,9 +123,20 @@ final class MountOperations: Sendable {
     case .OP_CLOSE:
       try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, &context)
       Stateid4.invalid.encode(to: &encoder)
+    case .OP_DELEGRETURN:
+      let stateid = try run.arguments(DELEGRETURN.self).delegStateid
+      guard run.isLastOperation, let ticket = run.ticket,
+        delegator.takeBack(stateid, for: ticket, context)
+      else { throw .relay(.operation) }
     case .OP_SETATTR:
-      let wanted = try run.arguments(SETATTR.self).objAttributes
-      try setTimes(wanted, &context)
+      let arguments = try run.arguments(SETATTR.self)
+      let wanted = arguments.objAttributes
+      // Like the MDS, the peer only acknowledges the access time of a delegated file.
+      if wanted.attrmask != Self.delegatedAccessTime || wanted.attrVals.readableBytes != 12
+        || run.minorversion < 2 || delegator.held(arguments.stateid, context) == nil
+      {
+        try setTimes(wanted, &context)
+      }
       wanted.attrmask.encode(to: &encoder)
     case .OP_SEEK:
       let arguments = try run.arguments(SEEK.self)
@@ -330,8 +348,11 @@ final class MountOperations: Sendable {
     guard let target = OpenPolicy.target(of: arguments),
       Self.cannotNeedRelay(after: run, hasFile: target != .previousOpen)
     else { throw .relay(.operation) }
-    let owner = arguments.owner.owner
-    let stateid: Stateid4
+    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
+    var results = OPEN4resok(
+      stateid: .anonymous, cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),
+      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: Bitmap4(),
+      delegation: want == 0 ? .none : .noneExt(.notWanted))
     switch target {
     case .name(let name):
       let file = try withObjects(context) { [context] view throws(Detour) in
@@ -339,18 +360,14 @@ final class MountOperations: Sendable {
       }
       // Programs and libraries are often opened through links, which the client then follows.
       guard file.type != .NF4LNK else { throw .fail(.NFS4ERR_SYMLINK) }
-      stateid = try open(file, for: owner, &context)
-    case .currentFile: stateid = try open(listedFile(&context), for: owner, &context)
-    case .previousOpen: stateid = try reclaim(for: owner, context)
+      try open(file, arguments, run, &context, &results)
+    case .currentFile: try open(listedFile(&context), arguments, run, &context, &results)
+    case .previousOpen: results.stateid = try reclaim(for: arguments.owner.owner, context)
     }
-    context.stateid = stateid
+    context.stateid = results.stateid
     context.hasOpened = true
     context.hasOpenedByHandle = target == .currentFile || target == .previousOpen
-    let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
-    return OPEN4resok(
-      stateid: stateid, cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),
-      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: Bitmap4(),
-      delegation: want == 0 ? .none : .noneExt(.notWanted))
+    return results
   }
 
   private func reclaim(for owner: [UInt8], _ context: Call.Context) throws(Detour) -> Stateid4 {
@@ -360,13 +377,60 @@ final class MountOperations: Sendable {
     return stateid
   }
 
-  /// Opens a small file for reading, and pins it until the MDS has opened it too.
+  /// Opens a small file for reading, with a delegation if there is a spare one. If the client allows
+  /// it, that takes the place of the open (RFC 9754 §4).
   private func open(
-    _ file: ListedFile, for owner: [UInt8], _ context: inout Call.Context
-  ) throws(Detour) -> Stateid4 {
-    let decision = policy.withLock { [now = context.now] in $0.decide(on: file, now: now) }
-    if let reason = RelayReason(decision) { throw .relay(reason) }
+    _ file: ListedFile, _ arguments: OPEN4args, _ run: CompoundRun, _ context: inout Call.Context,
+    _ results: inout OPEN4resok
+  ) throws(Detour) {
+    let decision = policy.withLock { $0.decide(on: file) }
+    if decision != .wantsDelegation, let reason = RelayReason(decision) { throw .relay(reason) }
     let access = try requireData(of: file, includesWriting: true, context)
+    let key = MountOpen.Key(
+      clientid: context.requester.clientid, owner: arguments.owner.owner, handle: file.handle)
+    let wants = arguments.shareAccess
+    let mayDelegate = [
+      OPEN4.SHARE_ACCESS_WANT_NO_PREFERENCE, OPEN4.SHARE_ACCESS_WANT_READ_DELEG,
+      OPEN4.SHARE_ACCESS_WANT_ANY_DELEG,
+    ].contains(wants & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK)
+    func spare(at now: Instant) -> Stateid4? {
+      mayDelegate ? run.ticket.flatMap { delegator.grant(file, for: $0, now: now) } : nil
+    }
+    var source = try withObjects(context) { [context] view throws(Detour) in
+      try view.source(of: file, context)
+    }
+    var delegation: Stateid4?
+    if wants & OPEN4.SHARE_ACCESS_WANT_OPEN_XOR_DELEGATION != 0,
+      store.withTable({ $0.opens[key] == nil })
+    {
+      delegation = spare(at: context.now)
+    }
+    if delegation != nil {
+      show(file, context)
+      results.rflags |= OPEN4.RESULT_NO_OPEN_STATEID
+    } else {
+      if decision == .wantsDelegation, !delegator.hasEntry(for: file, context) {
+        throw .relay(.openAtMDS)
+      }
+      (results.stateid, source) = try pin(file, as: key, access: access, &context)
+      delegation = spare(at: context.now)
+    }
+    if let delegation {
+      let hasTimestamps = wants & OPEN4.SHARE_ACCESS_WANT_DELEG_TIMESTAMPS != 0
+      results.delegation = .granting(delegation, hasTimestamps: hasTimestamps)
+    } else if mayDelegate {
+      delegator.recordOpen(of: file, in: source, context)
+    }
+    reader.recordOpen(of: file, in: source)
+    context.set(file.handle, file: file)
+    context.access = access
+  }
+
+  /// Records an open, and pins its file until the MDS has opened it too.
+  /// - Returns: also the directory object that lists the file.
+  private func pin(
+    _ file: ListedFile, as key: MountOpen.Key, access: Access4, _ context: inout Call.Context
+  ) throws(Detour) -> (Stateid4, Directory) {
     let contents = reader.contents(of: file, loaded: context.loaded?.object)
     let range = contents.range(offset: 0, count: Int(file.size)).range
     guard let data = try reader.read(contents.object, range, by: nil, context).slices?.joined()
@@ -374,16 +438,11 @@ final class MountOperations: Sendable {
       throw .relay(.blockUnavailable)
     }
     assert(data.readableBytes == file.size)
-    let key = MountOpen.Key(clientid: context.requester.clientid, owner: owner, handle: file.handle)
     context.now = now()
     // Check again and record the open under the lock that applies the log, so that the peer cannot
     // acknowledge a later entry without it.
-    let (stateid, source): (Stateid4, Directory) = try withObjects(context) {
-      [context] view throws(Detour) in
-      let source = try view.directory(file.source.directory, part: file.source.part, context)
-      guard OpenPolicy.confirm(file, in: source, &view.cache, now: context.now) else {
-        throw .relay(.changed)
-      }
+    return try withObjects(context) { [context] view throws(Detour) in
+      let source = try view.source(of: file, context)
       show(file, context)
       let pin = Pin(
         file: file, data: data, access: access, since: context.now, region: source.region)
@@ -392,10 +451,6 @@ final class MountOperations: Sendable {
       }
       return (stateid, source)
     }
-    reader.recordOpen(of: file, in: source)
-    context.set(file.handle, file: file)
-    context.access = access
-    return stateid
   }
 
   /// Whether the peer is sure to answer the operations that follow an OPEN, which cannot be undone.
@@ -430,6 +485,17 @@ final class MountOperations: Sendable {
     if let (key, source) = pending, lease.withCache({ source.map($0.isCurrent) }) != true {
       throw .park(.reopening(key))
     }
+  }
+
+  /// Returns the delegated version of the current file, if only a DELEGRETURN follows that the peer
+  /// can answer.
+  private func delegatedFile(returnedAfter run: CompoundRun, _ context: Call.Context) -> ListedFile?
+  {
+    guard run.followingCount == 1, run.decoder.nextUInt32 == NfsOpnum4.OP_DELEGRETURN.rawValue
+    else { return nil }
+    var decoder = run.decoder
+    _ = try? decoder.uint32()
+    return (try? Stateid4(from: &decoder)).flatMap { delegator.held($0, context) }
   }
 
   private func precedesLocalClose(_ run: CompoundRun, _ context: Call.Context) -> Bool {

@@ -64,6 +64,7 @@ package final class MountServer: Sendable {
   package let lease: DirectoryLease
   let reader: ObjectReader
   let operations: MountOperations
+  let delegator: Delegator
   let gate: MountGate
   package let counters = MountCounters()
   /// The COMPOUNDs that the peer has sent to the MDS on behalf of mounts.
@@ -89,7 +90,8 @@ package final class MountServer: Sendable {
     lease = client.directories
     self.reader = reader
     self.threads = threads
-    operations = MountOperations(lease: lease, reader: reader, now: MonotonicClock.now)
+    delegator = Delegator(lease: lease, mds: client.session, sessions: sessions)
+    operations = MountOperations(lease: lease, reader: reader, delegator: delegator, now: MonotonicClock.now)
     gate = MountGate(client: client)
     relayed = Fallbacks(
       "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger
@@ -97,7 +99,7 @@ package final class MountServer: Sendable {
     lease.withView { $0.distance = reader.distance }
     let folder = RuntimeDirectory.path ?? directory
     store.restore("mounts-\(String(member.rawValue, radix: 16))", in: folder, problems: problems)
-    for client in store.withTable({ $0.clients.values }) { accept(client) }
+    for client in store.withTable({ $0.clients.values }) { accept(client, isRestored: true) }
   }
 
   // MARK: Clients and sessions
@@ -172,10 +174,10 @@ package final class MountServer: Sendable {
     client.caller.principal = .none
     store.withTable { $0.add(session, of: client) }.forEach(endSession)
     client.sessions = [session]
-    accept(client)
+    accept(client, isRestored: false)
   }
 
-  private func accept(_ client: MountClient) {
+  private func accept(_ client: MountClient, isRestored: Bool) {
     let now = MonotonicClock.now()
     state.withLock { state in
       for session in client.sessions where state.sessions[session.id] == nil {
@@ -183,6 +185,9 @@ package final class MountServer: Sendable {
       }
       state.seen[client.clientid] = now
       state.exchanged[client.clientid] = nil
+    }
+    for case let session? in client.sessions.map({ session($0.id) }) {
+      delegator.add(session, isRestored: isRestored)
     }
     sessions.withTable { table in
       for session in client.sessions {
@@ -198,6 +203,7 @@ package final class MountServer: Sendable {
     sessions.withTable { $0.abandon(id) }
     guard let session = state.withLock({ $0.sessions.removeValue(forKey: id) }) else { return }
     session.end()
+    delegator.endAll(of: session.clientid)
     store.withTable { $0.endSession(id, of: session.clientid) }
   }
 
@@ -300,7 +306,9 @@ package final class MountServer: Sendable {
 
   // MARK: Relaying
 
-  func makeRelay(for connection: RPCConnection) -> Relay { Relay(for: connection, client: client) }
+  func makeRelay(for connection: RPCConnection) -> Relay {
+    Relay(for: connection, client: client, delegator: delegator)
+  }
 
   /// Sends a COMPOUND to the MDS and records the reply. Call it on the relay's event loop.
   /// - Returns: a number for `Relay.cancel`.
@@ -319,6 +327,7 @@ package final class MountServer: Sendable {
     let path = compound.path(in: relay.session, isMDSFar: reader.distance.isMDSFar)
     return relay.send(compound.arguments, as: credential, over: path) {
       [self] result in
+      var locked: NfsFh4?
       let reply = result.map { response in
         if case let export = response.statement.admitted, export != 0 {
           lease.withCache { $0.admit(caller, to: export, epoch: epoch) }
@@ -326,11 +335,20 @@ package final class MountServer: Sendable {
         var recorder = ReplyRecorder(response, to: compound, by: caller, self)
         let reply = recorder.run()
         if let id = recorder.boundSession { relay.becomeTrunk(of: session(id)) }
+        locked = recorder.handle
         return reply
       }
-      completion(reply)
+      guard (try? result.get())?.statement.lock != nil, let id = compound.sessionid else {
+        return completion(reply)
+      }
+      delegator.endOutdated(of: id.high, locked: locked) { [loop = relay.connection.eventLoop] in
+        if loop.inEventLoop { completion(reply) } else { loop.execute { completion(reply) } }
+      }
     }
   }
+
+  /// Ends the mounts' delegations, because the peer is about to exit.
+  package func endDelegations() async { await delegator.stop() }
 
   /// Renews a client's lease at the MDS.
   private func renew(_ session: MountSession, _ arguments: SEQUENCE4args, on relay: Relay) {
@@ -521,6 +539,7 @@ package final class MountServer: Sendable {
       endSessions(of: clientid)
     }
     let known = store.withTable { $0.clients }
+    delegator.expire(now: now) { id in store.withTable { $0.clients[id] != nil } }
     state.withLock { state in
       if !isAway { state.cutOff = [] }
       state.seen.merge(isAway ? seen.mapValues { _ in now } : seen, uniquingKeysWith: max)
@@ -535,6 +554,7 @@ package final class MountServer: Sendable {
     return lease.withCache { $0.tableSizes } + [
       TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
       TableSize("mount_pins", pins), TableSize("mount_unsettled", unsettled),
+      TableSize("mount_delegations", delegator.count),
       TableSize("mount_reads", lease.reopener.readCount),
       TableSize("directory_lookahead", lease.withView { $0.lookahead.count }),
       TableSize("mount_addresses", gate.count),

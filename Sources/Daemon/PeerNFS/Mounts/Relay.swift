@@ -96,6 +96,7 @@ final class Relay: @unchecked Sendable {
   /// The session that the connection has used last.
   var session: MountSession?
   private let client: MetadataClient
+  private let delegator: Delegator
   private var upstream: RPCConnection? {
     didSet { hasUpstream.store(upstream != nil, ordering: .relaxed) }
   }
@@ -117,8 +118,9 @@ final class Relay: @unchecked Sendable {
   private var wasNeeded = false
   private var idleCheck: Scheduled<Void>?
 
-  init(for connection: RPCConnection, client: MetadataClient) {
+  init(for connection: RPCConnection, client: MetadataClient, delegator: Delegator) {
     self.connection = connection
+    self.delegator = delegator
     self.client = client
     origin = RELAY1args(
       address: connection.isFromThisHost ? .unknown : connection.remoteHost,
@@ -332,7 +334,7 @@ final class Relay: @unchecked Sendable {
         var opened: RPCConnection?
         do {
           opened = try await client.connectForRelay(
-            service: Callbacks(client: connection), on: connection.eventLoop)
+            service: Callbacks(client: connection, delegator: delegator), on: connection.eventLoop)
           if try await opened?.relay(origin).get() == .NFS4_OK { return opened }
           opened?.close()
           return nil
@@ -380,15 +382,17 @@ final class Relay: @unchecked Sendable {
   /// Passes the MDS's callbacks on to the client unchanged.
   private struct Callbacks: RPCService {
     let client: RPCConnection
+    let delegator: Delegator
 
     func opened(_ connection: RPCConnection) {}
     func closed(_ connection: RPCConnection) {}
 
     func received(_ call: RPCCall, on connection: RPCConnection) {
+      let adjust = delegator.observe(call.arguments)
       client.call(
         program: call.prog, version: call.vers, procedure: call.proc, credential: call.cred,
         arguments: ByteBuffer(), payload: [call.arguments], timeout: MetadataClient.requestTimeout
-      ).whenComplete { connection.reply(to: call, with: $0.map { [$0] }) }
+      ).whenComplete { connection.reply(to: call, with: $0.map { [adjust($0)] }) }
     }
   }
 }

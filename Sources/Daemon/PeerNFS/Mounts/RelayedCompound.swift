@@ -166,7 +166,7 @@ struct RelayedCompound: Sendable {
     message.edit(PUTFH4args.self, at: &decoder) { $0.object = directory }
   }
 
-  /// Replaces every stateid that can be that of an open, adds the peer's slot to new sessions, and
+  /// Replaces every stateid that can be that of an open or a delegation, adds the peer's slot to new sessions, and
   /// widens a request for `properties`.
   mutating func translate(_ stateid: (Stateid4, NfsOpnum4) throws(Detour) -> Stateid4)
     throws(Detour)
@@ -185,7 +185,7 @@ struct RelayedCompound: Sendable {
       switch operation.opnum {
       // Their arguments start with the stateid.
       case .OP_READ, .OP_READ_PLUS, .OP_WRITE, .OP_SETATTR, .OP_OPEN_DOWNGRADE, .OP_SEEK,
-        .OP_ALLOCATE, .OP_DEALLOCATE, .OP_FREE_STATEID:
+        .OP_ALLOCATE, .OP_DEALLOCATE, .OP_FREE_STATEID, .OP_DELEGRETURN:
         try replace(\Stateid4.self)
       case .OP_CLOSE: try replace(\CLOSE4args.openStateid)
       case .OP_COPY: try replace(\COPY4args.srcStateid, \.dstStateid)

@@ -23,7 +23,7 @@ struct ReplyRecorder {
   private var decoder: XDRDecoder
   private var session: MountSession?
   /// The current filehandle; nil after a LOOKUP or an OPEN by name, until GETFH reveals it.
-  private var handle: NfsFh4?
+  private(set) var handle: NfsFh4?
   /// The directory in which the current file was looked up, and its name there.
   private var parent: (directory: NfsFh4, name: Component4)?
   /// An OPEN whose file is not known yet, and the position of its results in the reply.
@@ -88,6 +88,10 @@ struct ReplyRecorder {
         $0.targetHighestSlotid = min(highest, $0.targetHighestSlotid)
       }
       guard statement.hasRun, let flags = results?.statusFlags else { return }
+      // The peer must not grant a delegation that the MDS may have revoked.
+      if let session, !flags.isSubset(of: [.CB_PATH_DOWN, .CB_PATH_DOWN_SESSION]) {
+        mounts.delegator.endAll(of: session.clientid)
+      }
       session?.confirm(
         sentAt: sentAt, lease: mounts.lease.leaseTime, flags: flags,
         isAdmitted: statement.admitted != 0)

@@ -54,6 +54,9 @@ package struct DirectoryFollower: Sendable {
     behindSince == nil && leases.contains { $0.export == export && time < $1.end }
   }
 
+  /// Whether the peer has yet to read the log as far as `require` has demanded.
+  package var isBehind: Bool { behindSince != nil }
+
   /// Suspends all leases until the peer has read the log up to a position.
   /// - Parameter point: nil for the log's end, wherever that is now.
   package mutating func require(_ point: (epoch: UInt64, position: UInt64)?, now: Instant) {

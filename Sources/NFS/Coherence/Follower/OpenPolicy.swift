@@ -24,11 +24,10 @@ package struct OpenPolicy: Sendable {
   /// The files that have been locked recently. Without a delegation, each lock is a call to the MDS
   /// and empties the page cache.
   private var locked = BoundedCache<FileID, Bool>(capacity: 4096)
-  private var repeated = RepeatedOpens()
 
   package init() {}
 
-  package var count: Int { locked.count + repeated.count }
+  package var count: Int { locked.count }
 
   /// Returns nil unless an OPEN only reads an existing file, and denies nothing to others.
   package static func target(of arguments: OPEN4args) -> Target? {
@@ -45,14 +44,11 @@ package struct OpenPolicy: Sendable {
     }
   }
 
-  /// Counts an OPEN of a file, and decides who answers it.
-  package mutating func decide(on file: ListedFile, now: Instant) -> Decision {
+  /// Decides who answers an OPEN of a file.
+  package func decide(on file: ListedFile) -> Decision {
     guard file.type == .NF4REG else { return .notRegular }
     guard file.size <= PROXY_REOPEN.fileLimitBytes else { return .tooLarge }
-    guard locked[file.id] == nil else { return .wantsDelegation }
-    // The MDS does not delegate a filer's files.
-    guard !file.permissions.isRemote else { return .answer }
-    return repeated.wantsDelegation(file.id, now: now) ? .wantsDelegation : .answer
+    return locked[file.id] == nil ? .answer : .wantsDelegation
   }
 
   /// Whether the decision to answer still holds when the file's contents have arrived.
@@ -67,8 +63,5 @@ package struct OpenPolicy: Sendable {
   package mutating func recordLock(on file: FileID) { locked[file] = true }
 
   /// Call it about once a second.
-  package mutating func expire(now: Instant) {
-    locked.expire(now: now)
-    repeated.expire(now: now)
-  }
+  package mutating func expire(now: Instant) { locked.expire(now: now) }
 }

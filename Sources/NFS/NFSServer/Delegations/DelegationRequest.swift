@@ -14,6 +14,13 @@ struct DelegationRequest {
   let mayReplaceOpen: Bool
   /// Whether the client can receive a recall and the claim type allows a delegation.
   var mayHave = true
+  /// For PROXY_DELEGATE, the only version that the peer wants.
+  private(set) var proxiedVersion: Changeid4?
+
+  init(proxiedVersion: Changeid4) {
+    self.init(OPEN4.SHARE_ACCESS_WANT_NO_PREFERENCE)
+    self.proxiedVersion = proxiedVersion
+  }
 
   init(_ wants: UInt32) {
     want = wants & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
@@ -40,13 +47,16 @@ struct DelegationRequest {
       if want == OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG { return .noneExt(.notSuppUpgrade) }
       return refusal(false, true)
     }
-    guard mayHave else { return refusal(isContended, isExplained) }
+    guard mayHave, proxiedVersion ?? version.change == version.change else {
+      return refusal(isContended, isExplained)
+    }
     // A client's delegation is recalled before any write, so unlike a peer's cache it does not
     // depend on timestamps. But a new file is likely to change again, so it is delegated only on
     // request.
     if wantsReading, version.isSettled || isExplained,
       let held = state.delegations.delegate(
-        file, change: version.change, to: clientid, in: &state.index)
+        file, change: version.change, to: clientid, for: proxiedVersion == nil ? .new : .proxied,
+        in: &state.index)
     {
       return .granting(held.stateid, hasTimestamps: offersTimestamps)
     }
@@ -62,20 +72,4 @@ struct DelegationRequest {
       isContended
         ? .contention(serverWillPushDeleg: false) : .resource(serverWillSignalAvail: false))
   }
-}
-
-extension OpenDelegation4 {
-  /// A read delegation.
-  static func granting(_ stateid: Stateid4, hasTimestamps: Bool) -> OpenDelegation4 {
-    var read = OpenReadDelegation4(stateid: stateid, recall: false, permissions: .everybody)
-    read.hasTimestamps = hasTimestamps
-    return .read(read)
-  }
-}
-
-extension Nfsace4 {
-  /// An ACE that grants nothing, so the client must ask the server to check permissions for each
-  /// open.
-  static let everybody = Nfsace4(
-    type: ACE4.ACCESS_ALLOWED_ACE_TYPE, flag: 0, accessMask: 0, who: Array("EVERYONE@".utf8))
 }

@@ -70,6 +70,27 @@ public final class RecallTracker<FileSystem: VirtualFileSystem>: StateAccess {
       // The client returned the delegations in the meantime.
       sessions.withTable { $0.setRevoked(false, clientid: client) }
     }
+    // A client frees only the delegations that it knows. By now it has seen the status flag.
+    for held in withState({ $0.delegations.takeProxied(revokedBefore: now - lease) }) {
+      try? free(held.stateid, of: held.clientid)
+    }
     return overdue.losers
+  }
+
+  /// Frees a stateid, and records if that was the last of the client's revoked state.
+  /// - Throws: the errors of `MetadataState.free`.
+  func free(_ stateid: Stateid4, of clientid: Clientid4) throws(Nfsstat4) {
+    let now = now()
+    let (directives, hasRevoked) = try withState { state throws(Nfsstat4) in
+      let directives = try state.free(stateid, clientid: clientid, now: now)
+      return (directives, state.index.clients.hasRevoked(clientid))
+    }
+    issue(directives)
+    guard !hasRevoked else { return }
+    let client = sessions.withTable { table in
+      table.setRevoked(false, clientid: clientid)
+      return table.client(clientid)
+    }
+    if let client { recovery.acknowledged(client) }
   }
 }

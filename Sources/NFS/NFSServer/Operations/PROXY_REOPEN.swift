@@ -2,7 +2,6 @@ import Glibc
 import NFSSessions
 import NFSv4
 import NIOCore
-import ONCRPC
 import Support
 import VFS
 
@@ -22,22 +21,18 @@ extension MetadataOperations {
       else { continue }
       try? updateAccessTime(of: file, context)
     }
-    func client(of entry: PROXY_REOPEN4args.Entry) -> ClientRecord? {
-      let client = sessions.withTable { $0.client(entry.key.clientid) }
-      return client?.isConfirmed == true && client?.relay?.member == member ? client : nil
-    }
     fileSystem.prepareToOpen(
       arguments.entries.compactMap { entry in
-        client(of: entry).flatMap(entry.caller).map { (entry.key.handle, $0) }
+        guard let client = relayedClient(entry.key.clientid, of: member), let opener = entry.opener
+        else { return nil }
+        return context.acting(for: client, as: opener).map { (entry.key.handle, $0.caller) }
       })
     let results = arguments.entries.map { entry -> PROXY_REOPEN4resok.Result in
-      guard let client = client(of: entry) else { return .init(.clientEnded) }
-      guard entry.opener != nil else { return close(entry.key) }
-      guard let caller = entry.caller(on: client) else { return .init(.excluded) }
-      var asClient = Context(
-        clientid: entry.key.clientid, caller: caller, ticket: context.ticket,
-        attributes: context.attributes,
-        began: context.began)
+      guard let client = relayedClient(entry.key.clientid, of: member) else {
+        return .init(.clientEnded)
+      }
+      guard let opener = entry.opener else { return close(entry.key) }
+      guard var asClient = context.acting(for: client, as: opener) else { return .init(.excluded) }
       asClient.isReopening = true
       defer { dropIfGone(asClient) }
       let result = reopen(entry, &asClient)
@@ -47,6 +42,12 @@ extension MetadataOperations {
       return withExtendedLifetime(kept) { reopen(entry, &asClient) }
     }
     return PROXY_REOPEN4resok(results: results)
+  }
+
+  /// Returns a client if it is confirmed and this member relays it.
+  func relayedClient(_ clientid: Clientid4, of member: MemberID) -> ClientRecord? {
+    let client = sessions.withTable { $0.client(clientid) }
+    return client?.isConfirmed == true && client?.relay?.member == member ? client : nil
   }
 
   private func reopen(_ entry: PROXY_REOPEN4args.Entry, _ context: inout Context)
@@ -131,17 +132,5 @@ extension MetadataOperations {
     }
     issue(closed?.1 ?? [])
     return .init(.done)
-  }
-}
-
-extension PROXY_REOPEN4args.Entry {
-  /// Returns the user who has opened the file; nil for a close or an invalid credential.
-  fileprivate func caller(on client: ClientRecord) -> Caller? {
-    guard let opener, let principal = try? RPCPrincipal(opener) else { return nil }
-    var caller = Caller(
-      principal: principal, address: client.address, isPrivileged: client.isPrivileged,
-      transport: client.transport)
-    caller.relay = client.relay
-    return caller
   }
 }

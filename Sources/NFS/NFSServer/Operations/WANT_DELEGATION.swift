@@ -36,6 +36,13 @@ extension MetadataOperations {
     guard !isWriting, try admission.admitDelegation(context) else {
       return .noneExt(.resource(serverWillSignalAvail: false))
     }
+    return try delegate(object, for: DelegationRequest(arguments.want), context)
+  }
+
+  /// Grants a delegation on a regular file without an open, once the grace period has admitted it.
+  func delegate(
+    _ object: FileSystem.Object, for request: DelegationRequest, _ context: Context
+  ) throws(Nfsstat4) -> OpenDelegation4 {
     let file = object.handle.detached()
     let clientid = context.clientid
     let openFile: FileSystem.OpenFile
@@ -49,7 +56,7 @@ extension MetadataOperations {
     }
     let version = try fileSystem.version(of: openFile)
     serverState.observe(version.change, of: file)
-    var request = DelegationRequest(arguments.want)
+    var request = request
     let watched = fileSystem.takeReadLease(on: openFile)
     request.mayHave = sessions.withTable { $0.hasBackchannel(clientid) } && watched != nil
     let others = fileSystem.otherHandles(of: object)
@@ -61,7 +68,13 @@ extension MetadataOperations {
       var request = wanted
       if others.contains(where: state.index.files.isClosedToReaders) { request.mayHave = false }
       let delegation = request.granted(on: file, version: version, to: clientid, &state)
-      state.delegations.recordGrantingCall(of: file, clientid: clientid, by: call)
+      if request.proxiedVersion == nil {
+        state.delegations.recordGrantingCall(of: file, clientid: clientid, by: call)
+      } else if case .read(let read) = delegation {
+        // The peer may grant it in place of an open.
+        state.delegations.keepReader(
+          openFile, under: read.stateid, opener: context.caller.principal, in: &state.index)
+      }
       return (delegation, state.index.files.isToBeKept(file))
     }
     if case .read = delegation {

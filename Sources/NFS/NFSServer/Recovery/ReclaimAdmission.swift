@@ -355,11 +355,6 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     if let key { recovery.complete(key) }
   }
 
-  /// Records that the client has freed all its revoked state.
-  func acknowledgedRevocation(_ clientid: Clientid4) {
-    if let client = sessions.withTable({ $0.client(clientid) }) { recovery.acknowledged(client) }
-  }
-
   /// Removes the recovery records of clients without state, so that a restarted server does not
   /// wait for them. Call it about once a second.
   ///

@@ -24,12 +24,16 @@ public struct DelegationState: Sendable {
   public internal(set) var opener: RPCPrincipal?
   /// For a data server's delegation, its `ServePolicy.holder` at the time of the latest grant.
   var entitled: MemberID?
+  /// Whether the client's peer has obtained it with PROXY_DELEGATE. The client may not know of it.
+  var isProxied = false
 }
 
 /// Why a delegation is requested, which decides the limits that apply to it.
 public enum DelegationPurpose: Sendable {
   /// A client would benefit from one. All limits apply.
   case new
+  /// Like `new`, for a peer that expects its client to open the file.
+  case proxied
   /// A client held it before the server restarted, and may have opens and locks under it.
   case reclaim
   /// A data server needs it for a grant. The limits on grants bound these delegations, and they

@@ -38,6 +38,8 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Recalled state that has not been returned, so that finding overdue recalls needs no full scan.
   private var recalledDelegations: Set<StateidOther> = []
   private var watched = WatchQueue()
+  /// The proxied delegations that were revoked within the last lease, and when.
+  private var revokedProxied: [(delegation: DelegationState, at: Instant)] = []
   /// Files on which any client or data server holds a delegation.
   public private(set) var fileCount = 0
 
@@ -150,7 +152,8 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     }
     guard index.files[file]?.delegations.change ?? change == change else { return nil }
     guard admitsDelegation(on: file, to: clientid, for: purpose, in: &index) else { return nil }
-    let delegation = add(file, change: change, to: clientid, in: &index)
+    let delegation = add(
+      file, change: change, to: clientid, isProxied: purpose == .proxied, in: &index)
     index.files.update(file) {
       $0.delegations.change = change
       $0.beginServing(change)
@@ -165,7 +168,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     switch purpose {
     case .dataServer: return true
     case .reclaim: return index.clients.hasCapacityForReclaim(by: clientid)
-    case .new: break
+    case .new, .proxied: break
     }
     guard
       index.clients.change(clientid, { $0.delegations.ids.count }) ?? 0
@@ -185,11 +188,12 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   }
 
   private mutating func add(
-    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4,
+    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, isProxied: Bool,
     in index: inout StateIndex<OpenFile>
   ) -> DelegationState {
-    let delegation = DelegationState(
+    var delegation = DelegationState(
       stateid: index.newStateid(.delegation), clientid: clientid, file: file, change: change)
+    delegation.isProxied = isProxied
     let other = delegation.stateid.other
     delegations[other] = delegation
     delegationByKey[ClientFile(clientid: clientid, file: file)] = other
@@ -286,13 +290,15 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     return state.delegations.ids.count == owned
   }
 
-  /// Returns the delegations on a file that belong neither to a data server nor to this client.
+  /// Returns the delegations on a file, except those of data servers and the one that this client
+  /// may keep.
   func ofClients(on file: NfsFh4, except clientid: Clientid4, in index: StateIndex<OpenFile>)
     -> [StateidOther]
   {
     (index.files[file]?.delegations.ids ?? []).filter { other in
-      guard let holder = delegations[other]?.clientid else { return false }
-      return holder != clientid && index.clients[holder]?.registration.id == nil
+      guard let held = delegations[other] else { return false }
+      return (held.clientid != clientid || held.isProxied)
+        && index.clients[held.clientid]?.registration.id == nil
     }
   }
 
@@ -314,11 +320,13 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
 
   /// Returns the delegation that a client may keep during its own change. This includes one
   /// recalled on another client's behalf, because the holder may have to flush cached writes.
+  /// A client keeps no proxied delegation, because it cannot return one that only its peer knows.
   private func exemptDelegation(
     on file: NfsFh4, _ clientid: Clientid4, in index: StateIndex<OpenFile>
   ) -> StateidOther? {
     guard index.clients[clientid]?.registration.id == nil else { return nil }
-    return delegationByKey[ClientFile(clientid: clientid, file: file)]
+    let other = delegationByKey[ClientFile(clientid: clientid, file: file)]
+    return other.flatMap { delegations[$0]?.isProxied == true ? nil : $0 }
   }
 
   /// Reports the file as cleared if the last conflict of a waiting change has gone.
@@ -494,14 +502,22 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Removes a delegation that was not returned in time, and remembers it until FREE_STATEID.
   /// - Parameter hold: the revocation that blocks changes to the file until the client knows.
   mutating func revoke(
-    _ delegation: DelegationState, hold: UInt64, in index: inout StateIndex<OpenFile>
+    _ delegation: DelegationState, hold: UInt64, now: Instant, in index: inout StateIndex<OpenFile>
   ) {
+    if delegation.isProxied { revokedProxied.append((delegation, now)) }
     let other = delegation.stateid.other
     index.clients.update(delegation.clientid) {
       $0.delegations.revoked.insert(other)
       $0.delegations.holds[other] = hold
     }
     remove(other, in: &index)
+  }
+
+  /// Returns the proxied delegations that were revoked before a time, each only once.
+  public mutating func takeProxied(revokedBefore time: Instant) -> [DelegationState] {
+    let due = revokedProxied.prefix { $0.at < time }.map(\.delegation)
+    revokedProxied.removeFirst(due.count)
+    return due
   }
 
   /// Forgets a revoked delegation at FREE_STATEID.

@@ -262,3 +262,20 @@ public enum OpenDelegation4: XDRCodable, Hashable, Sendable {
     }
   }
 }
+
+extension OpenDelegation4 {
+  /// A read delegation.
+  /// - Parameter hasTimestamps: whether the client maintains the access time (RFC 9754 §5).
+  public static func granting(_ stateid: Stateid4, hasTimestamps: Bool) -> OpenDelegation4 {
+    var read = OpenReadDelegation4(stateid: stateid, recall: false, permissions: .everybody)
+    read.hasTimestamps = hasTimestamps
+    return .read(read)
+  }
+}
+
+extension Nfsace4 {
+  /// An ACE that grants nothing, so the client must ask the server to check permissions for each
+  /// open.
+  public static let everybody = Nfsace4(
+    type: ACE4.ACCESS_ALLOWED_ACE_TYPE, flag: 0, accessMask: 0, who: Array("EVERYONE@".utf8))
+}

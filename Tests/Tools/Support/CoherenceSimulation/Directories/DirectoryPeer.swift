@@ -137,7 +137,7 @@ final class DirectoryPeer: CoherenceParty {
 
   /// The directory can change while the file's contents are fetched.
   private func open(_ file: ListedFile, in id: UInt64) {
-    guard policy.decide(on: file, now: now) == .answer else { return }
+    guard policy.decide(on: file) == .answer else { return }
     world.post(after: world.latency, on: host) { [weak self] in
       guard let self, case .found(let source) = self.cached(id) else { return }
       let now = self.now
