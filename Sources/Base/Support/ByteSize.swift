@@ -22,18 +22,21 @@ public struct ByteSize: Hashable, Comparable, Sendable, CustomStringConvertible 
   }
 
   /// Parses a number of bytes per second: a size with or without `/s`, or a number of bits such as
-  /// `2.5Gbit` or `100Mbps`. Returns nil for any other text.
+  /// `2.5Gbit` or `100Mbps`. Returns nil for any other text, and for units such as `gb/s` and
+  /// `MBPS`, whose case does not tell bits from bytes.
   public init?(rate text: String) {
     let size = text.hasSuffix("/s") ? String(text.dropLast(2)) : text
-    guard let bytes = Self.bitsPerSecond(text).map({ $0 / 8 }) ?? Self(size)?.bytes else {
-      return nil
-    }
+    guard let unit = Measure(size)?.unit, unit.count != 2 || unit.last != "b",
+      let bytes = Self.bitsPerSecond(text).map({ $0 / 8 }) ?? Self(size)?.bytes
+    else { return nil }
     self.bytes = bytes
   }
 
   /// Parses a rate whose unit names bits. Returns nil for any other text.
   public static func bitsPerSecond(_ text: String) -> Int? {
-    guard let measure = Measure(text), !measure.unit.hasSuffix("Bps") else { return nil }
+    guard let measure = Measure(text), !["Bps", "BPS"].contains(measure.unit.suffix(3)) else {
+      return nil
+    }
     return measure.count(in: bitFactors)
   }
 

@@ -30,7 +30,7 @@ import Testing
     "a rate can be given in bytes or in bits",
     arguments: [
       ("50MB", 50_000_000), ("1KiB/s", 1024), ("2.5Gbit", 312_500_000), ("8 Mbps", 1_000_000),
-      ("8MBps", nil), ("8Mb/s", nil),
+      ("8MBps", nil), ("8Mb/s", nil), ("8mb/s", nil), ("1gb", nil), ("8MBPS", nil),
     ] as [(String, Int?)])
   func rate(_ text: String, _ bytes: Int?) {
     #expect(ByteSize(rate: text)?.bytes == bytes)

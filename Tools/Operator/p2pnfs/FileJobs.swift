@@ -57,7 +57,8 @@ struct Warm: AsyncParsableCommand {
       throw ValidationError("--copies must be at least 1, and cannot be combined with --peers.")
     }
     guard rate.map({ (ByteSize(rate: $0)?.bytes ?? 0) > 0 }) ?? true else {
-      throw ValidationError("--rate must be a number of bytes per second, such as 50MB or 512KiB.")
+      throw ValidationError(
+        "--rate must be a number of bytes or bits per second, such as 50MB, 512KiB or 400Mbit.")
     }
   }
 
