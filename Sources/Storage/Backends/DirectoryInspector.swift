@@ -119,7 +119,7 @@ package struct DirectoryInspector {
   }
 
   /// Reads what peers need to know about an object. Observe it before and afterwards.
-  /// - Returns: nil if a local process has it open for writing.
+  /// - Returns: nil for a directory of the pseudo file system.
   /// - Throws: NFS4ERR_ACCESS if its permissions cannot be read; I/O errors.
   package mutating func details(of object: ExportedObject) throws(Nfsstat4) -> EntryDetails? {
     switch (kind, object.kind) {

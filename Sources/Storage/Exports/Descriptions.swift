@@ -82,6 +82,8 @@ package struct EntryDetails {
   package let hasNoExtendedAttributes: Bool
   /// The time since its last change; zero if the file system has another clock.
   package let age: Duration
+  /// Whether a local process has it open for writing.
+  package var isBeingWritten = false
 
   package init(classIndex: Int, target: [UInt8], hasNoExtendedAttributes: Bool, age: Duration) {
     self.classIndex = classIndex

@@ -273,6 +273,22 @@ import VFS
     #expect(isKept == command.hasPrefix("touch"))
   }
 
+  @Test("a pack is kept while one of its files is open for writing")
+  func packWithWriter() throws {
+    for name in ["x", "log"] { try fixture.file("export/sub/" + name, name) }
+    let bundle = try bundle(of: "x", in: "sub")
+    try #require(mayFetch(bundle))
+    let writer = try FileHandle(forWritingTo: URL(filePath: fixture.path("export/sub/log")))
+    defer { try? writer.close() }
+    try writer.write(contentsOf: Data("line".utf8))
+    tree.disk.events.permissionsChanged(of: nil)
+    _ = try isLogged()
+    for check in DistributionCheck.due(under: serveRules, now: .zero) {
+      check.run(hasPack: directories.hasPack)
+    }
+    #expect(serveRules.distributed.mayKeep(FileID(hashing: ObjectID.named(bundle).wire).high, 7))
+  }
+
   @Test("a bundle with a changed file is gone, and its directory is logged")
   func changedBundle() throws {
     let bundle = try bundle()

@@ -415,7 +415,7 @@ package struct DirectoryScanner {
     // Observe the file again last. That reveals a writer that has come after the other checks.
     guard !isBusy,
       !operations.withState({ handles.contains(where: $0.index.files.isClosedToPeers) }),
-      let details = try? self.inspector.details(of: object),
+      let details = try? self.inspector.details(of: object), !details.isBeingWritten,
       (try? inspector.observe(object))?.version == seen.version
     else { return result }
     result.entry.flags = .stable

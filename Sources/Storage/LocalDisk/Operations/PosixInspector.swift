@@ -143,7 +143,7 @@ package struct PosixInspector {
   }
 
   /// Reads what peers need to know about an object. Observe it before and afterwards.
-  /// - Returns: nil if a local process has it open for writing.
+  /// - Returns: nil for a directory of the pseudo file system.
   /// - Throws: NFS4ERR_ACCESS if its permissions cannot be read; I/O errors.
   package mutating func details(of object: PosixObject) throws(Nfsstat4) -> EntryDetails? {
     guard case .file(let entry) = object.backing else { return nil }
@@ -161,6 +161,7 @@ package struct PosixInspector {
       if object !== directory { indices[permissions] = index }
     }
     var target: [UInt8] = []
+    var isBeingWritten = false
     if object.type == .NF4LNK {
       do throws(Errno) {
         target = try Linux.linkText(of: entry.descriptor)
@@ -170,14 +171,16 @@ package struct PosixInspector {
     } else if object.type == .NF4REG, entry.mount.showsWriters, !entry.mount.traits.hasOtherServer {
       let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
-      if WriterWatch.isBeingWritten(reading) { return nil }
+      isBeingWritten = WriterWatch.isBeingWritten(reading)
     }
     let age = entry.mount.traits.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
-    return EntryDetails(
+    var details = EntryDetails(
       classIndex: index, target: target,
       hasNoExtendedAttributes: entry.mount.hasExtendedAttributes
         && attributes.lacksUserAttributes,
       age: .seconds(age))
+    details.isBeingWritten = isBeingWritten
+    return details
   }
 
   private func makeClass(
