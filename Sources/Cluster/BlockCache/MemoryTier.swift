@@ -66,6 +66,9 @@ public struct MemoryTier: Sendable {
     readOnce = GhostTable(expectedCount: limitBytes / (64 << 10))
   }
 
+  /// Whether further blocks are about to evict others.
+  public var isNearlyFull: Bool { bytes > limitBytes - limitBytes / 8 }
+
   /// The number of cached blocks.
   public var count: Int { directory.count }
 

@@ -67,6 +67,9 @@ public final class BlockMemory: Sendable {
     return true
   }
 
+  /// Whether the next blocks in transit are likely to evict cached ones.
+  var isPoolNearlyFull: Bool { BufferPool.usedBytes > poolBytes.load(ordering: .relaxed) / 8 * 7 }
+
   /// Evicts blocks until the pool is within its limit. Call it whenever a block has entered memory.
   func shed() {
     guard case let excess = BufferPool.excessBytes, excess > 0 else { return }

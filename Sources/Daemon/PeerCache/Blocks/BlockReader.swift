@@ -132,14 +132,14 @@ package final class BlockReader: Sendable {
     return counts
   }
 
-  /// Records that `byteCount` bytes of a block were served from RAM. A fully read block becomes an
-  /// eviction candidate if it is also on disk. A block that is sent repeatedly is moved to
+  /// Records that `byteCount` bytes of a block were served from RAM. If memory is short, a fully
+  /// read block is released if it is also on disk. A block that is sent repeatedly is moved to
   /// zero-copy pages.
   func recordRead(_ byteCount: Int, of index: UInt32, in file: BlockFile) {
     let key = BlockKey(version: file.version, index: index)
     let (isRead, inDemand) = memory.withTier(of: key) { tier in
       (
-        tier.recordRead(byteCount, of: key),
+        tier.recordRead(byteCount, of: key) && (tier.isNearlyFull || memory.isPoolNearlyFull),
         byteCount >= ZeroCopyPages.leastBytes ? tier.recordSent(byteCount, of: key) : nil
       )
     }
