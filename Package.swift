@@ -55,7 +55,9 @@ let package = Package(
     .library("Sources/NFS/Coherence", ["ClusterWire", "VFS"], .hotPath + .testable),
     .library("Sources/NFS/NFSSessions", ["ClusterWire", "VFS", .deque], .hotPath + .testable),
     .library("Sources/NFS/NFSState", ["NFSSessions", "Placement"], .hotPath + .testable),
-    .library("Sources/NFS/RPC", ["Kerberos", "ONCRPC", .deque, .nioPosix, .nioSSL, .nioTLS]),
+    .library(
+      "Sources/NFS/RPC", ["Kerberos", "ONCRPC", .deque, .nioPosix, .nioSSL, .nioTLS],
+      .eachCall + .testable),
     .library("Sources/NFS/NFSClient", ["NFSv4", "RPC"]),
     .library("Sources/NFS/NFSServer", ["Coherence", "NFSState"], .hotPath + .testable),
 
@@ -99,11 +101,15 @@ let package = Package(
     .library(
       "Sources/Daemon/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
     .library(
-      "Sources/Daemon/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "Coherence"]),
-    .library("Sources/Daemon/PeerNFS", ["NFSClient", "NFSSessions", "PeerCache", "Supervision"]),
+      "Sources/Daemon/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "Coherence"],
+      .eachCall + .testable),
+    .library(
+      "Sources/Daemon/PeerNFS", ["NFSClient", "NFSSessions", "PeerCache", "Supervision"],
+      .eachCall + .testable),
     .library("Sources/Daemon/PeerServer", ["PeerNFS"]),
     .library("Sources/Daemon/ClusterControl", ["AdminServer", "Origin"]),
-    .library("Sources/Daemon/MetadataServer", ["ClusterControl", "StateStorage"]),
+    .library(
+      "Sources/Daemon/MetadataServer", ["ClusterControl", "StateStorage"], .eachCall + .testable),
     .shippedProgram(
       "Sources/Daemon/p2pnfsd", ["CSocketCloser", "MetadataServer", "PeerServer", .arguments]),
 
@@ -347,15 +353,16 @@ extension Target {
 extension [SwiftSetting] {
   static let strict: Self = [.treatAllWarnings(as: .error)]
 
-  /// For the targets that every request passes through. Cross-module optimization specializes their
-  /// generics for the daemons' types, which halves the time of a LOOKUP. Their state is held in
-  /// values, whose exclusivity the compiler checks statically; the remaining run-time checks are
-  /// inlined from NIO and cost 5% of an OPEN. `Tools/bench compare` measures both.
-  static let hotPath: Self = [
-    .unsafeFlags(
-      ["-cross-module-optimization", "-enforce-exclusivity=unchecked"],
-      .when(configuration: .release))
+  /// For the targets that every request passes through. Run-time checks of exclusive access take a
+  /// tenth of a call, so only the debug build has them. Tools/lib/frontend does the same for NIO.
+  static let eachCall: Self = [
+    .unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))
   ]
+
+  /// For those of them that others build on. Cross-module optimization specializes their generics
+  /// for the daemons' types, which halves the time of a LOOKUP. `Tools/bench compare` measures it.
+  static let hotPath: Self =
+    eachCall + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
 
   /// Lets tests of an optimized build use `@testable import`, so that the released programs differ
   /// from the tested ones only by their assertions. Tools/lib/unoptimized-modules applies to both.

@@ -8,6 +8,7 @@ file_system_packages=(attr bindfs btrfs-progs e2fsprogs erofs-utils genisoimage 
 work_packages=(fio gcc git libc6-dev make rsync sqlite3)
 script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(strace tshark)
+cost_packages=(valgrind)
 failover_packages=(etcd-client etcd-server keepalived)
 filer_packages=(attr btrfs-progs cachefilesd e2fsprogs nfs-kernel-server python3)
 other_filer_packages=(nfs-ganesha nfs-ganesha-vfs)

@@ -8,7 +8,7 @@ extension [UInt64] {
 extension Array {
   /// Returns the first index whose element matches, or `count`, in logarithmic time.
   /// - Parameter matches: must be false for a prefix of the array, and true for the rest.
-  public func partitionPoint(where matches: (Element) -> Bool) -> Int {
+  @inlinable public func partitionPoint(where matches: (Element) -> Bool) -> Int {
     var (low, high) = (0, count)
     while low < high {
       let middle = (low + high) / 2

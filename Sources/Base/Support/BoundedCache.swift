@@ -46,7 +46,7 @@ public struct BoundedCache<Key: Hashable, Value> {
 
   /// The value for a key. Assigning nil removes the entry.
   @inlinable public subscript(key: Key) -> Value? {
-    get { indices[key].map { nodes[$0].value } }
+    get { index(of: key).map { nodes[$0].value } }
     set {
       if let newValue { insert(newValue, forKey: key) } else { removeValue(forKey: key) }
     }
@@ -56,14 +56,14 @@ public struct BoundedCache<Key: Hashable, Value> {
   @inlinable public subscript(key: Key, default initial: @autoclosure () -> Value) -> Value {
     get { self[key] ?? initial() }
     _modify {
-      if let index = indices[key] { promote(index) } else { insert(initial(), forKey: key) }
+      if let index = index(of: key) { promote(index) } else { insert(initial(), forKey: key) }
       yield &nodes[newestIndex].value
     }
   }
 
   /// Returns the value for a key and marks it as the most recently used.
   @discardableResult @inlinable public mutating func use(_ key: Key) -> Value? {
-    guard let index = indices[key] else { return nil }
+    guard let index = index(of: key) else { return nil }
     promote(index)
     return nodes[index].value
   }
@@ -72,7 +72,7 @@ public struct BoundedCache<Key: Hashable, Value> {
   /// - Returns: the entry that was evicted to stay within the capacity, if any.
   @discardableResult @inlinable
   public mutating func insert(_ value: Value, forKey key: Key) -> Element? {
-    if let index = indices[key] {
+    if let index = index(of: key) {
       nodes[index].value = value
       promote(index)
       return nil
@@ -132,7 +132,14 @@ public struct BoundedCache<Key: Hashable, Value> {
 
   /// Changes a value in place, if there is one. This does not count as a use.
   @inlinable public mutating func update(_ key: Key, _ body: (inout Value) -> Void) {
-    if let index = indices[key] { body(&nodes[index].value) }
+    if let index = index(of: key) { body(&nodes[index].value) }
+  }
+
+  /// Calls tend to come from the same caller and concern the same file, so this compares the most
+  /// recent key before it hashes.
+  @inlinable func index(of key: Key) -> Int? {
+    guard newestIndex >= 0 else { return nil }
+    return nodes[newestIndex].key == key ? newestIndex : indices[key]
   }
 
   @inlinable mutating func promote(_ index: Int) {

@@ -37,6 +37,15 @@ extension FastHashable where Self: RawRepresentable, RawValue: Hashable {
   @inlinable public func _rawHashValue(seed: Int) -> Int { quickHash(seed: seed) }
 }
 
+/// A number as the key of a table, with the hash of ``FastHashable`` and under its conditions.
+public struct FastKey<Number: FixedWidthInteger & Sendable>: FastHashable, Sendable {
+  public let number: Number
+
+  @inlinable public init(_ number: Number) { self.number = number }
+
+  @inlinable public var hashedWords: (UInt64, UInt64) { (UInt64(truncatingIfNeeded: number), 0) }
+}
+
 /// Derived from the standard library's seed, so that SWIFT_DETERMINISTIC_HASHING applies to it too.
 @usableFromInline let hashSecret = UInt64(truncatingIfNeeded: 0.hashValue)
 

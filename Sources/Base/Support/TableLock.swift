@@ -1,8 +1,7 @@
 import CLinux
 import Glibc
 
-/// A lock for a table that is accessed many times per millisecond by more threads than there are
-/// CPUs.
+/// A lock for a table that more threads than there are CPUs access many times per millisecond.
 ///
 /// `Mutex` spins continuously for tens of microseconds before sleeping, which keeps a preempted
 /// holder off the CPU, and it hands the lock over in the kernel to a thread that has yet to wake.
@@ -31,7 +30,11 @@ public final class TableLock<Value: Sendable>: @unchecked Sendable {
   }
 
   /// Calls `body` with exclusive access to the table.
-  public func withLock<Result>(_ body: (inout Value) throws -> Result) rethrows -> Result {
+  /// - Throws: the errors of `body`.
+  @inline(__always)
+  public func withLock<Result, Failure>(_ body: (inout Value) throws(Failure) -> Result)
+    throws(Failure) -> Result
+  {
     if pthread_mutex_trylock(mutex) != 0 { wait() }
     defer { pthread_mutex_unlock(mutex) }
     return try body(&value.pointee)

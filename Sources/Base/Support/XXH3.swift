@@ -17,3 +17,8 @@ public func xxh3Hash64(_ buffer: ByteBuffer, seed: UInt64) -> UInt64 {
     cxxhash_64(bytes.baseAddress, bytes.count, seed)
   }
 }
+
+/// XXH3-64 of the bytes, with seed 0.
+public func xxh3Hash64(_ bytes: [UInt8]) -> UInt64 {
+  bytes.withUnsafeBytes { cxxhash_64($0.baseAddress, $0.count, 0) }
+}

@@ -115,21 +115,19 @@ final class CompoundRunner: Sendable {
     let (limit, step) = Self.retryWait
     // A peer retries quickly after NFS4ERR_DELAY, and would take a long wait for a dead connection.
     let mayWait = waited < limit && caller.member == nil
-    switch sessions.open(
-      call.arguments, caller: caller, connection: connection.id, mayWait: mayWait)
-    {
-    case nil:
+    guard var run = sessions.prepare(call.arguments, caller: caller, connection: connection.id)
+    else { return connection.reply(to: call, .garbageArgs) }
+    switch sessions.start(&run, now: operations.currentTime, mayWait: mayWait) {
+    case .wait:
       connection.eventLoop.scheduleTask(in: step) {
         guard connection.channel.isActive else { return }
         self.open(call, caller, on: connection, waited: waited + step)
       }
-    case .garbage:
-      connection.reply(to: call, .garbageArgs)
     case .reply(var results):
       if call.proc == RelayStatement1.procedure { results.insert(statement(on: call).xdr, at: 0) }
       connection.reply(to: call, .success, results: results)
-    case .run(let opened):
-      guard var work = operations.begin(opened) else {
+    case .run:
+      guard var work = operations.begin(consume run) else {
         return connection.reply(to: call, .systemErr)
       }
       // Data read inline is sent while it is in the CPU cache, and the next READ reuses the buffer.

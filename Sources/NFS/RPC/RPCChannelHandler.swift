@@ -76,6 +76,10 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private var recordCount = 0
   /// Small replies batched for the next flush; nil if there are none.
   private var gathered: ByteBuffer?
+  /// The event loop's spare buffer for them.
+  private lazy var spare = SpareBuffer.here
+  /// The last AUTH_SYS or AUTH_NONE credential and its user. Most calls repeat it.
+  private var lastCaller: (credential: OpaqueAuth, principal: RPCPrincipal)?
   private(set) var writtenBytes = 0
   /// The value of `writtenBytes` at the last flush.
   private var flushedBytes = 0
@@ -234,7 +238,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
         }
         for part in [call] + following { part.promise.fail(RPCCallError.refused(reply.status)) }
       }
-    case .call(let call):
+    case .call(var call):
       guard let connection else { return }
       callsInFlight += 1
       if connection.identity.member != nil { MemberCallCounts.add(call, isSent: false) }
@@ -247,6 +251,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
         return sendReply(xid: call.xid, .authError(problem), results: [])
       }
       if call.cred.flavor == AuthFlavor.sys || call.cred.flavor == AuthFlavor.none {
+        call.knownPrincipal = principal(of: call.cred)
         service.received(call, on: connection)
       } else if call.cred.flavor == AuthFlavor.rpcsecGss, let kerberos {
         kerberos.received(call, on: connection, for: service)
@@ -255,6 +260,16 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       }
       account.setCalls(callsInFlight)
     }
+  }
+
+  /// - Returns: nil if the credential is malformed.
+  private func principal(of credential: OpaqueAuth) -> RPCPrincipal? {
+    if lastCaller?.credential == credential { return lastCaller?.principal }
+    guard let principal = try? RPCPrincipal(credential) else { return nil }
+    // A slice would keep NIO from using its receive buffer again.
+    let copy = ByteBuffer(bytes: credential.body.readableBytesView)
+    lastCaller = (OpaqueAuth(flavor: credential.flavor, body: copy), principal)
+    return principal
   }
 
   // MARK: Backpressure
@@ -418,20 +433,18 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     }
     // Take the buffer out while writing to it, or a second reference would force a copy.
     var encoder = XDREncoder(
-      gathered.take() ?? SpareBuffer.here.take(byteCount + Self.replyHeadBytes))
+      gathered.take() ?? spare.take(byteCount + Self.replyHeadBytes))
     let start = encoder.reserveUInt32()
     status.encode(xid: xid, verifier: verifier, to: &encoder)
-    var buffer = encoder.finishContiguous()
-    for piece in results { buffer.writeImmutableBuffer(piece) }
-    buffer.setInteger(recordMark(recordBytes: buffer.writerIndex - start - 4), at: start)
-    gathered = buffer
+    for piece in results { encoder.append(piece) }
+    encoder.setUInt32(recordMark(recordBytes: encoder.mark - start - 4), at: start)
+    gathered = encoder.finishContiguous()
     needsFlush = true
   }
 
   /// Writes the batch to the channel, which preserves the order of replies.
   private func writeGathered(_ context: ChannelHandlerContext) {
-    guard let buffer = gathered else { return }
-    gathered = nil
+    guard let buffer = gathered.take() else { return }
     // Charge the buffer's full capacity, which stays allocated until the remote side reads it.
     let promise = recordWrite(buffer.readableBytes, holding: buffer.storageCapacity, nil, context)
     context.write(wrapOutboundOut(buffer), promise: promise)
@@ -562,11 +575,20 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     needsFlush = false
     isFlushing = true
     var last = gathered ?? ByteBuffer()
-    writeGathered(context)
-    flushedBytes = writtenBytes
-    context.flush()
+    // A batch that the socket takes at once needs neither the pipeline nor a share of the budget.
+    let sentBytes = gathered == nil ? 0 : writer?.sendUnqueued(last, context) ?? 0
+    if sentBytes > 0 { _ = recordWrite(sentBytes, holding: 0, nil, context) }
+    if sentBytes > 0, sentBytes == last.readableBytes {
+      gathered = nil
+      flushedBytes = writtenBytes
+    } else {
+      gathered?.moveReaderIndex(forwardBy: sentBytes)
+      writeGathered(context)
+      flushedBytes = writtenBytes
+      context.flush()
+    }
     isFlushing = false
-    SpareBuffer.here.takeBack(&last)
+    spare.takeBack(&last)
     if account.queuedBytes > 0 { watchForStall(context) }
   }
 }

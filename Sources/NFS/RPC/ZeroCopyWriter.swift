@@ -1,3 +1,4 @@
+import CLinux
 import DequeModule
 import Glibc
 import NIOCore
@@ -47,6 +48,17 @@ final class ZeroCopyWriter: ChannelOutboundHandler {
     guard isFull, heldBytes <= Self.heldLowBytes else { return }
     isFull = false
     context.fireChannelWritabilityChanged()
+  }
+
+  /// Writes ordinary memory to the socket at once, unless earlier output is waiting.
+  /// - Returns: the number of bytes written. The caller passes on the rest, which reports any error.
+  func sendUnqueued(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) -> Int {
+    guard held.isEmpty, !isWaiting, !isSending, context.channel.isActive else { return 0 }
+    return bytes.withUnsafeReadableBytes { bytes in
+      var vector = iovec(
+        iov_base: UnsafeMutableRawPointer(mutating: bytes.baseAddress), iov_len: bytes.count)
+      return max(0, clinux_send(socket, &vector, 1, 0))
+    }
   }
 
   func handlerRemoved(context: ChannelHandlerContext) {

@@ -211,7 +211,7 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
 
   /// Returns the hash by which the index finds a name.
   public static func fingerprint(of name: [UInt8]) -> UInt32 {
-    UInt32(truncatingIfNeeded: xxh3Hash64(ByteBuffer(bytes: name), seed: 0))
+    UInt32(truncatingIfNeeded: xxh3Hash64(name))
   }
 
   /// Returns the number of shards of a directory; 0 if its head has the whole index.
@@ -225,9 +225,15 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
 
   /// Returns the parts that may list a name, according to a sorted `index`.
   public static func pages(of fingerprint: UInt32, in index: [UInt64]) -> [UInt32] {
+    positions(of: fingerprint, in: index).map { UInt32(truncatingIfNeeded: index[$0]) }
+  }
+
+  /// Returns where a sorted `index` has a fingerprint. The lower half of each element is a part.
+  public static func positions(of fingerprint: UInt32, in index: [UInt64]) -> Range<Int> {
     let first = index.partitionPoint { $0 >> 32 >= UInt64(fingerprint) }
-    return index[first...].prefix { $0 >> 32 == UInt64(fingerprint) }
-      .map { UInt32(truncatingIfNeeded: $0) }
+    var end = first
+    while end < index.count, index[end] >> 32 == UInt64(fingerprint) { end += 1 }
+    return first..<end
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {

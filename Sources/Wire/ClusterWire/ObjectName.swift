@@ -1,6 +1,7 @@
 import NFSv4
 import NIOCore
 import Support
+import XDR
 
 /// Something whose blocks are exchanged and cached. Only this file knows how it is encoded.
 public enum ObjectID: Hashable, Sendable {
@@ -84,8 +85,10 @@ public struct ObjectName: Hashable, Sendable {
   }
 
   fileprivate var wire: ByteBuffer {
-    var bytes = ByteBuffer(integer: kind.rawValue)
-    bytes.writeBytes(directory.bytes.readableBytesView.dropFirst())
+    var bytes = ByteBufferAllocator().buffer(capacity: directory.bytes.readableBytes + 13)
+    bytes.writeImmutableBuffer(directory.bytes)
+    bytes.setInteger(kind.rawValue, at: 0)
+    bytes.moveWriterIndex(to: max(1, bytes.writerIndex))
     bytes.writeMultipleIntegers(part, high)
     return bytes
   }
@@ -104,8 +107,8 @@ public struct ObjectName: Hashable, Sendable {
 
   /// Whether the bytes look like an MDS filehandle, judging by the version, kind and length.
   public static func isFilehandle(_ bytes: ByteBuffer) -> Bool {
-    guard let start = bytes.getInteger(at: bytes.readerIndex, as: UInt16.self) else { return false }
-    return start >> 8 == handleVersion && start & 0xff < 4 && bytes.readableBytes >= 30
+    guard bytes.readableBytes >= 30, let start = XDRDecoder(bytes).nextUInt32 else { return false }
+    return start >> 24 == handleVersion && start >> 16 & 0xff < 4
   }
 }
 

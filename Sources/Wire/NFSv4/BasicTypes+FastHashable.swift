@@ -9,6 +9,10 @@ extension StateidOther: FastHashable {
   @inlinable public var hashedWords: (UInt64, UInt64) { (high, UInt64(low)) }
 }
 
+extension PROXY_SYNC.Region: FastHashable {
+  @inlinable public var hashedWords: (UInt64, UInt64) { (UInt64(export), UInt64(label)) }
+}
+
 extension NfsFh4: FastHashable {
   public func hash(into hasher: inout Hasher) { hasher.combine(hashedWords.0) }
 

@@ -70,10 +70,21 @@ public struct Bitmap4: XDRCodable, Hashable, Sendable {
 
   /// Encodes the bitmap without trailing zero words.
   public func encode(to encoder: inout XDREncoder) {
-    let count = word2 != 0 ? 3 : word1 != 0 ? 2 : word0 != 0 ? 1 : 0
-    encoder.count(count)
-    if count > 0 { encoder.uint32(word0) }
-    if count > 1 { encoder.uint32(word1) }
-    if count > 2 { encoder.uint32(word2) }
+    encoder.fields(limitBytes: Self.encodedLimitBytes) { encode(to: &$0) }
   }
+
+  /// The maximum size of an encoded bitmap.
+  @inlinable public static var encodedLimitBytes: Int { 16 }
+
+  /// Encodes the bitmap without trailing zero words.
+  @inlinable public func encode(to fields: inout XDRFields) {
+    let count: UInt32 = word2 != 0 ? 3 : word1 != 0 ? 2 : word0 != 0 ? 1 : 0
+    fields.uint32(count)
+    if count > 0 { fields.uint32(word0) }
+    if count > 1 { fields.uint32(word1) }
+    if count > 2 { fields.uint32(word2) }
+  }
+
+  /// The numbers below 64, each as the bit of that position.
+  @inlinable public var lowBits: UInt64 { UInt64(word1) << 32 | UInt64(word0) }
 }

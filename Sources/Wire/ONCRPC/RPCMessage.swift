@@ -43,6 +43,8 @@ public struct RPCCall: Sendable {
   public private(set) var authProblem: AuthStat?
   /// Set once an RPCSEC_GSS call has been verified and `arguments` has been unwrapped.
   public var protection: (any CallProtection)?
+  /// The result of decoding `cred`, if the connection has remembered it from an earlier call.
+  public var knownPrincipal: RPCPrincipal?
 
   public init(
     xid: UInt32, prog: UInt32, vers: UInt32, proc: UInt32, cred: OpaqueAuth = .none,
@@ -90,7 +92,9 @@ public struct RPCCall: Sendable {
   /// Returns the user of the call.
   /// - Throws: the status with which the call is rejected.
   public func principal() throws(AuthStat) -> RPCPrincipal {
-    if let protection { .kerberos(protection.principal) } else { try RPCPrincipal(cred) }
+    if let protection { return .kerberos(protection.principal) }
+    if let knownPrincipal { return knownPrincipal }
+    return try RPCPrincipal(cred)
   }
 
   /// The part of the header that an RPCSEC_GSS verifier signs (RFC 2203 §5.3.1).
@@ -141,12 +145,15 @@ public enum RPCReplyStatus: Equatable, Sendable {
   /// - Parameter verifier: nil for AUTH_NONE.
   public func encode(xid: UInt32, verifier: OpaqueAuth? = nil, to encoder: inout XDREncoder) {
     func encodeAccepted(_ acceptStat: UInt32, to encoder: inout XDREncoder) {
-      encoder.uint32(0)
-      if let verifier { verifier.encode(to: &encoder) } else { encoder.uint32s(AuthFlavor.none, 0) }
-      encoder.uint32(acceptStat)
+      let verifierBytes = XDRFields.paddedBytes(verifier?.body.readableBytes ?? 0)
+      encoder.fields(limitBytes: 16 + verifierBytes) { fields in
+        fields.uint32(0)
+        fields.uint32(verifier?.flavor ?? AuthFlavor.none)
+        if let verifier { fields.opaque(verifier.body) } else { fields.uint32(0) }
+        fields.uint32(acceptStat)
+      }
     }
-    encoder.uint32(xid)
-    encoder.uint32(MsgType.REPLY.rawValue)
+    encoder.uint32s(xid, MsgType.REPLY.rawValue)
     switch self {
     case .rpcMismatch(let low, let high):
       encoder.uint32(1)

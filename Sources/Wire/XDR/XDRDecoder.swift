@@ -4,47 +4,67 @@ import NIOCore
 ///
 /// `opaque` returns slices that share the buffer's storage. Copy any slice that outlives the
 /// request, or it keeps the whole receive buffer alive.
-public struct XDRDecoder: Sendable {
-  @usableFromInline var buffer: ByteBuffer
+///
+/// It reads through a pointer, because every `ByteBuffer` method repeats its own checks. The bytes
+/// cannot move or change while `buffer` shares them, which justifies `@unchecked Sendable`.
+public struct XDRDecoder: @unchecked Sendable {
+  /// The whole input, whose reader index does not move.
+  @usableFromInline let buffer: ByteBuffer
+  /// The end of the input. Each load checks `unreadBytes` first.
+  @usableFromInline let end: UnsafeRawPointer?
+  @usableFromInline var unreadBytes: Int
 
-  @inlinable public init(_ buffer: ByteBuffer) { self.buffer = buffer }
+  @inlinable public init(_ buffer: ByteBuffer) {
+    self.buffer = buffer
+    unreadBytes = buffer.readableBytes
+    end = buffer.withVeryUnsafeBytes { $0.baseAddress.map { $0 + buffer.writerIndex } }
+  }
 
   /// The number of unread bytes.
-  @inlinable public var remainingBytes: Int { buffer.readableBytes }
+  @inlinable public var remainingBytes: Int { unreadBytes }
 
   /// The unread bytes, as a slice.
-  @inlinable public var remainder: ByteBuffer { buffer }
+  @inlinable public var remainder: ByteBuffer {
+    var rest = buffer
+    rest.moveReaderIndex(to: buffer.writerIndex - unreadBytes)
+    return rest
+  }
+
+  /// Returns to an earlier position.
+  /// - Parameter remainingBytes: what `remainingBytes` was at that position.
+  @inlinable public mutating func rewind(toRemaining remainingBytes: Int) {
+    precondition((unreadBytes...buffer.readableBytes).contains(remainingBytes))
+    unreadBytes = remainingBytes
+  }
 
   /// The next unsigned integer, without consuming it, or nil at the end of the input.
   @inlinable public var nextUInt32: UInt32? { next() }
 
-  /// Peeks at the next integer with one inlined load. `ByteBuffer.getInteger` would not be inlined.
   @inlinable @inline(__always) func next<Value: FixedWidthInteger & BitwiseCopyable>() -> Value? {
-    buffer.withUnsafeReadableBytes { bytes in
-      guard bytes.count >= MemoryLayout<Value>.size else { return nil }
-      return Value(bigEndian: bytes.loadUnaligned(as: Value.self))
-    }
+    guard unreadBytes >= MemoryLayout<Value>.size, let end else { return nil }
+    defer { extendLifetime(buffer) }
+    return Value(bigEndian: (end - unreadBytes).loadUnaligned(as: Value.self))
   }
 
   @inlinable @inline(__always) mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>()
     throws(XDRError) -> Value
   {
     guard let value: Value = next() else { throw .truncated }
-    buffer.moveReaderIndex(forwardBy: MemoryLayout<Value>.size)
+    unreadBytes &-= MemoryLayout<Value>.size
     return value
   }
 
   /// Checks that the input has been consumed.
   /// - Throws: `trailingBytes` if bytes are left over.
   @inlinable public func finish() throws(XDRError) {
-    guard buffer.readableBytes == 0 else {
-      throw .trailingBytes(count: buffer.readableBytes)
-    }
+    guard unreadBytes == 0 else { throw .trailingBytes(count: unreadBytes) }
   }
 
   /// Decodes an unsigned integer (RFC 4506 §4.2).
   /// - Throws: `truncated` if fewer than 4 bytes are left.
-  @inlinable public mutating func uint32() throws(XDRError) -> UInt32 { try integer() }
+  @inlinable @inline(__always) public mutating func uint32() throws(XDRError) -> UInt32 {
+    try integer()
+  }
 
   /// Decodes two unsigned integers with a single load.
   /// - Throws: `truncated` if fewer than 8 bytes are left.
@@ -61,7 +81,9 @@ public struct XDRDecoder: Sendable {
 
   /// Decodes an unsigned hyper integer (RFC 4506 §4.5).
   /// - Throws: `truncated` if fewer than 8 bytes are left.
-  @inlinable public mutating func uint64() throws(XDRError) -> UInt64 { try integer() }
+  @inlinable @inline(__always) public mutating func uint64() throws(XDRError) -> UInt64 {
+    try integer()
+  }
 
   /// Decodes a signed hyper integer (RFC 4506 §4.5).
   /// - Throws: `truncated` if fewer than 8 bytes are left.
@@ -82,9 +104,10 @@ public struct XDRDecoder: Sendable {
   /// Decodes fixed-length opaque data as a slice, and skips its padding (RFC 4506 §4.9).
   /// - Throws: `truncated` or `nonZeroPadding`.
   @inlinable public mutating func fixedOpaque(_ byteCount: Int) throws(XDRError) -> ByteBuffer {
-    guard byteCount <= buffer.readableBytes, let bytes = buffer.readSlice(length: byteCount) else {
-      throw .truncated
-    }
+    guard byteCount <= unreadBytes,
+      let bytes = buffer.getSlice(at: buffer.writerIndex - unreadBytes, length: byteCount)
+    else { throw .truncated }
+    unreadBytes -= byteCount
     try skipPadding(after: byteCount)
     return bytes
   }
@@ -109,14 +132,14 @@ public struct XDRDecoder: Sendable {
   /// that the remaining input could hold. An allocation based on it is therefore bounded by the
   /// input size.
   /// - Throws: `tooLong` if the count exceeds `limit`, or `truncated` if the input is too short.
-  @inlinable public mutating func count(
+  @inlinable @inline(__always) public mutating func count(
     limit: Int, elementBytes: Int = 1
   ) throws(XDRError) -> Int {
     let claimed = try uint32()
     guard let count = Int(exactly: claimed), count <= limit else {
       throw .tooLong(claimed: claimed, limit: limit)
     }
-    guard count <= buffer.readableBytes / elementBytes else { throw .truncated }
+    guard count * elementBytes <= unreadBytes else { throw .truncated }
     return count
   }
 
@@ -142,10 +165,10 @@ public struct XDRDecoder: Sendable {
     try bool() ? try element(&self) : nil
   }
 
-  @usableFromInline mutating func skipPadding(after byteCount: Int) throws(XDRError) {
+  @inlinable @inline(__always) mutating func skipPadding(after byteCount: Int) throws(XDRError) {
     let padding = (4 - byteCount & 3) & 3
     guard padding > 0 else { return }
-    guard buffer.readableBytes >= padding else { throw .truncated }
+    guard unreadBytes >= padding else { throw .truncated }
     for _ in 0..<padding {
       guard try integer() == UInt8(0) else { throw .nonZeroPadding }
     }

@@ -13,7 +13,7 @@ public struct XDREncoder: Sendable {
   @usableFromInline var piecesByteCount = 0
 
   /// Creates an encoder that appends to `buffer`.
-  @inlinable public init(_ buffer: ByteBuffer = ByteBuffer()) { self.buffer = buffer }
+  @inlinable public init(_ buffer: consuming ByteBuffer = ByteBuffer()) { self.buffer = buffer }
 
   /// Creates an encoder with `capacity` bytes preallocated.
   @inlinable public init(capacity: Int) {
@@ -34,28 +34,30 @@ public struct XDREncoder: Sendable {
     uint64(UInt64(first) << 32 | UInt64(second))
   }
 
-  /// Encodes an integer with one store. `ByteBuffer.writeInteger` would make three calls to copy it
-  /// as a collection of bytes.
-  @inlinable @inline(__always) mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>(
-    _ value: Value
-  ) {
-    let byteCount = MemoryLayout<Value>.size
-    buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { storage in
-      storage.storeBytes(of: value.bigEndian, as: Value.self)
-      return byteCount
-    }
+  @inlinable mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>(_ value: Value) {
+    fields(limitBytes: MemoryLayout<Value>.size) { $0.write(value) }
   }
 
-  /// Encodes several fixed-size values with a single capacity check.
+  /// Encodes several values with a single capacity check, which costs more than writing them.
   /// - Parameter limitBytes: the maximum number of bytes that `write` writes.
-  @inlinable public mutating func fields(
+  @inlinable @inline(__always) public mutating func fields(
     limitBytes: Int, _ write: (inout XDRFields) -> Void
   ) {
-    buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: limitBytes) { storage in
-      var fields = XDRFields(storage: storage)
+    guard limitBytes > 0 else { return }
+    // A small buffer would otherwise be reallocated for nearly every value.
+    if buffer.writableBytes < limitBytes {
+      buffer.reserveCapacity(minimumWritableBytes: max(limitBytes, 64))
+    }
+    let offset = buffer.writerIndex
+    let byteCount = buffer.withVeryUnsafeMutableBytes { storage in
+      guard let start = storage.baseAddress, limitBytes <= storage.count - offset else {
+        preconditionFailure("the buffer lacks the capacity that was reserved")
+      }
+      var fields = XDRFields(start: start + offset, limitBytes: limitBytes)
       write(&fields)
       return fields.byteCount
     }
+    buffer.moveWriterIndex(to: offset &+ byteCount)
   }
 
   /// Encodes an element count or a byte count. A count above 2^32-1 is a programming error.
@@ -72,8 +74,7 @@ public struct XDREncoder: Sendable {
 
   /// Encodes fixed-length opaque data with its padding, by copying it (RFC 4506 §4.9).
   @inlinable public mutating func fixedOpaque(_ bytes: ByteBuffer) {
-    let written = buffer.writeImmutableBuffer(bytes)
-    pad(after: written)
+    fields(limitBytes: XDRFields.paddedBytes(bytes.readableBytes)) { $0.fixedOpaque(bytes) }
   }
 
   /// Encodes variable-length opaque data or a string, by copying it (RFC 4506 §4.10, §4.11).
@@ -84,8 +85,7 @@ public struct XDREncoder: Sendable {
 
   /// Encodes variable-length opaque data, by copying it (RFC 4506 §4.10).
   @inlinable public mutating func opaque(_ bytes: ByteBuffer) {
-    count(bytes.readableBytes)
-    fixedOpaque(bytes)
+    fields(limitBytes: 4 + XDRFields.paddedBytes(bytes.readableBytes)) { $0.opaque(bytes) }
   }
 
   /// Encodes `slices` as one variable-length opaque. Large slices are referenced, not copied.
@@ -95,7 +95,7 @@ public struct XDREncoder: Sendable {
     count(total)
     for slice in slices {
       if slice.readableBytes <= Self.copyLimitBytes {
-        buffer.writeImmutableBuffer(slice)
+        append(slice)
       } else {
         // One allocation holds the slices and the encoded bytes before and after them.
         if pieces.isEmpty { pieces.reserveCapacity(slices.count + 2) }
@@ -126,7 +126,12 @@ public struct XDREncoder: Sendable {
   /// Appends bytes that are already XDR-encoded. Their length must be a multiple of four.
   @inlinable public mutating func encoded(_ bytes: ByteBuffer) {
     precondition(bytes.readableBytes & 3 == 0, "XDR unit of \(bytes.readableBytes) bytes")
-    buffer.writeImmutableBuffer(bytes)
+    append(bytes)
+  }
+
+  /// Appends bytes as they are. The caller must complete the XDR unit.
+  @inlinable public mutating func append(_ bytes: ByteBuffer) {
+    fields(limitBytes: bytes.readableBytes) { $0.copy(0..<bytes.readableBytes, of: bytes) }
   }
 
   /// Reserves a 32-bit field for `setUInt32` to fill in later, and returns its index. The index is
@@ -139,7 +144,10 @@ public struct XDREncoder: Sendable {
 
   /// Fills in a field reserved by `reserveUInt32`.
   @inlinable public mutating func setUInt32(_ value: UInt32, at index: Int) {
-    buffer.setInteger(value, at: index)
+    precondition(index >= 0 && index <= buffer.writerIndex - 4)
+    buffer.withVeryUnsafeMutableBytes {
+      $0.storeBytes(of: value.bigEndian, toByteOffset: index, as: UInt32.self)
+    }
   }
 
   /// The current position, for `truncate(to:)`. It is valid until the next `opaqueSlices`.
@@ -170,7 +178,7 @@ public struct XDREncoder: Sendable {
     @usableFromInline let piecesByteCount: Int
     @usableFromInline let bufferedBytes: Int
 
-    @usableFromInline init(pieceCount: Int, piecesByteCount: Int, bufferedBytes: Int) {
+    @inlinable init(pieceCount: Int, piecesByteCount: Int, bufferedBytes: Int) {
       self.pieceCount = pieceCount
       self.piecesByteCount = piecesByteCount
       self.bufferedBytes = bufferedBytes
@@ -221,11 +229,24 @@ public struct XDREncoder: Sendable {
 
   /// Returns all the pieces in order, and leaves the encoder empty.
   @inlinable public mutating func finish() -> [ByteBuffer] {
+    if pieces.isEmpty, buffer.readableBytes > 0 { return [exchange(&buffer, with: ByteBuffer())] }
     closePiece()
-    let result = pieces
-    pieces = []
     piecesByteCount = 0
-    return result
+    return exchange(&pieces, with: [])
+  }
+
+  /// Like `finish`, after it has replaced two unsigned integers that precede all referenced slices.
+  /// - Parameters:
+  ///   - first: a value and its offset in the output.
+  ///   - second: another one.
+  @inlinable public mutating func finish(setting first: (UInt32, Int), _ second: (UInt32, Int))
+    -> [ByteBuffer]
+  {
+    if !pieces.isEmpty { swap(&buffer, &pieces[0]) }
+    setUInt32(first.0, at: buffer.readerIndex + first.1)
+    setUInt32(second.0, at: buffer.readerIndex + second.1)
+    if !pieces.isEmpty { swap(&buffer, &pieces[0]) }
+    return finish()
   }
 
   /// Returns the output as one buffer. It is copied only if it includes referenced slices.

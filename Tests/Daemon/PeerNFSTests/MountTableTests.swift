@@ -40,7 +40,13 @@ import VFS
   private static let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
   private var context: Call.Context {
     let requester = Requester(caller: Self.caller, clientid: 1, mount: nil)
-    return Call.Context(requester: requester, began: .zero, now: .zero, handle: Self.handle)
+    return Self.context(of: requester)
+  }
+
+  private static func context(of requester: Requester) -> Call.Context {
+    let context = Call.Context(requester: requester, began: .zero)
+    context.set(handle)
+    return context
   }
   private var isPinned: Bool { store.withTable { $0.pinCount > 0 } }
 
@@ -49,9 +55,14 @@ import VFS
       name: [1], cookie: 3, handle: key.handle, attributes: Fattr4())
     let pin = Pin(
       file: try #require(ListedFile(entry, .init(.init(id: 1)), in: Self.source)),
-      data: ByteBuffer(repeating: 1, count: byteCount), access: .READ, since: .zero,
+      contents: .cached([ByteBuffer(repeating: 1, count: byteCount)]), access: .READ, since: .zero,
       region: .init(export: 0, label: 7))
     return store.withTable { $0.open(key, by: Self.caller, pinning: pin) }
+  }
+
+  private func openForLong(byteCount: Int) throws -> Stateid4? {
+    defer { store.withTable { $0.savePins() } }
+    return try open(byteCount: byteCount)
   }
 
   /// - Returns: whether the MDS has to be told.
@@ -177,7 +188,7 @@ import VFS
   func copy(verdict: PROXY_REOPEN4resok.Verdict) throws {
     let stateid = try #require(try open())
     try reopen(verdict)
-    var context = context
+    let context = context
     context.asked = [Self.key]
     let result = Result {
       try store.withTable { try $0.translate(stateid, for: .OP_COPY, context) }
@@ -282,7 +293,7 @@ import VFS
         requests = []
         add(client: clientid + 1)
         let requester = Requester(caller: Self.caller, clientid: clientid + 1, mount: nil)
-        context = Call.Context(requester: requester, began: .zero, now: .zero, handle: Self.handle)
+        context = Self.context(of: requester)
       }
       for key in keys { store.withTable { $0.assertInvariants(of: key) } }
     }
@@ -306,10 +317,10 @@ import VFS
       let problems = ProblemTracker(logger: quiet)
       store.restore("mounts", in: directory, problems: problems)
       for _ in 0..<200 {
-        try close(open(byteCount: 100_000))
+        try close(openForLong(byteCount: 100_000))
         save()
       }
-      let stateid = try open(byteCount: 3)
+      let stateid = try openForLong(byteCount: 3)
       save()
       let saved = try Data(contentsOf: URL(fileURLWithPath: path))
       #expect(saved.count < 2 * MountStore.slackBytes)
@@ -326,11 +337,27 @@ import VFS
     }
   }
 
+  @Test("a brief open is journaled without its file, and the next process passes it to the MDS")
+  func briefOpen() throws {
+    try withTemporaryDirectory { directory in
+      let problems = ProblemTracker(logger: quiet)
+      store.restore("mounts", in: directory, problems: problems)
+      let stateid = try open(byteCount: 5000)
+      save()
+      #expect(try Data(contentsOf: URL(filePath: directory + "/mounts")).count < 5000)
+      let next = MountStore()
+      next.restore("mounts", in: directory, problems: problems)
+      next.withTable { $0.assertInvariants(of: Self.key) }
+      let restored = try #require(next.withTable { $0.send(Self.key) })
+      #expect(restored.open?.stateid == stateid && restored.pin == nil)
+    }
+  }
+
   @Test("the journal does not keep the contents of a closed file")
   func erasure() throws {
     try withTemporaryDirectory { directory in
       store.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
-      try close(open(byteCount: 5000))
+      try close(openForLong(byteCount: 5000))
       save()
       let file = URL(fileURLWithPath: directory + "/mounts")
       try #require(try Data(contentsOf: file).count > 5000)

@@ -25,9 +25,16 @@ public struct FileID: Hashable, Sendable {
   /// allows at most 128 bytes (RFC 8881 §3.1), but any length is accepted.
   public init(hashing filehandle: ByteBuffer) {
     (high, low) = xxh3Hash128(filehandle)
-    let offset = filehandle.readerIndex + Self.exportOffset
-    let export = filehandle.getInteger(at: offset, as: UInt32.self) ?? 0
-    low = UInt64(export) << 32 | low & 0xffff_ffff
+    low = UInt64(Self.export(in: filehandle)) << 32 | low & 0xffff_ffff
+  }
+
+  /// Returns the export's number in an MDS filehandle; 0 if it is too short.
+  public static func export(in filehandle: ByteBuffer) -> UInt32 {
+    guard filehandle.readableBytes >= exportOffset + 4 else { return 0 }
+    // Each call asks for it several times, and `getInteger` costs ten times as much.
+    return filehandle.withVeryUnsafeBytes {
+      $0.loadUnaligned(fromByteOffset: filehandle.readerIndex + exportOffset, as: UInt32.self)
+    }.bigEndian
   }
 
   /// The number of the export that the file belongs to.

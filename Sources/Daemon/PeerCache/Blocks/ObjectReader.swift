@@ -107,18 +107,20 @@ package final class ObjectReader: Sendable {
   /// Returns where to read a file of a directory object.
   /// - Parameter loaded: the object that the caller has just waited for, if any.
   package func contents(of listed: ListedFile, loaded: BlockFile?) -> FileContents {
-    var file = BlockFile(
-      handle: listed.handle, change: listed.change, size: listed.size, geometry: exchange.geometry)
-    file.isRemote = listed.permissions.isRemote
-    var contents = FileContents(file)
+    let locations = listed.locations(in: exchange.geometry)
+    var contents = FileContents(locations.own)
     // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
-    if let (alone, shared) = listed.bundles, let member = listed.member, !isCached(contents.object)
+    if let (alone, shared) = locations.bundles, let member = listed.member,
+      !isCached(locations.own)
     {
-      let choices = [bundle(shared), bundle(alone), file]
-      let object = choices.first { $0 == loaded } ?? choose(among: choices, listed, member)
+      let object =
+        if let loaded, [shared, alone, locations.own].contains(loaded) { loaded } else {
+          isMissing(shared)
+            ? choose(among: [shared, alone, locations.own], listed, member) : shared
+        }
       contents = FileContents(
         handle: listed.handle, size: listed.size, object: object,
-        start: object == choices[0] ? UInt64(member.offset) : 0)
+        start: object.version == shared.version ? UInt64(member.offset) : 0)
     }
     recordClass(listed.permissions, of: contents.object)
     return contents
@@ -168,7 +170,7 @@ package final class ObjectReader: Sendable {
     // The bundles after this file come first.
     func rank(_ other: ListedFile) -> UInt16 { (other.member?.position ?? 0) &- position }
     let missing = starts.sorted { rank($0) < rank($1) }
-      .compactMap { $0.bundles.map { bundle($0.shared) } }
+      .compactMap { $0.locations(in: exchange.geometry).bundles?.shared }
       .filter { next in
         isMissing(next)
           && exchange.withAvailability { $0.holders(of: firstBlock(of: next)).isEmpty }
@@ -383,13 +385,6 @@ package final class ObjectReader: Sendable {
 
   package func bundle(_ bundle: ListedFile.Bundle) -> BlockFile {
     BlockFile(bundle.name, size: Int(bundle.byteCount), geometry: exchange.geometry)
-  }
-}
-
-extension BlockFile {
-  /// Describes a directory object or a bundle.
-  init(_ name: ObjectName, size: Int, geometry: BlockGeometry) {
-    self.init(.named(name), change: name.low, size: UInt64(size), blockBytes: geometry.baseBytes)
   }
 }
 

@@ -14,7 +14,7 @@ enum Detour: Error {
   /// It fails with this status.
   case fail(Nfsstat4)
   /// It runs again when something has arrived. No thread waits meanwhile.
-  case park(Awaited)
+  indirect case park(Awaited)
   /// The MDS runs the whole COMPOUND.
   case relay(RelayReason)
   /// The data is not available here. A READ with a layout fails with the status, which makes the
@@ -55,8 +55,11 @@ struct ReadSource: Sendable {
 
 /// A COMPOUND that runs in a session.
 struct Call: Sendable {
-  /// The state that passes from one operation to the next.
-  struct Context: Sendable {
+  /// The state that passes from one operation to the next. Nearly every step needs it, and copies
+  /// of a struct would cost a tenth of a call.
+  ///
+  /// It is `@unchecked Sendable` because only the connection's event loop accesses it.
+  final class Context: @unchecked Sendable {
     let requester: Requester
     /// When the call arrived.
     let began: Instant
@@ -75,7 +78,9 @@ struct Call: Sendable {
     /// The current stateid (RFC 8881 §16.2.3.1.2).
     var stateid: Stateid4?
     /// The data that the current operation has waited for. It may no longer be in RAM.
-    var loaded: ObjectRead?
+    var loaded: ObjectRead? { didSet { hasLoaded = loaded != nil } }
+    /// Whether `loaded` is set, which is cheaper to ask than to clear that after each operation.
+    private(set) var hasLoaded = false
     /// Whether the current operation has had a grant, or has asked for one.
     var hasUsedGrant = false
     /// When that grant expires.
@@ -94,6 +99,12 @@ struct Call: Sendable {
     /// The number of READs by their most distant source.
     var reads = SourceCounts()
 
+    init(requester: Requester, began: Instant) {
+      self.requester = requester
+      self.began = began
+      now = began
+    }
+
     var caller: Caller { requester.caller }
 
     /// Whether the client would have sent this call to a server without peers. There, a delegation
@@ -102,7 +113,7 @@ struct Call: Sendable {
       hasLayout ? reads.total > 0 : handle != nil && !hasClosed && !hasOpenedByHandle
     }
 
-    mutating func set(_ handle: NfsFh4, file: ListedFile? = nil, hasLayout: Bool = false) {
+    func set(_ handle: NfsFh4, file: ListedFile? = nil, hasLayout: Bool = false) {
       self.handle = handle
       self.file = file
       self.hasLayout = hasLayout
@@ -118,11 +129,13 @@ struct Call: Sendable {
   }
 
   var run: CompoundRun
-  var context: Context
+  let context: Context
   let request: RPCCall
   let connection: RPCConnection
   /// The way to the MDS, if the session is a mount's.
   let relay: Relay?
+  /// What the connections of its event loop share.
+  let clients: ClientConnections
 
   /// Ends the COMPOUND with a failure of its next operation.
   mutating func fail(_ status: Nfsstat4) {
@@ -204,7 +217,7 @@ final class WaitingCall: @unchecked Sendable {
   /// - Returns: the call to the first caller, and nil afterwards.
   func take(hasProgressed: Bool = false) -> Call? {
     loop.assertInEventLoop()
-    guard var call = call.take() else { return nil }
+    guard let call = call.take() else { return nil }
     for timer in exchange(&timers, with: []) { timer.cancel() }
     call.relay?.waiting[ObjectIdentifier(self)] = nil
     call.context.now = MonotonicClock.now()

@@ -13,6 +13,8 @@ final class ClientConnections: @unchecked Sendable {
 
   private var all: [ConnectionID: RPCConnection] = [:]
   private var relays: [ConnectionID: Relay] = [:]
+  /// The buffer of the last small reply, for the next one.
+  var spare: ByteBuffer?
   private var lastBacklogBytes = (local: 0, remote: 0)
 
   func insert(_ connection: RPCConnection) { all[connection.id] = connection }

@@ -52,6 +52,9 @@ package final class DataServer: RPCService {
     var silence = TimeAmount.seconds(5)
   }
 
+  /// The size of the largest reply buffer that is used again.
+  private static let spareLimitBytes = 4096
+
   package let sessions: SessionService
   package let mounts: MountServer
   let grants: GrantStore
@@ -212,33 +215,35 @@ package final class DataServer: RPCService {
   }
 
   private func start(_ request: RPCCall, by caller: Caller, on connection: RPCConnection) {
-    switch sessions.open(request.arguments, caller: caller, connection: connection.id) {
-    case .reply(let results): reply(results, to: request, by: caller, on: connection)
-    case .garbage: connection.reply(to: request, .garbageArgs)
-    case .run(let run):
-      guard let ticket = run.ticket else { return connection.reply(to: request, .systemErr) }
-      let relay = ticket.isAdopted ? relay(for: connection) : nil
-      let requester = Requester(
-        caller: caller, clientid: ticket.clientid,
-        mount: relay.flatMap { mounts.session(ticket.sessionid, on: $0) })
-      let now = MonotonicClock.now()
-      var call = Call(
-        run: run, context: Call.Context(requester: requester, began: now, now: now),
-        request: request,
-        connection: connection, relay: relay)
-      if let mount = requester.mount, !isForLayout(run) {
-        mounts.counters.calls.add(1, ordering: .relaxed)
-        call.context.isInDoubt =
-          !mount.mayAnswer(at: now)
-          || ticket.isRetry && RelayedCompound(request.arguments)?.isReadOnly != true
-        if call.context.isInDoubt, pinnedOpen(firstHandle(of: run), call) == nil {
-          return divert(&call, .relay(.session))
-        }
-      } else if requester.mount == nil, isForMount(run) {
-        return replaceSession(of: call)
-      }
-      advance(&call)
+    let clients = clients.value(making: ClientConnections.init)
+    guard
+      var run = sessions.prepare(
+        request.arguments, caller: caller, connection: connection.id, spare: clients.spare.take())
+    else { return connection.reply(to: request, .garbageArgs) }
+    let now = MonotonicClock.now()
+    if case .reply(let results) = sessions.start(&run, now: now) {
+      return reply(results, to: request, by: caller, on: connection)
     }
+    guard let ticket = run.ticket else { return connection.reply(to: request, .systemErr) }
+    let relay = ticket.isAdopted ? clients.relay(for: connection, making: mounts.makeRelay) : nil
+    let mount = relay.flatMap { mounts.session(ticket.sessionid, on: $0) }
+    var call = Call(
+      run: consume run,
+      context: Call.Context(
+        requester: Requester(caller: caller, clientid: ticket.clientid, mount: mount), began: now),
+      request: request, connection: connection, relay: relay, clients: clients)
+    if let mount, !isForLayout(call.run) {
+      mounts.counters.calls.add(1, ordering: .relaxed)
+      call.context.isInDoubt =
+        !mount.mayAnswer(at: now)
+        || ticket.isRetry && RelayedCompound(request.arguments)?.isReadOnly != true
+      if call.context.isInDoubt, pinnedOpen(firstHandle(of: call.run), call) == nil {
+        return divert(&call, .relay(.session))
+      }
+    } else if mount == nil, isForMount(call.run) {
+      return replaceSession(of: call)
+    }
+    advance(&call)
   }
 
   /// Whether a filehandle was issued for a data server, although perhaps not for this one.
@@ -302,13 +307,13 @@ package final class DataServer: RPCService {
       let mark = call.run.mark
       var detour: Detour?
       call.run.step { opnum, run, encoder throws(OperationFailure) in
-        try perform(opnum, &run, &call.context, &encoder, detour: &detour)
+        try perform(opnum, &run, call.context, &encoder, detour: &detour)
       }
       if let detour {
         call.run.rewind(to: mark)
         return divert(&call, detour)
       }
-      call.context.loaded = nil
+      if call.context.hasLoaded { call.context.loaded = nil }
       call.context.hasUsedGrant = false
     }
     reply(&call)
@@ -316,7 +321,7 @@ package final class DataServer: RPCService {
 
   /// - Parameter detour: set if the operation's results must be discarded.
   private func perform(
-    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Call.Context,
+    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: Call.Context,
     _ encoder: inout XDREncoder, detour: inout Detour?
   ) throws(OperationFailure) {
     let isMount = context.requester.mount != nil
@@ -340,12 +345,12 @@ package final class DataServer: RPCService {
           throw .fail(.NFS4ERR_WRONGSEC)
         }
       case .OP_READ:
-        try read(run.arguments(READ.self), &context, &run.meter).encode(to: &encoder)
+        try read(run.arguments(READ.self), context, &run.meter).encode(to: &encoder)
       case .OP_READ_PLUS:
         let wanted = try run.arguments(READ_PLUS.self)
         let arguments = READ4args(
           stateid: wanted.stateid, offset: wanted.offset, count: wanted.count)
-        let results = try read(arguments, &context, &run.meter)
+        let results = try read(arguments, context, &run.meter)
         // Holes are sent as zeros, in one data segment.
         let segments = results.data.contains { $0.readableBytes > 0 } ? [results.data] : []
         encoder.bool(results.eof)
@@ -354,7 +359,7 @@ package final class DataServer: RPCService {
           encoder.uint64(wanted.offset)
           encoder.opaqueSlices(data)
         }
-      default: try mounts.operations.perform(opnum, &run, &context, &encoder)
+      default: try mounts.operations.perform(opnum, &run, context, &encoder)
       }
     } catch {
       detour = error
@@ -369,15 +374,15 @@ package final class DataServer: RPCService {
   }
 
   private func read(
-    _ arguments: READ4args, _ context: inout Call.Context, _ meter: inout CompoundMeter
+    _ arguments: READ4args, _ context: Call.Context, _ meter: inout CompoundMeter
   ) throws(Detour) -> READ4resok {
     let count = min(Int(arguments.count), limits.readBytes)
-    if !context.hasLayout, var data = try mounts.operations.pinnedData(&context) {
+    if !context.hasLayout, var data = try mounts.operations.pinnedData(context) {
       data.moveReaderIndex(forwardBy: Int(min(arguments.offset, UInt64(data.readableBytes))))
       let slice = data.readSlice(length: min(count, data.readableBytes)) ?? ByteBuffer()
       return READ4resok(eof: data.readableBytes == 0, data: [slice])
     }
-    let source = try source(arguments.stateid, &context)
+    let source = try source(arguments.stateid, context)
     let (range, isEOF) = source.contents.range(offset: arguments.offset, count: count)
     let read = try reader.read(source.contents.object, range, by: source.reader, context)
     guard let slices = read.slices else { throw .fallBack(.blockUnavailable) }
@@ -390,22 +395,22 @@ package final class DataServer: RPCService {
   }
 
   /// Decides whether the caller may read the current file with a stateid, and which version.
-  private func source(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour)
+  private func source(_ stateid: Stateid4, _ context: Call.Context) throws(Detour)
     -> ReadSource
   {
     let handle = try context.currentHandle()
-    guard !context.hasLayout else { return ReadSource(try grant(handle, stateid, &context)) }
-    switch try mounts.operations.authority(stateid, &context) {
+    guard !context.hasLayout else { return ReadSource(try grant(handle, stateid, context)) }
+    switch try mounts.operations.authority(stateid, context) {
     case .directory(let source): return source
     case .grant(let stateid):
       guard let cookie = grants.cookie else { throw .relay(.noLease) }
-      let grant = try grant(handle, stateid, mountCookie: cookie, &context)
+      let grant = try grant(handle, stateid, mountCookie: cookie, context)
       return try mounts.operations.source(grant, context)
     }
   }
 
   private func grant(
-    _ handle: NfsFh4, _ stateid: Stateid4, mountCookie: UInt64? = nil, _ context: inout Call.Context
+    _ handle: NfsFh4, _ stateid: Stateid4, mountCookie: UInt64? = nil, _ context: Call.Context
   ) throws(Detour) -> Grant {
     let caller = context.caller
     let now = context.now
@@ -659,6 +664,9 @@ package final class DataServer: RPCService {
       }
     } else {
       call.connection.reply(to: call.request, .success, results: results)
+    }
+    if let first = results.first, first.storageCapacity <= Self.spareLimitBytes {
+      call.clients.spare = first
     }
     guard call.context.reads.total > 0 else { return }
     counters.took(MonotonicClock.now() - call.context.began, reads: call.context.reads)

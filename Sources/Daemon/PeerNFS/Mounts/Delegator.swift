@@ -246,7 +246,8 @@ final class Delegator: Sendable {
     let now = MonotonicClock.now()
     let (ended, position) = lease.withView { view in
       let ended = sources.filter { name in
-        guard case .found(let object) = view.cache.directory(name.directory, part: name.part, now: now)
+        guard
+          case .found(let object) = view.cache.directory(name.directory, part: name.part, now: now)
         else { return true }
         return object.name != name
       }

@@ -84,15 +84,13 @@ package final class DirectoryLease: Sendable {
   ) throws(Detour) -> Value {
     var isDue = false
     defer { if isDue { requestSync() } }
-    return try state.withLock { state in
-      Result { () throws(Detour) in
-        guard !state.isDraining else { throw .relay(.draining) }
-        guard state.view.cache.exports?.contains(export) == true else { throw .relay(.noDirectory) }
-        guard state.view.cache.isAdmitted(caller, to: export) else { throw .relay(.firstUse) }
-        defer { isDue = exchange(&state.view.isSyncDue, with: false) }
-        return try body(&state.view)
-      }
-    }.get()
+    return try state.withLock { state throws(Detour) in
+      guard !state.isDraining else { throw .relay(.draining) }
+      guard state.view.cache.exports?.contains(export) == true else { throw .relay(.noDirectory) }
+      guard state.view.cache.isAdmitted(caller, to: export) else { throw .relay(.firstUse) }
+      defer { isDue = exchange(&state.view.isSyncDue, with: false) }
+      return try body(&state.view)
+    }
   }
 
   /// Calls `body` with the view locked, for anything but answering a call.
@@ -234,6 +232,7 @@ package final class DirectoryLease: Sendable {
       reopener.flush()
       try? await Task.sleep(for: .milliseconds(10))
     }
+    store.withTable { $0.savePins() }
     await withCheckedContinuation { done in store.whenSaved { done.resume() } }
     state.withLock { $0.mode = .released }
     end()

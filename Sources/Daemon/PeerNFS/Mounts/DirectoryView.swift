@@ -35,7 +35,9 @@ struct DirectoryView: Sendable {
     switch result.decision {
     case .answer(let directory):
       recordCall(on: handle, isAnswered: true, context)
-      if context.use != .none { recordUse(of: directory.name, isWaiting: false, context) }
+      if context.use != .none, distance.isAnyFar {
+        recordUse(of: directory.name, isWaiting: false, context)
+      }
       return directory
     case .revalidate(let name, let since):
       recordCall(on: handle, isAnswered: false, context)
@@ -114,14 +116,14 @@ struct DirectoryView: Sendable {
 
   /// Returns the first entry that `select` finds in the parts that may list a name.
   private mutating func find(
-    _ fingerprint: @autoclosure () -> UInt32, in head: Directory, _ context: Call.Context,
+    _ fingerprint: UInt32, in head: Directory, _ context: Call.Context,
     select: (Directory) -> ListedFile?
   ) throws(Detour) -> ListedFile? {
     guard !head.pages.isEmpty else { return select(head) }
-    let fingerprint = fingerprint()
     let shard = DirectoryObject.shard(of: fingerprint, pageCount: head.pages.count)
-    let index = try directory(head.handle, part: shard, context).index
-    for page in DirectoryObject.pages(of: fingerprint, in: index) {
+    let index = try shard == 0 ? head.index : directory(head.handle, part: shard, context).index
+    for position in DirectoryObject.positions(of: fingerprint, in: index) {
+      let page = UInt32(truncatingIfNeeded: index[position])
       if let found = select(try directory(head.handle, part: page, context)) { return found }
     }
     return nil
@@ -129,12 +131,15 @@ struct DirectoryView: Sendable {
 
   mutating func lookup(_ name: Component4, _ context: Call.Context) throws(Detour) -> ListedFile {
     let head = try head(allowing: .LOOKUP, context)
-    let found = try find(DirectoryObject.fingerprint(of: name), in: head, context) {
-      $0.byName[name]
+    let fingerprint = DirectoryObject.fingerprint(of: name)
+    let found = try find(fingerprint, in: head, context) {
+      $0.entry(named: name, fingerprint: fingerprint)
     }
     guard let found else {
       guard head.isComplete else { throw .relay(.changed) }
-      guard !Self.snapshotNames.contains(name) else { throw .relay(.operation) }
+      guard name.first != UInt8(ascii: ".") || !Self.snapshotNames.contains(name) else {
+        throw .relay(.operation)
+      }
       throw (try? NFS4.checkName(name)) == nil ? .relay(.operation) : .fail(.NFS4ERR_NOENT)
     }
     cache.setParent(of: found)

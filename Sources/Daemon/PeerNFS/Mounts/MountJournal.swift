@@ -95,7 +95,7 @@ extension Pin: XDRCodable {
     }
     file = object.file
     access = Access4(rawValue: try decoder.uint32())
-    data = [try decoder.opaque(limit: Int(PROXY_REOPEN.fileLimitBytes))].joined()
+    contents = .saved([try decoder.opaque(limit: Int(PROXY_REOPEN.fileLimitBytes))].joined())
     since = MonotonicClock.now()
   }
 

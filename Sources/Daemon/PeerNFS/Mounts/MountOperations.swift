@@ -24,6 +24,7 @@ final class MountOperations: Sendable {
 
   /// How long the READs of a file are relayed after a lock has found that it has a writer.
   private static let writerMemory = Duration.seconds(30)
+  private static let aclAttribute = Bitmap4(attributes: [FATTR4.ACL])
   private static let delegatedAccessTime = Bitmap4(attributes: [FATTR4.TIME_DELEG_ACCESS])
 
   private let lease: DirectoryLease
@@ -36,7 +37,10 @@ final class MountOperations: Sendable {
   private let direct = TableLock(DirectWindows())
   private let policy = TableLock(OpenPolicy())
 
-  init(lease: DirectoryLease, reader: ObjectReader, delegator: Delegator, now: @escaping @Sendable () -> Instant) {
+  init(
+    lease: DirectoryLease, reader: ObjectReader, delegator: Delegator,
+    now: @escaping @Sendable () -> Instant
+  ) {
     self.delegator = delegator
     self.now = now
     self.lease = lease
@@ -62,7 +66,7 @@ final class MountOperations: Sendable {
 
   /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
   func perform(
-    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Call.Context,
+    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: Call.Context,
     _ encoder: inout XDREncoder
   ) throws(Detour) {
     switch opnum {
@@ -74,8 +78,8 @@ final class MountOperations: Sendable {
       context.set(file.handle, file: file)
     case .OP_GETATTR:
       let mask = try run.arguments(GETATTR.self).attrRequest
-      if mask == Bitmap4(attributes: [FATTR4.ACL]) {
-        let permissions = try file(&context).permissions
+      if mask == Self.aclAttribute {
+        let permissions = try file(context).permissions
         if permissions.isRemote, permissions.value.acl.attrmask.isEmpty { throw .relay(.operation) }
         return permissions.value.acl.encode(to: &encoder)
       }
@@ -90,7 +94,7 @@ final class MountOperations: Sendable {
         return delegated.encodeAttributes(mask, to: &encoder)
       }
       do throws(Detour) {
-        try file(&context).encodeAttributes(mask, to: &encoder)
+        try file(context).encodeAttributes(mask, to: &encoder)
       } catch {
         // The peer reclaims and closes its own opens without relaying the call. The client asks
         // for attributes then only to refresh its cache, and copes with getting none.
@@ -99,29 +103,29 @@ final class MountOperations: Sendable {
       }
     case .OP_ACCESS:
       let wanted = try run.arguments(ACCESS.self).access
-      let file = try file(&context)
+      let file = try file(context)
       let supported = wanted.applicable(to: file.type)
-      let granted = try access(to: file, includesWriting: true, &context)
+      let granted = try access(to: file, includesWriting: true, context)
       ACCESS4resok(supported: supported, access: supported.intersection(granted))
         .encode(to: &encoder)
     case .OP_READLINK:
-      let file = try file(&context)
+      let file = try file(context)
       guard file.type == .NF4LNK else { throw .relay(.operation) }
       encoder.opaque(file.target)
     case .OP_READDIR: try readdir(run.arguments(READDIR.self), run, context, &encoder)
     case .OP_GETXATTR:
       let name = try run.arguments(GETXATTR.self).name
-      guard (1...200).contains(name.count), !name.contains(0), try hasNoExtendedAttributes(&context)
+      guard (1...200).contains(name.count), !name.contains(0), try hasNoExtendedAttributes(context)
       else { throw .relay(.operation) }
       throw .fail(.NFS4ERR_NOXATTR)
     case .OP_LISTXATTRS:
       let arguments = try run.arguments(LISTXATTRS.self)
-      guard arguments.maxcount >= 16, try hasNoExtendedAttributes(&context)
+      guard arguments.maxcount >= 16, try hasNoExtendedAttributes(context)
       else { throw .relay(.operation) }
       LISTXATTRS4resok(cookie: arguments.cookie, names: [], eof: true).encode(to: &encoder)
-    case .OP_OPEN: try open(run.arguments(OPEN.self), run, &context).encode(to: &encoder)
+    case .OP_OPEN: try open(run.arguments(OPEN.self), run, context).encode(to: &encoder)
     case .OP_CLOSE:
-      try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, &context)
+      try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, context)
       Stateid4.invalid.encode(to: &encoder)
     case .OP_DELEGRETURN:
       let stateid = try run.arguments(DELEGRETURN.self).delegStateid
@@ -135,12 +139,12 @@ final class MountOperations: Sendable {
       if wanted.attrmask != Self.delegatedAccessTime || wanted.attrVals.readableBytes != 12
         || run.minorversion < 2 || delegator.held(arguments.stateid, context) == nil
       {
-        try setTimes(wanted, &context)
+        try setTimes(wanted, context)
       }
       wanted.attrmask.encode(to: &encoder)
     case .OP_SEEK:
       let arguments = try run.arguments(SEEK.self)
-      guard let data = try pinnedData(&context) else { throw .relay(.operation) }
+      guard let data = try pinnedData(context) else { throw .relay(.operation) }
       let size = UInt64(data.readableBytes)
       let isHole = arguments.what == .NFS4_CONTENT_HOLE
       guard arguments.offset < size else { throw .fail(.NFS4ERR_NXIO) }
@@ -157,7 +161,7 @@ final class MountOperations: Sendable {
         guard verdict == .gone else { throw .relay(.operation) }
       }
       // No program can have a file that is gone open for writing, so no lock on it conflicts.
-      guard run.isLastOperation, try pinned(&context)?.open.verdict == .gone else {
+      guard run.isLastOperation, try pinned(context)?.open.verdict == .gone else {
         throw .relay(.operation)
       }
       guard opnum != .OP_LOCKT else { return }
@@ -185,9 +189,9 @@ final class MountOperations: Sendable {
   }
 
   /// Returns the directory entry of the current filehandle.
-  private func listedFile(_ context: inout Call.Context) throws(Detour) -> ListedFile {
+  private func listedFile(_ context: Call.Context) throws(Detour) -> ListedFile {
     if let file = context.file { return file }
-    let file = try withObjects(context) { [context] view throws(Detour) in try view.file(context)
+    let file = try withObjects(context) { view throws(Detour) in try view.file(context)
     }
     context.file = file
     return file
@@ -197,19 +201,22 @@ final class MountOperations: Sendable {
   private func listedFile(for use: Revalidation.Use, _ context: Call.Context) throws(Detour)
     -> ListedFile
   {
-    var context = context
-    context.use = use
-    return try listedFile(&context)
+    if let file = context.file { return file }
+    let previous = exchange(&context.use, with: use)
+    defer { context.use = previous }
+    let file = try withObjects(context) { view throws(Detour) in try view.file(context) }
+    if !file.permissions.isRemote { context.file = file }
+    return file
   }
 
   /// Returns the attributes for the client: those of a pin if the file is read from that.
-  private func file(_ context: inout Call.Context) throws(Detour) -> ListedFile {
-    if !context.hasOpened, let (open, pin) = try pinned(&context),
+  private func file(_ context: Call.Context) throws(Detour) -> ListedFile {
+    if !context.hasOpened, let (open, pin) = try pinned(context),
       open.verdict == .gone || open.verdict == .overwritten && open.opener == context.caller
     {
       return (open.verdict == .gone ? pin.file.unlinked() : nil) ?? pin.file
     }
-    let file = try listedFile(&context)
+    let file = try listedFile(context)
     show(file, context)
     return file
   }
@@ -220,11 +227,10 @@ final class MountOperations: Sendable {
 
   /// Returns the pin of the current file, if the MDS has stated since the call arrived that it
   /// admits the client but cannot provide the pinned version.
-  private func pinned(_ context: inout Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
+  private func pinned(_ context: Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
   {
     let handle = try context.currentHandle()
-    let requester = context.requester
-    guard let (open, pin) = store.withTable({ $0.pinned(handle, for: requester) }),
+    guard let (open, pin) = store.withTable({ $0.pinned(handle, for: context.requester) }),
       !open.awaitsReclaim
     else { return nil }
     if context.asked.contains(open.key) {
@@ -237,10 +243,10 @@ final class MountOperations: Sendable {
   }
 
   /// Sets the times of an open file that is gone from the server, for an opener who could write it.
-  private func setTimes(_ wanted: Fattr4, _ context: inout Call.Context) throws(Detour) {
+  private func setTimes(_ wanted: Fattr4, _ context: Call.Context) throws(Detour) {
     let times = Bitmap4(attributes: [FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET])
     guard wanted.attrmask.isSubset(of: times), let values = try? FileAttributes(decoding: wanted),
-      let (open, pin) = try pinned(&context), open.verdict == .gone
+      let (open, pin) = try pinned(context), open.verdict == .gone
     else { throw .relay(.operation) }
     guard open.opener == context.caller, pin.access.contains(.MODIFY) else {
       throw .fail(.NFS4ERR_ACCESS)
@@ -256,17 +262,17 @@ final class MountOperations: Sendable {
 
   /// Returns the caller's ACCESS bits for the current file.
   private func access(
-    to file: ListedFile, includesWriting: Bool = false, _ context: inout Call.Context
+    to file: ListedFile, includesWriting: Bool = false, _ context: Call.Context
   ) throws(Detour) -> Access4 {
     if let access = context.access { return access }
     if file !== context.file {
-      guard let (open, pin) = try pinned(&context), open.verdict == .gone else {
+      guard let (open, pin) = try pinned(context), open.verdict == .gone else {
         throw .relay(.changed)
       }
       let common = Access4(rawValue: file.permissions.value.access)
       return open.opener == context.caller ? pin.access : common
     }
-    return try withObjects(context) { [context] view throws(Detour) in
+    return try withObjects(context) { view throws(Detour) in
       try view.rights(to: file, includesWriting: includesWriting, context).access
     }
   }
@@ -287,10 +293,10 @@ final class MountOperations: Sendable {
     return rights.access
   }
 
-  private func hasNoExtendedAttributes(_ context: inout Call.Context) throws(Detour) -> Bool {
-    let file = try file(&context)
+  private func hasNoExtendedAttributes(_ context: Call.Context) throws(Detour) -> Bool {
+    let file = try file(context)
     guard file.flags.contains(.noExtendedAttributes) else { return false }
-    guard try access(to: file, &context).contains(.READ) else { throw .relay(.permissions) }
+    guard try access(to: file, context).contains(.READ) else { throw .relay(.permissions) }
     return true
   }
 
@@ -343,7 +349,7 @@ final class MountOperations: Sendable {
 
   /// Answers an OPEN if `OpenPolicy` allows that.
   private func open(
-    _ arguments: OPEN4args, _ run: CompoundRun, _ context: inout Call.Context
+    _ arguments: OPEN4args, _ run: CompoundRun, _ context: Call.Context
   ) throws(Detour) -> OPEN4resok {
     guard let target = OpenPolicy.target(of: arguments),
       Self.cannotNeedRelay(after: run, hasFile: target != .previousOpen)
@@ -355,13 +361,13 @@ final class MountOperations: Sendable {
       delegation: want == 0 ? .none : .noneExt(.notWanted))
     switch target {
     case .name(let name):
-      let file = try withObjects(context) { [context] view throws(Detour) in
+      let file = try withObjects(context) { view throws(Detour) in
         try view.lookup(name, context)
       }
       // Programs and libraries are often opened through links, which the client then follows.
       guard file.type != .NF4LNK else { throw .fail(.NFS4ERR_SYMLINK) }
-      try open(file, arguments, run, &context, &results)
-    case .currentFile: try open(listedFile(&context), arguments, run, &context, &results)
+      try open(file, arguments, run, context, &results)
+    case .currentFile: try open(listedFile(context), arguments, run, context, &results)
     case .previousOpen: results.stateid = try reclaim(for: arguments.owner.owner, context)
     }
     context.stateid = results.stateid
@@ -380,7 +386,7 @@ final class MountOperations: Sendable {
   /// Opens a small file for reading, with a delegation if there is a spare one. If the client allows
   /// it, that takes the place of the open (RFC 9754 §4).
   private func open(
-    _ file: ListedFile, _ arguments: OPEN4args, _ run: CompoundRun, _ context: inout Call.Context,
+    _ file: ListedFile, _ arguments: OPEN4args, _ run: CompoundRun, _ context: Call.Context,
     _ results: inout OPEN4resok
   ) throws(Detour) {
     let decision = policy.withLock { $0.decide(on: file) }
@@ -396,7 +402,7 @@ final class MountOperations: Sendable {
     func spare(at now: Instant) -> Stateid4? {
       mayDelegate ? run.ticket.flatMap { delegator.grant(file, for: $0, now: now) } : nil
     }
-    var source = try withObjects(context) { [context] view throws(Detour) in
+    var source = try withObjects(context) { view throws(Detour) in
       try view.source(of: file, context)
     }
     var delegation: Stateid4?
@@ -412,7 +418,7 @@ final class MountOperations: Sendable {
       if decision == .wantsDelegation, !delegator.hasEntry(for: file, context) {
         throw .relay(.openAtMDS)
       }
-      (results.stateid, source) = try pin(file, as: key, access: access, &context)
+      (results.stateid, source) = try pin(file, as: key, access: access, context)
       delegation = spare(at: context.now)
     }
     if let delegation {
@@ -429,23 +435,23 @@ final class MountOperations: Sendable {
   /// Records an open, and pins its file until the MDS has opened it too.
   /// - Returns: also the directory object that lists the file.
   private func pin(
-    _ file: ListedFile, as key: MountOpen.Key, access: Access4, _ context: inout Call.Context
+    _ file: ListedFile, as key: MountOpen.Key, access: Access4, _ context: Call.Context
   ) throws(Detour) -> (Stateid4, Directory) {
     let contents = reader.contents(of: file, loaded: context.loaded?.object)
     let range = contents.range(offset: 0, count: Int(file.size)).range
-    guard let data = try reader.read(contents.object, range, by: nil, context).slices?.joined()
-    else {
+    guard let slices = try reader.read(contents.object, range, by: nil, context).slices else {
       throw .relay(.blockUnavailable)
     }
-    assert(data.readableBytes == file.size)
     context.now = now()
     // Check again and record the open under the lock that applies the log, so that the peer cannot
     // acknowledge a later entry without it.
-    return try withObjects(context) { [context] view throws(Detour) in
+    return try withObjects(context) { view throws(Detour) in
       let source = try view.source(of: file, context)
       show(file, context)
       let pin = Pin(
-        file: file, data: data, access: access, since: context.now, region: source.region)
+        file: file, contents: .cached(slices), access: access, since: context.now,
+        region: source.region)
+      assert(pin.byteCount == file.size)
       guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
         throw .relay(.openAtMDS)
       }
@@ -473,12 +479,12 @@ final class MountOperations: Sendable {
 
   /// Closes a file. The reply waits for the MDS, unless any change of the file has to wait for the
   /// peer, which then closes it at the MDS first.
-  private func close(_ sent: Stateid4, isLast: Bool, _ context: inout Call.Context) throws(Detour) {
+  private func close(_ sent: Stateid4, isLast: Bool, _ context: Call.Context) throws(Detour) {
     guard isLast else { throw .relay(.operation) }
     guard !context.hasClosed else { return }
     let stateid = sent == .current ? context.stateid ?? sent : sent
     let listed = try? listedFile(for: .none, context)
-    let pending = try store.withTable { [context] table throws(Detour) in
+    let pending = try store.withTable { table throws(Detour) in
       try table.close(stateid, listedIn: listed?.source, context)
     }
     context.hasClosed = true
@@ -529,8 +535,8 @@ final class MountOperations: Sendable {
 
   /// Returns the pinned contents of the current file, if the caller must read that version and
   /// has permission to.
-  func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
-    guard let (open, pin) = try pinned(&context) else { return nil }
+  func pinnedData(_ context: Call.Context) throws(Detour) -> ByteBuffer? {
+    guard let (open, pin) = try pinned(context) else { return nil }
     // A filer may deny one user a public file.
     let permissions = pin.file.permissions
     let isPublic = open.verdict == .gone && permissions.value.isPublic && !permissions.isRemote
@@ -541,12 +547,12 @@ final class MountOperations: Sendable {
   }
 
   /// Decides what allows the caller to read the current file with a stateid.
-  func authority(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour) -> Authority {
+  func authority(_ stateid: Stateid4, _ context: Call.Context) throws(Detour) -> Authority {
     let handle = try context.currentHandle()
     let clientid = context.requester.clientid
     let now = context.now
-    let open = store.withTable { $0.open(stateid.other, of: clientid) }
-    guard open?.key.handle ?? handle == handle else { throw .fail(.NFS4ERR_BAD_STATEID) }
+    let opened = store.withTable { $0.open(stateid.other, of: clientid)?.key.handle }
+    guard opened ?? handle == handle else { throw .fail(.NFS4ERR_BAD_STATEID) }
     guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
       throw .relay(.blockUnavailable)
     }
@@ -556,7 +562,8 @@ final class MountOperations: Sendable {
     case .cache: break
     }
     // A lock or a delegation is valid while the MDS has no status flags for the client.
-    guard open != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
+    guard
+      opened != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
     else { throw .relay(.operation) }
     do throws(Detour) {
       let file = try listedFile(for: .data, context)
@@ -576,7 +583,7 @@ final class MountOperations: Sendable {
     {
       // The MDS decides. It lets the opener continue whatever the permissions are now.
       return .grant(
-        try store.withTable { [context] table throws(Detour) in
+        try store.withTable { table throws(Detour) in
           try table.translate(stateid, context)
         })
     }

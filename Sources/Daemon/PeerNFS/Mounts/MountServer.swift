@@ -91,7 +91,8 @@ package final class MountServer: Sendable {
     self.reader = reader
     self.threads = threads
     delegator = Delegator(lease: lease, mds: client.session, sessions: sessions)
-    operations = MountOperations(lease: lease, reader: reader, delegator: delegator, now: MonotonicClock.now)
+    operations = MountOperations(
+      lease: lease, reader: reader, delegator: delegator, now: MonotonicClock.now)
     gate = MountGate(client: client)
     relayed = Fallbacks(
       "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger

@@ -114,7 +114,7 @@ final class MountSession: Sendable {
     }
   }
 
-  func setRelay(_ relay: Relay) { state.withLock { $0.relay = relay } }
+  func setRelay(_ relay: Relay) { state.withLock { if $0.relay !== relay { $0.relay = relay } } }
 
   /// The connection to the MDS that the session's relays share; nil if it has closed.
   var trunk: Relay.Trunk? { state.withLock { $0.openTrunk } }

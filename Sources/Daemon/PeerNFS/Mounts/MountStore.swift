@@ -25,7 +25,11 @@ final class MountStore: Sendable {
 
   private struct State: Sendable {
     var table = MountTable()
-    var journal: (path: String, isInRAM: Bool, problems: ProblemTracker)?
+    var journal: (path: String, isInRAM: Bool, problems: ProblemTracker)? {
+      didSet { hasJournal = journal != nil }
+    }
+    /// Whether `journal` is set. Comparing that with nil would copy it, in every call.
+    private(set) var hasJournal = false
     /// The replies that wait for the next write.
     var waiters: [Waiter] = []
     /// The replies that wait for the write in progress, and the time at which it began.
@@ -82,6 +86,7 @@ final class MountStore: Sendable {
       {
         for change in batch { state.table.apply(change) }
       }
+      state.table.isRestored = !state.table.opens.isEmpty
       state.table.outdateUnconfirmedPins(now: .zero) { _, _ in .zero }
     }
     queue.sync { write() }
@@ -91,10 +96,10 @@ final class MountStore: Sendable {
   func withTable<Value, Failure>(_ body: (inout MountTable) throws(Failure) -> Value)
     throws(Failure) -> Value
   {
-    try state.withLock { state in
-      defer { if state.failure != nil || state.journal == nil { state.table.changes.removeAll() } }
-      return Result { () throws(Failure) in try body(&state.table) }
-    }.get()
+    try state.withLock { state throws(Failure) in
+      defer { if state.failure != nil || !state.hasJournal { state.table.changes.removeAll() } }
+      return try body(&state.table)
+    }
   }
 
   /// Calls `resume`, on any thread, when all changes so far are saved or cannot be.

@@ -4,6 +4,7 @@ import Glibc
 import NFSv4
 import NIOCore
 import ONCRPC
+import PeerCache
 import Support
 import VFS
 
@@ -63,13 +64,36 @@ struct Pin: Sendable {
   /// A shorter time mixes versions for slower readers.
   static let overwrittenLifetime = Duration.seconds(60)
 
+  enum Contents: Sendable {
+    /// Slices of cached blocks. Most files are closed before their pins need more than that.
+    case cached([ByteBuffer])
+    /// A copy, which is in the journal too.
+    case saved(ByteBuffer)
+  }
+
   var file: ListedFile
-  let data: ByteBuffer
+  var contents: Contents
   /// The opener's rights.
   let access: Access4
   let since: Instant
   /// The region under whose lease the file was opened; nil if an earlier process has opened it.
   var region: PROXY_SYNC.Region?
+
+  var isSaved: Bool { if case .saved = contents { true } else { false } }
+
+  var data: ByteBuffer {
+    switch contents {
+    case .cached(let slices): slices.joined()
+    case .saved(let data): data
+    }
+  }
+
+  var byteCount: Int {
+    switch contents {
+    case .cached(let slices): slices.reduce(0) { $0 + $1.readableBytes }
+    case .saved(let data): data.readableBytes
+    }
+  }
 }
 
 /// The clients of a peer's mounts and their opens. It does no I/O: ``MountStore`` saves `changes`.
@@ -125,6 +149,8 @@ struct MountTable: Sendable {
   private var pinnedBytes = 0
   private(set) var unsettled: [Key: Unsettled] = [:]
   private var lastStateid = StateidOther.randomOfPeer()
+  /// Whether it comes from an earlier process, whose last pins may not have been saved.
+  var isRestored = false
   /// The changes that have not been saved yet.
   var changes: [Change] = []
 
@@ -132,7 +158,8 @@ struct MountTable: Sendable {
   var snapshot: [Change] {
     let parts: [[Change]] = [
       clients.map { .client($0, $1) }, opens.map { .open($0, $1) },
-      pins.values.joined().map { .pin($0, $1) }, unsettled.map { .unsettled($0, $1) },
+      pins.values.joined().filter(\.value.isSaved).map { .pin($0, $1) },
+      unsettled.map { .unsettled($0, $1) },
     ]
     return Array(parts.joined())
   }
@@ -155,8 +182,9 @@ struct MountTable: Sendable {
       pins[key.handle, default: [:]][key] = pin
       if pins[key.handle]?.isEmpty == true { pins[key.handle] = nil }
       pinCount += (pin == nil ? 0 : 1) - (previous == nil ? 0 : 1)
-      pinnedBytes += (pin?.data.readableBytes ?? 0) - (previous?.data.readableBytes ?? 0)
+      pinnedBytes += (pin?.byteCount ?? 0) - (previous?.byteCount ?? 0)
       assert((0...Self.pinLimitBytes).contains(pinnedBytes))
+      guard (pin ?? previous)?.isSaved == true else { return }
     case .unsettled(let key, let value):
       guard exchange(&unsettled[key], with: value) != nil || value != nil else { return }
     }
@@ -177,7 +205,7 @@ struct MountTable: Sendable {
       !open.stateid.other.isOfPeer || keys[open.stateid.other] == key,
       "the peer's stateid does not lead to its open")
     guard open.upstream == nil, open.verdict == nil else { return }
-    assert(pin(key) != nil, "neither the MDS nor a pin keeps an open file")
+    assert(pin(key) != nil || isRestored, "neither the MDS nor a pin keeps an open file")
     assert(open.awaitsReclaim || unsettled[key] != nil, "the MDS will never learn of an open")
   }
 
@@ -246,7 +274,7 @@ struct MountTable: Sendable {
     let needsPin = known == nil && open.upstream == nil
     let hasCapacity =
       max(pinCount, unsettled.count) < limit
-      && pinnedBytes + pin.data.readableBytes <= Self.pinLimitBytes
+      && pinnedBytes + pin.byteCount <= Self.pinLimitBytes
     guard known?.file.change ?? pin.file.change == pin.file.change, hasCapacity || !needsPin else {
       return nil
     }
@@ -306,6 +334,17 @@ struct MountTable: Sendable {
 
   private func pin(_ key: Key) -> Pin? { pins[key.handle]?[key] }
 
+  /// Gives each pin a copy of its file, so that it releases its blocks and outlasts the process.
+  mutating func savePins() {
+    for (key, pin) in pins.values.joined() where !pin.isSaved { savePin(key) }
+  }
+
+  private mutating func savePin(_ key: Key) {
+    guard var pin = pin(key), !pin.isSaved else { return }
+    pin.contents = .saved(pin.data)
+    apply(.pin(key, pin))
+  }
+
   /// Sets the times of a file that exists only in a client's pins. Nil leaves a time as it is.
   mutating func setTimes(of open: Key, accessed: Nfstime4?, modified: Nfstime4?) {
     for (key, var pin) in pins[open.handle] ?? [:] where key.clientid == open.clientid {
@@ -323,8 +362,9 @@ struct MountTable: Sendable {
   /// Returns a pinned open of a file by the same client, address, kind of port and transport. It
   /// prefers the caller's own.
   func pinned(_ handle: NfsFh4, for requester: Requester) -> (open: MountOpen, pin: Pin)? {
+    guard let all = pins[handle] else { return nil }
     var found: (MountOpen, Pin)?
-    for (key, pin) in pins[handle] ?? [:] where key.clientid == requester.clientid {
+    for (key, pin) in all where key.clientid == requester.clientid {
       guard let open = opens[key] else { continue }
       var caller = requester.caller
       if open.opener == caller { return (open, pin) }
@@ -338,8 +378,8 @@ struct MountTable: Sendable {
   /// an overwritten version under the new change attribute, and keep them indefinitely.
   /// - Parameter change: nil if the client needs the current version, whichever that is.
   mutating func show(_ change: Changeid4?, of handle: NfsFh4, to clientid: Clientid4) {
-    for (key, pin) in pins[handle] ?? [:]
-    where key.clientid == clientid && pin.file.change != change {
+    guard let all = pins[handle] else { return }
+    for (key, pin) in all where key.clientid == clientid && pin.file.change != change {
       outdate(key)
     }
   }
@@ -393,6 +433,7 @@ struct MountTable: Sendable {
       return nil
     }
     unsettled[key]?.wasSent = true
+    savePin(key)
     return Sent(key: key, open: open, pin: pin(key))
   }
 

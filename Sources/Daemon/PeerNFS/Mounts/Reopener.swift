@@ -121,6 +121,8 @@ final class Reopener: Sendable {
     guard !state.withLock({ exchange(&$0.isScheduled, with: true) }) else { return }
     loop.scheduleTask(in: Self.interval) { [weak self] in
       self?.state.withLock { $0.isScheduled = false }
+      self?.store.withTable { $0.savePins() }
+      self?.store.whenSaved {}
       if self?.state.withLock({ $0.beginReport(now: MonotonicClock.now()) }) == true {
         self?.sendReads()
       }
@@ -178,7 +180,7 @@ final class Reopener: Sendable {
       let milliseconds = UInt32(clamping: Int(age / .milliseconds(1)))
       let version = sent.pin.map {
         PROXY_REOPEN4args.Version(
-          change: $0.file.change, size: UInt32($0.data.readableBytes),
+          change: $0.file.change, size: UInt32($0.byteCount),
           digest: xxh3Hash64($0.data, seed: 0), ageMilliseconds: milliseconds)
       }
       return PROXY_REOPEN4args.Entry(

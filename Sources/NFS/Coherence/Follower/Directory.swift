@@ -2,6 +2,7 @@ import ClusterWire
 import NFSv4
 import NIOCore
 import Support
+import Synchronization
 import XDR
 
 /// A verified directory object, indexed for lookups. See `DirectoryObject` for its fields.
@@ -16,7 +17,8 @@ package final class Directory: Sendable {
   package let pages: [UInt64]
   package let index: [UInt64]
   package let revalidateSeconds: UInt32?
-  package let byName: [[UInt8]: ListedFile]
+  /// The first entry with each fingerprint of a name.
+  private let byFingerprint: [FastKey<UInt32>: ListedFile]
   package let byHandle: [NfsFh4: ListedFile]
   /// The object's size in the cache, in entries. The directory's own attributes count as four.
   package let weight: Int
@@ -39,10 +41,16 @@ package final class Directory: Sendable {
     index = object.index
     region = PROXY_SYNC.Region(export: name.directory.exportID, label: object.region)
     revalidateSeconds = object.revalidateSeconds
-    byName = Dictionary(entries.map { ($0.name, $0) }) { first, _ in first }
+    byFingerprint = Dictionary(entries.map { (FastKey($0.fingerprint), $0) }) { first, _ in first }
     byHandle = Dictionary(entries.map { ($0.handle, $0) }) { first, _ in first }
     let otherBytes = 8 * (pages.count + index.count) + classes.reduce(0) { $0 + $1.aclBytes }
     weight = entries.reduce(4 + otherBytes / 512) { $0 + 1 + $1.target.count / 512 }
+  }
+
+  /// Returns the entry with a name, whose `DirectoryObject.fingerprint` the caller has computed.
+  package func entry(named name: [UInt8], fingerprint: UInt32) -> ListedFile? {
+    guard let first = byFingerprint[FastKey(fingerprint)] else { return nil }
+    return first.name == name ? first : entries.first { $0.name == name }
   }
 
   /// Whether the directory has no names other than those that its parts list.
@@ -77,6 +85,27 @@ package final class ListedFile: Sendable {
     }
   }
 
+  /// The objects in which a cache can have a file's contents.
+  package final class Locations: Sendable {
+    /// The file under its own name.
+    package let own: BlockFile
+    /// See `ListedFile.bundles`.
+    package let bundles: (alone: BlockFile, shared: BlockFile)?
+
+    fileprivate init(of file: ListedFile, geometry: BlockGeometry) {
+      var own = BlockFile(
+        handle: file.handle, change: file.change, size: file.size, geometry: geometry)
+      own.isRemote = file.permissions.isRemote
+      self.own = own
+      bundles = file.bundles.map { alone, shared in
+        (
+          BlockFile(alone.name, size: Int(alone.byteCount), geometry: geometry),
+          BlockFile(shared.name, size: Int(shared.byteCount), geometry: geometry)
+        )
+      }
+    }
+  }
+
   /// A permission class that the files of one directory object share.
   package final class Class: Sendable {
     package let value: DirectoryObject.Class
@@ -102,6 +131,8 @@ package final class ListedFile: Sendable {
 
   /// The directory object that lists the file.
   package let source: ObjectName
+  /// The `ObjectName.key` of `source`.
+  let sourceKey: UInt64
   package let name: [UInt8]
   let fingerprint: UInt32
   package let cookie: UInt64
@@ -116,6 +147,8 @@ package final class ListedFile: Sendable {
   package let size: UInt64
   package let modified: Nfstime4?
   private let attributes: Fattr4
+  /// The objects that have the file's contents. They are computed when it is first read.
+  private let located = AtomicLazyReference<Locations>()
 
   package init?(_ entry: DirectoryObject.Entry, _ permissions: Class, in source: ObjectName) {
     guard entry.attributes.attrmask.isSubset(of: DirectoryObject.entryAttributes),
@@ -135,6 +168,7 @@ package final class ListedFile: Sendable {
     change = decoded.change ?? 0
     size = decoded.size ?? 0
     modified = decoded.timeModify
+    sourceKey = source.key
     attributes = Fattr4(
       attrmask: entry.attributes.attrmask,
       attrVals: ByteBuffer(bytes: entry.attributes.attrVals.readableBytesView))
@@ -177,45 +211,63 @@ package final class ListedFile: Sendable {
   /// It copies the stored values instead of decoding them, because nearly every call of a mount
   /// asks for attributes.
   package func encodeAttributes(_ mask: Bitmap4, to encoder: inout XDREncoder) {
-    let present = attributes.attrmask.union(Self.addedAttributes)
-    let wanted = present.intersection(mask)
-    wanted.encode(to: &encoder)
-    let length = encoder.reserveUInt32()
-    let start = encoder.byteCount
-    attributes.attrVals.withUnsafeReadableBytes { values in
-      // The values from `first` to `end` are wanted and not copied yet.
-      var (first, end) = (0, 0)
-      var bits = UInt64(present.word1) << 32 | UInt64(present.word0)
-      while bits != 0 {
-        let number = bits.trailingZeroBitCount
-        bits &= bits - 1
-        let next = end + Self.byteCount(of: number, at: end, in: values)
-        let isWanted = wanted.contains(bit: number)
-        if isWanted != (next > end) {
-          encoder.fixedOpaque(UnsafeRawBufferPointer(rebasing: values[first..<end]))
-          first = next
+    let values = attributes.attrVals
+    let stored = attributes.attrmask.lowBits
+    let wanted = attributes.attrmask.union(Self.addedAttributes).intersection(mask)
+    let limitBytes = Bitmap4.encodedLimitBytes + 12 + NFS4.FHSIZE + values.readableBytes
+    encoder.fields(limitBytes: limitBytes) { fields in
+      wanted.encode(to: &fields)
+      let lengthOffset = fields.byteCount
+      fields.uint32(0)
+      // Values are copied in runs, which end at one that is left out or added.
+      var breaks = stored ^ wanted.lowBits
+      var (start, end, rest) = (0, 0, stored)
+      while breaks != 0 {
+        let number = breaks.trailingZeroBitCount
+        breaks &= breaks - 1
+        while rest.trailingZeroBitCount < number {
+          end += byteCount(of: rest.trailingZeroBitCount, at: end)
+          rest &= rest - 1
         }
-        if isWanted, number == FATTR4.FILEHANDLE { handle.encode(to: &encoder) }
-        if isWanted, number == FATTR4.RDATTR_ERROR { Nfsstat4.NFS4_OK.encode(to: &encoder) }
-        end = next
+        if start < end { fields.copy(start..<end, of: values) }
+        switch number {
+        case FATTR4.FILEHANDLE: fields.opaque(handle.bytes)
+        case FATTR4.RDATTR_ERROR: fields.uint32(Nfsstat4.NFS4_OK.rawValue)
+        default:
+          end += byteCount(of: number, at: end)
+          rest &= rest - 1
+        }
+        start = end
       }
-      encoder.fixedOpaque(UnsafeRawBufferPointer(rebasing: values[first..<end]))
+      fields.copy(start..<values.readableBytes, of: values)
+      fields.setUInt32(UInt32(fields.byteCount - lengthOffset - 4), at: lengthOffset)
     }
-    encoder.setUInt32(UInt32(encoder.byteCount - start), at: length)
   }
 
-  /// Returns the size of a value, which the initializer has validated; 0 if it is not stored.
-  private static func byteCount(of number: Int, at offset: Int, in values: UnsafeRawBufferPointer)
-    -> Int
-  {
+  /// Returns the size of a stored value, which the initializer has validated.
+  @inline(__always) private func byteCount(of number: Int, at offset: Int) -> Int {
     switch number {
-    case FATTR4.RDATTR_ERROR, FATTR4.FILEHANDLE: 0
-    case FATTR4.TYPE, FATTR4.MODE, FATTR4.NUMLINKS: 4
-    case FATTR4.TIME_ACCESS, FATTR4.TIME_CREATE, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY: 12
-    case FATTR4.FSID: 16
+    case FATTR4.TYPE, FATTR4.MODE, FATTR4.NUMLINKS: return 4
+    case FATTR4.TIME_ACCESS, FATTR4.TIME_CREATE, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY: return 12
+    case FATTR4.FSID: return 16
     case FATTR4.OWNER, FATTR4.OWNER_GROUP:
-      4 + (Int(values.loadUnaligned(fromByteOffset: offset, as: UInt32.self).bigEndian) + 3) & ~3
-    default: 8
+      var rest = attributes.attrVals
+      rest.moveReaderIndex(forwardBy: offset)
+      return 4 + XDRFields.paddedBytes(Int(XDRDecoder(rest).nextUInt32 ?? 0))
+    default: return 8
     }
+  }
+
+  /// Returns where a cache can have the file's contents.
+  /// - Parameter geometry: the same in each call.
+  package func locations(in geometry: BlockGeometry) -> Locations {
+    located.load() ?? located.storeIfNil(Locations(of: self, geometry: geometry))
+  }
+}
+
+extension BlockFile {
+  /// Describes a directory object or a bundle.
+  package init(_ name: ObjectName, size: Int, geometry: BlockGeometry) {
+    self.init(.named(name), change: name.low, size: UInt64(size), blockBytes: geometry.baseBytes)
   }
 }

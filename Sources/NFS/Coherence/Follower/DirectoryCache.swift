@@ -2,6 +2,7 @@ import ClusterWire
 import NFSv4
 import Support
 import VFS
+import XDR
 
 /// The peer's copy of the MDS's directory log, and the directory objects that are current according
 /// to it. An object may be used only under a lease on its region.
@@ -10,10 +11,13 @@ package struct DirectoryCache: Sendable {
   package enum Lookup: Sendable {
     case found(Directory)
     /// The object with this name is current, but has not been loaded.
-    case missing(ObjectName)
+    indirect case missing(ObjectName)
     /// The directory has no object at the moment, so calls on it are relayed.
     case unavailable
   }
+
+  /// The key of an object in the log.
+  private typealias Key = FastKey<UInt64>
 
   /// A client address, port type and transport that the MDS has allowed to use an export.
   private struct Admission: Hashable {
@@ -59,11 +63,11 @@ package struct DirectoryCache: Sendable {
   package private(set) var epoch: UInt64 = 0
   /// The exports whose metadata the peer may serve; nil before the MDS's first reply.
   package private(set) var exports: [UInt32]?
-  private var versions: [UInt64: UInt64] = [:]
+  private var versions: [Key: UInt64] = [:]
   /// The objects by their keys in the log.
-  private var directories: BoundedCache<UInt64, Directory>
+  private var directories: BoundedCache<Key, Directory>
   /// The checks of the remote ones among them.
-  private var revalidations: [UInt64: Revalidation] = [:]
+  private var revalidations: [Key: Revalidation] = [:]
   private var longestRevalidateSeconds: UInt32 = 0
   private var entryCount = 0
   private let entryLimit: Int
@@ -78,11 +82,11 @@ package struct DirectoryCache: Sendable {
   /// The keys of the objects whose use is to be reported, and of all that have been used since a
   /// time. The log's size bounds both.
   private var unreported: Set<UInt64> = []
-  private var used = (keys: Set<UInt64>(), since: Instant.zero)
+  private var used = (keys: Set<Key>(), since: Instant.zero)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
 
   /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
-  ///   about 600 bytes.
+  ///   about 600 bytes, and 400 more once its file has been read.
   package init(entryLimit: Int = 131_072) {
     self.entryLimit = entryLimit
     directories = BoundedCache(capacity: entryLimit)
@@ -99,7 +103,7 @@ package struct DirectoryCache: Sendable {
     exports = reply.exports
     seen.horizon = .seconds(Int64(reply.horizonSeconds) + Int64(longestRevalidateSeconds))
     for entry in reply.entries {
-      versions[entry.key] = max(entry.number, versions[entry.key] ?? 0)
+      versions[Key(entry.key)] = max(entry.number, versions[Key(entry.key)] ?? 0)
     }
     guard versions.count > 2 * PROXY_SYNC.logLimit else { return true }
     reset()
@@ -169,7 +173,7 @@ package struct DirectoryCache: Sendable {
   // MARK: Objects
 
   private func version(of key: UInt64, part: UInt32) -> UInt64 {
-    max(versions[key] ?? 0, part == 0 ? 0 : versions[key &- UInt64(part)] ?? 0)
+    max(versions[Key(key)] ?? 0, part == 0 ? 0 : versions[Key(key &- UInt64(part))] ?? 0)
   }
 
   private func name(of directory: NfsFh4, part: UInt32) -> ObjectName {
@@ -186,10 +190,13 @@ package struct DirectoryCache: Sendable {
   /// new head is built, and a refused page would stay unavailable for `retryInterval`.
   package mutating func directory(_ handle: NfsFh4, part: UInt32 = 0, now: Instant) -> Lookup {
     let key = PROXY_SYNC.key(of: handle) &+ UInt64(part)
-    if let known = directories.use(key), known.version == version(of: key, part: part),
+    if let known = directories.use(Key(key)), known.version == version(of: key, part: part),
       known.handle == handle
     {
-      if used.keys.insert(key).inserted { unreported.insert(key) }
+      if !used.keys.contains(Key(key)) {
+        used.keys.insert(Key(key))
+        unreported.insert(key)
+      }
       return .found(known)
     }
     guard epoch != 0, handle.bytes.readableBytes <= ObjectName.directoryLimitBytes else {
@@ -206,7 +213,7 @@ package struct DirectoryCache: Sendable {
   /// Whether it pays to have a cached object checked. Its first check belongs to its load.
   package func paysToCheck(_ name: ObjectName) -> Bool {
     self[revalidationOf: name]?.currentAt == nil
-      || demand.pays(for: name.directory, entryCount: directories[name.key]?.entries.count)
+      || demand.pays(for: name.directory, entryCount: directories[Key(name.key)]?.entries.count)
   }
 
   /// Records that the MDS has confirmed a cached object.
@@ -214,7 +221,7 @@ package struct DirectoryCache: Sendable {
   package mutating func recordCheck(of name: ObjectName, sentAt: Instant, age: Duration) {
     // An earlier check was made for another peer, or for the load.
     if age == .zero, self[revalidationOf: name]?.currentAt != nil {
-      demand.charge(part: directories[name.key]?.entries.count ?? 0, to: name.directory)
+      demand.charge(part: directories[Key(name.key)]?.entries.count ?? 0, to: name.directory)
     }
     self[revalidationOf: name]?.recordCheck(at: sentAt - age)
   }
@@ -222,9 +229,10 @@ package struct DirectoryCache: Sendable {
   /// The checks of a cached object; nil unless its directory is remote.
   package subscript(revalidationOf name: ObjectName) -> Revalidation? {
     get {
-      revalidations.isEmpty || directories[name.key]?.name != name ? nil : revalidations[name.key]
+      revalidations.isEmpty || directories[Key(name.key)]?.name != name
+        ? nil : revalidations[Key(name.key)]
     }
-    set { if let newValue { revalidations[name.key] = newValue } }
+    set { if let newValue { revalidations[Key(name.key)] = newValue } }
   }
 
   /// Returns the value for `PROXY_SYNC4args.used`.
@@ -246,13 +254,13 @@ package struct DirectoryCache: Sendable {
       return classes[FileID(hashing: name.directory.bytes)] = nil
     }
     guard isCurrent(name) else { return }
-    if let old = directories.removeValue(forKey: name.key) { entryCount -= old.weight }
+    if let old = directories.removeValue(forKey: Key(name.key)) { entryCount -= old.weight }
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
       revalidations[oldest.key] = nil
     }
-    directories[name.key] = directory
-    revalidations[name.key] = directory.revalidateSeconds.map(Revalidation.init)
+    directories[Key(name.key)] = directory
+    revalidations[Key(name.key)] = directory.revalidateSeconds.map(Revalidation.init)
     longestRevalidateSeconds = max(longestRevalidateSeconds, directory.revalidateSeconds ?? 0)
     entryCount += directory.weight
     recordClass(of: directory.file)
@@ -277,7 +285,7 @@ package struct DirectoryCache: Sendable {
 
   /// Whether an entry is not being changed, and clients have not seen another version of it.
   package mutating func mayShow(_ file: ListedFile, now: Instant) -> Bool {
-    let currentAt = self[revalidationOf: file.source]?.currentAt
+    let currentAt = revalidations.isEmpty ? nil : self[revalidationOf: file.source]?.currentAt
     guard file.flags.contains(.stable),
       seen.accepts(
         file.change, of: file.id, remembers: file.flags.contains(.relisted), currentAt: currentAt,
@@ -315,7 +323,8 @@ package struct DirectoryCache: Sendable {
 
   /// Records where a client has found a file.
   package mutating func setParent(of file: ListedFile) {
-    parents.set((file.source.directory, file.fingerprint), of: file.id)
+    let head = file.sourceKey &- UInt64(file.source.part)
+    parents.set((file.source.directory, file.fingerprint), of: file.id, directoryKey: head)
     recordClass(of: file)
   }
 
@@ -351,12 +360,12 @@ package struct DirectoryCache: Sendable {
 
 extension NfsFh4 {
   /// The export that a filehandle of the MDS belongs to; 0 for the pseudo file system.
-  package var exportID: UInt32 { bytes.getInteger(at: bytes.readerIndex + 2) ?? 0 }
+  package var exportID: UInt32 { FileID.export(in: bytes) }
 
   /// Whether a filehandle of the MDS contains that of a filer, or its digest.
   package var isOfFiler: Bool {
     let bodyBytes = bytes.readableBytes - 30
-    let kind: UInt8? = bytes.getInteger(at: bytes.readerIndex + 1)
+    let kind = XDRDecoder(bytes).nextUInt32.map { $0 >> 16 & 0xff }
     return kind == 3 && bodyBytes > 0 || kind == 2 && bodyBytes == 16
   }
 }

@@ -70,15 +70,19 @@ package struct DirectoryFollower: Sendable {
   /// - Returns: whether to send a request now, instead of waiting for the periodic one.
   package mutating func use(_ needed: Region, now: Instant) -> Bool {
     let covering = needed.covering
-    let isEscalated =
-      leases[covering] != nil
-      || leases[needed] == nil
-        && leases.keys.count { $0.covering == covering } >= Self.escalationCount
-    let region = isEscalated ? covering : needed
-    leases[region, default: Lease()].isWanted = true
-    guard let renewal = leases[region]?.renewal, renewal <= now else { return false }
-    leases[region]?.renewal = nil
-    return true
+    var position = leases.index(forKey: covering) ?? leases.index(forKey: needed)
+    if position == nil {
+      let isEscalated = leases.keys.count { $0.covering == covering } >= Self.escalationCount
+      leases[isEscalated ? covering : needed] = Lease()
+      position = leases.index(forKey: isEscalated ? covering : needed)
+    }
+    guard let position else { return false }
+    let lease = leases.values[position]
+    let isDue = lease.renewal.map { $0 <= now } == true
+    guard isDue || !lease.isWanted else { return false }
+    leases.values[position] = Lease(
+      end: lease.end, renewal: isDue ? nil : lease.renewal, isWanted: true)
+    return isDue
   }
 
   /// Applies a reply to PROXY_SYNC.

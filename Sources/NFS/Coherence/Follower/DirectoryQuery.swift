@@ -8,9 +8,9 @@ package struct DirectoryQuery: Sendable {
   /// What the call must do.
   package enum Decision: Sendable {
     case answer(Directory)
-    case fetch(ObjectName)
+    indirect case fetch(ObjectName)
     /// It waits for a check of a remote directory that begins at this time or later.
-    case revalidate(ObjectName, since: Instant)
+    indirect case revalidate(ObjectName, since: Instant)
     /// It waits for a lease, or is relayed.
     case noLease
     /// It is relayed, because the object cannot be loaded now.
@@ -55,7 +55,8 @@ package struct DirectoryQuery: Sendable {
       decision = .fetch(name)
     case .found(let directory):
       region = directory.region
-      let revalidation = cache[revalidationOf: directory.name]
+      let revalidation =
+        directory.revalidateSeconds == nil ? nil : cache[revalidationOf: directory.name]
       switch revalidation?.verdict(for: use, arrival: arrival, after: point, now: now) {
       case nil, .answer: decision = .answer(directory)
       case .ask(let since): decision = .revalidate(directory.name, since: since)

@@ -14,7 +14,10 @@ package struct NodePoints: Sendable {
 
   /// The time after which a check must have begun. It is in the future while points recur.
   package subscript(export: UInt32) -> Instant? {
-    [points[export]?.until, points[nil]?.until].compactMap { $0 }.max()
+    guard !points.isEmpty else { return nil }
+    let (own, all) = (points[export]?.until, points[nil]?.until)
+    guard let own, let all else { return own ?? all }
+    return max(own, all)
   }
 
   package mutating func record(in export: UInt32?, now: Instant) {

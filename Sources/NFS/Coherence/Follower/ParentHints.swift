@@ -10,13 +10,15 @@ struct ParentHints: Sendable {
   /// of a page, that is known from a relayed reply, and stays valid while the directory grows.
   typealias Hint = (directory: NfsFh4, fingerprint: UInt32)
   /// Maps a file's hash to its hint, with the hash of the directory.
-  private typealias Generation = [UInt32: (directory: UInt32, fingerprint: UInt32)]
+  private typealias Generation = [FastKey<UInt32>: (
+    directory: FastKey<UInt32>, fingerprint: UInt32
+  )]
   /// When `recent` is full, it becomes `older`, and the previous `older` is dropped.
   private typealias Shard = (recent: Generation, older: Generation)
 
   /// The table is split, so that growing it never takes long.
   private var shards = [Shard](repeating: ([:], [:]), count: 256)
-  private var directories: BoundedCache<UInt32, NfsFh4>
+  private var directories: BoundedCache<FastKey<UInt32>, NfsFh4>
   private let generationLimit: Int
   private(set) var count = 0
 
@@ -36,20 +38,26 @@ struct ParentHints: Sendable {
     return (directory, fingerprint)
   }
 
-  mutating func set(_ parent: Hint?, of file: FileID) {
+  /// - Parameter directoryKey: the directory's `PROXY_SYNC.key`, if the caller has it.
+  mutating func set(_ parent: Hint?, of file: FileID, directoryKey: UInt64? = nil) {
     let (shard, hash) = Self.position(of: file)
+    var hint: Generation.Value?
+    if let (directory, fingerprint) = parent {
+      let key = FastKey(UInt32(truncatingIfNeeded: directoryKey ?? PROXY_SYNC.key(of: directory)))
+      if directories.use(key) != directory { directories[key] = directory.detached() }
+      if let known = shards[shard].recent[hash], known == (key, fingerprint) { return }
+      hint = (key, fingerprint)
+    }
     count -= shards[shard].recent.count + shards[shard].older.count
     defer { count += shards[shard].recent.count + shards[shard].older.count }
     shards[shard].recent[hash] = nil
     shards[shard].older[hash] = nil
-    guard let (directory, fingerprint) = parent else { return }
-    let key = UInt32(truncatingIfNeeded: PROXY_SYNC.key(of: directory))
-    if directories.use(key) != directory { directories[key] = directory.detached() }
+    guard let hint else { return }
     if shards[shard].recent.count == generationLimit { shards[shard] = ([:], shards[shard].recent) }
-    shards[shard].recent[hash] = (key, fingerprint)
+    shards[shard].recent[hash] = hint
   }
 
-  private static func position(of file: FileID) -> (shard: Int, hash: UInt32) {
-    (Int(file.high >> 56), UInt32(truncatingIfNeeded: file.high))
+  private static func position(of file: FileID) -> (shard: Int, hash: FastKey<UInt32>) {
+    (Int(file.high >> 56), FastKey(UInt32(truncatingIfNeeded: file.high)))
   }
 }

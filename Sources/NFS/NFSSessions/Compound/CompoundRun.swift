@@ -18,8 +18,9 @@ public struct CompoundRun: Sendable {
   private var replySpace: ReplySpace
   /// Positioned at the next operation to run. A copy can be used to look ahead.
   public internal(set) var decoder: XDRDecoder
-  /// The reply so far. Its initial capacity fits the results of a READ up to the data, or of a few
-  /// small operations. Nil while an operation is encoding its results.
+  /// The size of the request's arguments.
+  let requestBytes: Int
+  /// The reply so far. Nil while an operation is encoding its results.
   private var encoder: XDREncoder?
   /// The number of operations that have a result.
   public internal(set) var resultCount = 0
@@ -32,25 +33,35 @@ public struct CompoundRun: Sendable {
     status == .NFS4_OK ? operationCount - resultCount : 0
   }
 
-  init(
-    ticket: SlotTicket?, caller: Caller, header: CompoundArguments, connection: ConnectionID,
-    decoder: XDRDecoder, maxResponseBytes: Int
+  /// The capacity of a new reply buffer. It fits the results of a READ up to the data, or of a few
+  /// small operations.
+  private static var initialBytes: Int { 512 }
+
+  /// Decodes the header of a COMPOUND; nil if it is malformed.
+  /// - Parameter spare: a buffer of an earlier reply, which saves its allocation.
+  init?(
+    _ arguments: ByteBuffer, caller: Caller, connection: ConnectionID, maxResponseBytes: Int,
+    spare: consuming ByteBuffer?
   ) {
-    self.ticket = ticket
+    var decoder = XDRDecoder(arguments)
+    guard let header = try? CompoundArguments(from: &decoder) else { return nil }
     self.caller = caller
     self.minorversion = header.minorversion
     self.connection = connection
     self.tag = header.tag
     self.operationCount = header.operationCount
     self.decoder = decoder
-    self.replySpace = ReplySpace(
-      limitBytes: maxResponseBytes,
-      cachedLimitBytes: ticket.flatMap { $0.cachethis ? $0.maxCachedResponseBytes : nil })
-    var encoder = XDREncoder(capacity: 512)
-    status.encode(to: &encoder)
-    encoder.opaque(tag)
-    encoder.count(0)
-    self.encoder = encoder
+    requestBytes = arguments.readableBytes
+    replySpace = ReplySpace(limitBytes: maxResponseBytes, cachedLimitBytes: nil)
+    spare?.clear(minimumCapacity: Self.initialBytes)
+    var encoder = XDREncoder(
+      spare.take() ?? ByteBufferAllocator().buffer(capacity: Self.initialBytes))
+    encoder.fields(limitBytes: 12 + XDRFields.paddedBytes(header.tag.readableBytes)) { fields in
+      fields.uint32(Nfsstat4.NFS4_OK.rawValue)
+      fields.opaque(header.tag)
+      fields.uint32(0)
+    }
+    self.encoder = consume encoder
   }
 
   /// Records the slot that SEQUENCE assigned. The session's limits apply from now on.
@@ -63,7 +74,7 @@ public struct CompoundRun: Sendable {
 
   /// A position between two operations.
   public struct Mark {
-    let decoder: XDRDecoder
+    let remainingBytes: Int
     let encoder: XDREncoder.Checkpoint
     let resultCount: Int
   }
@@ -73,12 +84,12 @@ public struct CompoundRun: Sendable {
     guard let written = encoder?.checkpoint else {
       preconditionFailure("mark was read while an operation was running")
     }
-    return Mark(decoder: decoder, encoder: written, resultCount: resultCount)
+    return Mark(remainingBytes: decoder.remainingBytes, encoder: written, resultCount: resultCount)
   }
 
   /// Discards the results encoded since `mark`, so that an operation can be run again.
   public mutating func rewind(to mark: Mark) {
-    decoder = mark.decoder
+    decoder.rewind(toRemaining: mark.remainingBytes)
     encoder?.roll(back: mark.encoder)
     resultCount = mark.resultCount
     status = .NFS4_OK
@@ -159,12 +170,8 @@ public struct CompoundRun: Sendable {
   /// Returns the COMPOUND's encoded results, which follow the RPC header. Call it only once.
   public mutating func finish() -> [ByteBuffer] {
     guard var encoder = encoder.take() else { preconditionFailure("finish() was called twice") }
-    var results = encoder.finish()
-    let start = results[0].readerIndex
-    let tagBytes = (tag.readableBytes + 3) / 4 * 4
-    results[0].setInteger(status.rawValue, at: start)
-    results[0].setInteger(UInt32(truncatingIfNeeded: resultCount), at: start + 8 + tagBytes)
-    return results
+    let countOffset = 8 + XDRFields.paddedBytes(tag.readableBytes)
+    return encoder.finish(setting: (status.rawValue, 0), (UInt32(resultCount), countOffset))
   }
 }
 

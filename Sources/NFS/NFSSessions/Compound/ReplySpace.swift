@@ -8,6 +8,7 @@ struct ReplySpace: Sendable {
   let cachedLimitBytes: Int?
 
   /// - Throws: NFS4ERR_REP_TOO_BIG, NFS4ERR_REP_TOO_BIG_TO_CACHE.
+  @inline(__always)
   func check(_ replyBytes: Int) throws(OperationFailure) {
     guard replyBytes <= limitBytes else { throw OperationFailure(.NFS4ERR_REP_TOO_BIG) }
     if let cachedLimitBytes, replyBytes > cachedLimitBytes {

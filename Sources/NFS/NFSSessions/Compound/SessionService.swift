@@ -35,6 +35,17 @@ public final class SessionService: Sendable {
     case garbage
   }
 
+  /// How the caller should proceed after `start`.
+  public enum Start: Sendable {
+    /// Run the remaining operations and call `close`.
+    case run
+    /// Send this reply.
+    case reply([ByteBuffer])
+    /// The request repeats one that is still running. Start again shortly, because Linux sleeps for
+    /// 15 s after NFS4ERR_DELAY from SEQUENCE.
+    case wait
+  }
+
   /// - Parameters:
   ///   - now: a monotonic clock.
   ///   - hasState: whether a client still has opens, delegations or layouts; may be called with the
@@ -110,93 +121,67 @@ public final class SessionService: Sendable {
   /// Whether a COMPOUND begins with an operation other than SEQUENCE. Such operations create and
   /// destroy clients and sessions, which can be slow for a client with a lot of state.
   public static func isOutsideSession(_ arguments: ByteBuffer) -> Bool {
-    let start = arguments.readerIndex
+    var decoder = XDRDecoder(arguments)
     // Skip the tag, the minor version and the operation count.
-    guard let tagBytes = arguments.getInteger(at: start, as: UInt32.self),
-      let number = arguments.getInteger(
-        at: start + 4 + (Int(tagBytes) + 3) / 4 * 4 + 8, as: UInt32.self)
+    guard (try? decoder.opaque(limit: .max)) != nil, (try? decoder.uint64()) != nil,
+      let number = decoder.nextUInt32
     else { return false }
     return number != NfsOpnum4.OP_SEQUENCE.rawValue
   }
 
-  /// Decodes a COMPOUND's header and runs its first operation. A retry of a running request gets
-  /// NFS4ERR_DELAY.
+  /// Combines `prepare` and `start`. A retry of a running request gets NFS4ERR_DELAY.
   public func open(_ arguments: ByteBuffer, caller: Caller, connection: ConnectionID) -> Opening {
-    open(arguments, caller: caller, connection: connection, mayWait: false) ?? .garbage
+    guard var run = prepare(arguments, caller: caller, connection: connection) else {
+      return .garbage
+    }
+    guard case .reply(let results) = start(&run, now: now()) else { return .run(run) }
+    return .reply(results)
   }
 
-  /// Decodes a COMPOUND's header and runs its first operation.
-  /// - Returns: nil if `mayWait` is set and the request repeats one that is still running. Call it
-  ///   again shortly, because Linux sleeps for 15 s after NFS4ERR_DELAY from SEQUENCE.
-  public func open(_ arguments: ByteBuffer, caller: Caller, connection: ConnectionID, mayWait: Bool)
-    -> Opening?
-  {
-    var decoder = XDRDecoder(arguments)
-    guard let header = try? CompoundArguments(from: &decoder) else { return .garbage }
-    let isKnown = (1...2).contains(header.minorversion)
-    if isKnown, header.operationCount > 0, decoder.nextUInt32 == NfsOpnum4.OP_SEQUENCE.rawValue {
-      return openInSession(
-        header, decoder: decoder, requestBytes: arguments.readableBytes, caller: caller,
-        connection: connection, mayWait: mayWait)
-    }
-    var run = CompoundRun(
-      ticket: nil, caller: caller, header: header, connection: connection, decoder: decoder,
-      maxResponseBytes: Int(limits.maxResponseBytes))
-    guard isKnown else {
+  /// Decodes a COMPOUND's header. `start` must follow.
+  /// - Parameter spare: a buffer of an earlier reply, which saves its allocation.
+  /// - Returns: nil if the header is malformed. Reply with GARBAGE_ARGS then.
+  public func prepare(
+    _ arguments: ByteBuffer, caller: Caller, connection: ConnectionID,
+    spare: consuming ByteBuffer? = nil
+  ) -> CompoundRun? {
+    CompoundRun(
+      arguments, caller: caller, connection: connection,
+      maxResponseBytes: Int(limits.maxResponseBytes), spare: spare)
+  }
+
+  /// Runs a COMPOUND's first operation.
+  /// - Parameters:
+  ///   - now: the time on the service's clock.
+  ///   - mayWait: whether the result may be `wait`.
+  public func start(_ run: inout CompoundRun, now: Instant, mayWait: Bool = false) -> Start {
+    guard (1...2).contains(run.minorversion) else {
       run.status = .NFS4ERR_MINOR_VERS_MISMATCH
       return .reply(close(&run))
     }
-    guard header.operationCount > 0 else { return .reply(close(&run)) }
-    run.step { opnum, run, encoder throws(OperationFailure) in
-      try self.performOutsideSession(opnum, &run, &encoder)
+    guard run.operationCount > 0 else { return .reply(close(&run)) }
+    guard run.decoder.nextUInt32 == NfsOpnum4.OP_SEQUENCE.rawValue else {
+      run.step { opnum, run, encoder throws(OperationFailure) in
+        try self.performOutsideSession(opnum, &run, &encoder)
+      }
+      return .reply(close(&run))
     }
-    return .reply(close(&run))
-  }
-
-  private func openInSession(
-    _ header: CompoundArguments, decoder: XDRDecoder, requestBytes: Int, caller: Caller,
-    connection: ConnectionID, mayWait: Bool
-  ) -> Opening? {
-    var rest = decoder
-    _ = try? rest.uint32()
-    let isCached = (try? SEQUENCE4args(from: &rest))?.cachethis == true
-    let fingerprint = Self.fingerprint(
-      operationCount: header.operationCount, requestBytes: requestBytes,
-      principal: caller.principal, operations: isCached ? rest.remainder : nil)
-    let now = now()
     var verdict: SequenceVerdict?
-    var run = CompoundRun(
-      ticket: nil, caller: caller, header: header, connection: connection, decoder: decoder,
-      maxResponseBytes: Int(limits.maxResponseBytes))
     run.step { _, run, encoder throws(OperationFailure) in
-      try run.run(SEQUENCE.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.checkPort(of: caller, for: .session(arguments.sessionid))
-        // The RPC header and the COMPOUND header count towards the size (RFC 8881 §18.36.3).
-        let outcome = self.table.withLock { table -> Result<SequenceVerdict, Nfsstat4> in
-          Result { () throws(Nfsstat4) -> SequenceVerdict in
-            guard !table.isForeign(.session(arguments.sessionid), to: caller) else {
-              throw .NFS4ERR_BADSESSION
-            }
-            return try table.sequence(
-              arguments, fingerprint: fingerprint, operationCount: header.operationCount,
-              requestBytes: requestBytes, connection: connection, now: now)
-          }
-        }
-        var retry: SequenceVerdict?
-        if case .failure(.NFS4ERR_BADSESSION) = outcome {
-          retry = self.inherited(arguments, fingerprint, by: caller, on: connection)
-        }
-        let decided = if let retry { retry } else { try outcome.get() }
-        verdict = decided
-        switch decided {
-        case .run(_, let resok), .uncached(let resok): return resok
-        case .replay, .running: throw .NFS4ERR_DELAY
-        }
+      let arguments = try run.arguments(of: SEQUENCE.self)
+      do throws(Nfsstat4) {
+        verdict = try self.sequence(arguments, in: run, now: now)
+      } catch {
+        throw OperationFailure(error)
+      }
+      switch verdict {
+      case .run(_, let resok), .uncached(let resok): resok.encode(to: &encoder)
+      case .replay, .running, nil: throw OperationFailure(.NFS4ERR_DELAY)
       }
     }
     switch verdict {
     case .replay(let reply): return .reply(reply)
-    case .uncached where header.operationCount == 1: return .reply(close(&run))
+    case .uncached where run.operationCount == 1: return .reply(close(&run))
     case .uncached:
       run.step { _, _, _ throws(OperationFailure) in
         throw OperationFailure(.NFS4ERR_RETRY_UNCACHED_REP)
@@ -204,9 +189,36 @@ public final class SessionService: Sendable {
       return .reply(close(&run))
     case .run(let ticket, _):
       run.enter(ticket)
-      return .run(run)
-    case .running where mayWait: return nil
+      return .run
+    case .running where mayWait: return .wait
     case .running, nil: return .reply(close(&run))
+    }
+  }
+
+  /// - Parameter run: positioned after the arguments.
+  private func sequence(_ arguments: SEQUENCE4args, in run: borrowing CompoundRun, now: Instant)
+    throws(Nfsstat4) -> SequenceVerdict
+  {
+    let fingerprint = Self.fingerprint(
+      operationCount: run.operationCount, requestBytes: run.requestBytes,
+      principal: run.caller.principal, operations: arguments.cachethis ? run.decoder.remainder : nil
+    )
+    try checkPort(of: run.caller, for: .session(arguments.sessionid))
+    do throws(Nfsstat4) {
+      return try table.withLock { table throws(Nfsstat4) in
+        guard !table.isForeign(session: arguments.sessionid, to: run.caller) else {
+          throw .NFS4ERR_BADSESSION
+        }
+        // The RPC header and the COMPOUND header count towards the size (RFC 8881 §18.36.3).
+        return try table.sequence(
+          arguments, fingerprint: fingerprint, operationCount: run.operationCount,
+          requestBytes: run.requestBytes, connection: run.connection, now: now)
+      }
+    } catch {
+      guard error == .NFS4ERR_BADSESSION,
+        let retry = inherited(arguments, fingerprint, by: run.caller, on: run.connection)
+      else { throw error }
+      return retry
     }
   }
 

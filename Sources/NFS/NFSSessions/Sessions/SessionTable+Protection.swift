@@ -39,15 +39,21 @@ extension SessionTable {
       return [confirmedByOwner[owner.ownerid], unconfirmedByOwner[owner.ownerid]].contains {
         $0.map { isForeign(.client($0), to: caller) } ?? false
       }
-    case .client(let clientid):
-      return clients.change(clientid) {
-        $0.member != caller.member || $0.transport != caller.transport
-          || $0.relay?.member != caller.relay?.member
-      } ?? false
-    case .session(let sessionid):
-      guard let clientid = sessions.change(sessionid, { $0.clientid }) else { return false }
-      return isForeign(.client(clientid), to: caller)
+    case .client(let clientid): return isForeign(client: clientid, to: caller)
+    case .session(let sessionid): return isForeign(session: sessionid, to: caller)
     }
+  }
+
+  mutating func isForeign(session sessionid: Sessionid4, to caller: Caller) -> Bool {
+    guard let clientid = sessions.change(sessionid, { $0.clientid }) else { return false }
+    return isForeign(client: clientid, to: caller)
+  }
+
+  private mutating func isForeign(client clientid: Clientid4, to caller: Caller) -> Bool {
+    clients.change(clientid) {
+      $0.member != caller.member || $0.transport != caller.transport
+        || $0.relay?.member != caller.relay?.member
+    } ?? false
   }
 
   /// Whether the target belongs to the MDS, so that only the MDS may change or extend it.

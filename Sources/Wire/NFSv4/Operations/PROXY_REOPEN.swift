@@ -1,4 +1,5 @@
 import ONCRPC
+import Support
 import XDR
 
 /// Turns opens for reading that a peer has answered into opens of its clients at the MDS, and
@@ -28,10 +29,15 @@ public enum PROXY_REOPEN: NfsOperation {
 ///     struct PROXY_REOPEN4args { reopen4 pra_entries<256>; nfs_fh4 pra_reads<256>; };
 public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
   /// Identifies the open of one file by one open-owner.
-  public struct Key: XDRCodable, Hashable, Sendable {
+  public struct Key: XDRCodable, FastHashable, Sendable {
     public var clientid: Clientid4
     public var owner: [UInt8]
     public var handle: NfsFh4
+
+    /// A client chooses its owners, but a table of these keys has only the clients of one node.
+    public var hashedWords: (UInt64, UInt64) {
+      handle.hashedWords(with: clientid ^ xxh3Hash64(owner))
+    }
 
     public init(clientid: Clientid4, owner: [UInt8], handle: NfsFh4) {
       self.clientid = clientid
@@ -40,9 +46,9 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
     }
 
     public init(from decoder: inout XDRDecoder) throws(XDRError) {
-      clientid = try decoder.uint64()
-      owner = try decoder.bytes(limit: NFS4.OPAQUE_LIMIT)
-      handle = try NfsFh4(from: &decoder).detached()
+      try self.init(
+        clientid: decoder.uint64(), owner: decoder.bytes(limit: NFS4.OPAQUE_LIMIT),
+        handle: NfsFh4(from: &decoder).detached())
     }
 
     public func encode(to encoder: inout XDREncoder) {

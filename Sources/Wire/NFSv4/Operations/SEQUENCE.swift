@@ -80,10 +80,15 @@ public struct SEQUENCE4resok: XDRCodable, Hashable, Sendable {
   }
 
   public func encode(to encoder: inout XDREncoder) {
-    sessionid.encode(to: &encoder)
-    encoder.uint32s(sequenceid, slotid)
-    encoder.uint32s(highestSlotid, targetHighestSlotid)
-    encoder.uint32(statusFlags.rawValue)
+    encoder.fields(limitBytes: 36) { fields in
+      fields.uint64(sessionid.high)
+      fields.uint64(sessionid.low)
+      fields.uint32(sequenceid)
+      fields.uint32(slotid)
+      fields.uint32(highestSlotid)
+      fields.uint32(targetHighestSlotid)
+      fields.uint32(statusFlags.rawValue)
+    }
   }
 }
 
