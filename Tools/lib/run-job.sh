@@ -26,12 +26,24 @@ print((time.monotonic() - start) * 1e6, file=sys.stderr)"
 neighbours() {
   for n in {1..20}; do : >"new$n"; stat -c %s {1..100}; done | cksum
 }
+ranks() {
+  local pids=()
+  for _ in {1..8}; do source "$LOCAL/import" & pids+=($!); done
+  for pid in "${pids[@]}"; do wait "$pid"; done
+}
+imports() { for _ in {1..5}; do source "$LOCAL/import"; done; }
+# Only the headers are on the mount.
+compile() {
+  printf 'all: %s\n%%.s:\n\t%s\n' "$(echo {1..30}.s)" "$(<"$LOCAL/compile")" | make -s -j 2 -f -
+}
 append() { for n in {1..100}; do echo "$n" >>log; done; }
 readback() { for n in {1..100}; do echo "$n" >"$n"; echo "$(<"$n")"; done; }
 
 target=../home/$1.${2:-$SRANDOM}
 case $1 in
   import) cd python; timed source "$LOCAL/import" ;;
+  ranks | imports) cd python; timed "$1" ;;
+  make) cd compiler; timed compile ;;
   # The checksum is of the pages that dd has left in the client's cache.
   read) timed dd if=large of=/dev/null bs=1M status=none; cksum large ;;
   write) timed dd if="$LOCAL/large" of="$target" bs=1M conv=fsync status=none ;;

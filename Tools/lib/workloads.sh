@@ -449,13 +449,15 @@ workload_unshared() {
     '&& sync ../home/$run/result && stat -c %s ../home/$run/result'
 }
 
-# The files of `Tools/bench jobs`. No two jobs read the same file or the same blocks.
+# The files of `Tools/bench jobs`. Only the imports read the same files or the same blocks.
 workload_everyday() {
-  need_packages git
-  need_workloads python
+  need_packages git make
+  need_workloads python compiler
   mkdir ../local headers heads passes source
   cp -a ../../python/tree python
   cp ../../python/command ../local/import
+  cp -a ../../compiler/tree compiler
+  sed 's/ -S / -E /' ../../compiler/command >../local/compile
   head -c 64M <(find /usr/lib -type f -name '*.so*' -readable | sort | xargs cat 2>/dev/null) >large
   head -c 64M /dev/urandom >>large
   cp large ../local

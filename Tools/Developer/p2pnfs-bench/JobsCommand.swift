@@ -15,7 +15,9 @@ struct JobsCommand: AsyncParsableCommand {
       also accepts --kernel VERSION. docs/reference/benchmarks.md explains the results.
       """)
 
-  @Option(parsing: .upToNextOption, help: "The jobs. There are also faults, preads and heads.")
+  @Option(
+    parsing: .upToNextOption,
+    help: "The jobs. There are also ranks, imports, make, faults, preads and heads.")
   var jobs = [
     "import", "read", "write", "extract", "clone", "du", "reopen", "passes", "neighbours", "remove",
     "append", "readback",
