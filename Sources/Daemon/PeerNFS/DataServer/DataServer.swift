@@ -170,7 +170,7 @@ package final class DataServer: RPCService {
       guard let id = compound.operations.first?.arguments(DESTROY_SESSION.self)?.sessionid else {
         return relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
       }
-      // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has state of the client.
+      // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has the client's state.
       mounts.lease.reopener.flush()
       mounts.delegator.endAll(of: id.high) { [self, compound] in
         connection.eventLoop.execute { [self] in
@@ -234,8 +234,9 @@ package final class DataServer: RPCService {
       request: request, connection: connection, relay: relay, clients: clients)
     if let mount, !isForLayout(call.run) {
       mounts.counters.calls.add(1, ordering: .relaxed)
+      // A client that only renews its lease must learn of an MDS restart within the grace period.
       call.context.isInDoubt =
-        !mount.mayAnswer(at: now)
+        !mount.mayAnswer(at: now) || call.run.remainingOperations == 0 && relay?.isConnected != true
         || ticket.isRetry && RelayedCompound(request.arguments)?.isReadOnly != true
       if call.context.isInDoubt, pinnedOpen(firstHandle(of: call.run), call) == nil {
         return divert(&call, .relay(.session))
@@ -607,7 +608,7 @@ package final class DataServer: RPCService {
       }
       try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
         guard opnum != .OP_DELEGRETURN else {
-          mounts.delegator.forget(stateid, of: context.requester.clientid)
+          mounts.delegator.forget(stateid, on: context.handle, of: context.requester.clientid)
           return stateid
         }
         return try mounts.store.withTable { table throws(Detour) in

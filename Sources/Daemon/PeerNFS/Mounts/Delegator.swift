@@ -1,5 +1,6 @@
 import ClusterWire
 import Coherence
+import Glibc
 import NFSClient
 import NFSSessions
 import NFSv4
@@ -29,13 +30,18 @@ final class Delegator: Sendable {
     var stock = DelegationStock()
     /// Whether a request that ends delegations is under way.
     var isEnding = false
+    /// The number of requests for files that are under way.
+    var requestCount = 0
+    /// The files whose delegations the MDS has just recalled, including those that it has granted.
+    var recalled = BoundedCache<FileID, Bool>(capacity: DelegationStock.limit)
     var waiters: [Waiter] = []
     /// The position in the directory log that the delegations were last compared with.
     var checked = (epoch: UInt64(0), position: UInt64(0))
 
     mutating func takeDueWaiters(now: Instant) -> [Waiter] {
       guard !waiters.isEmpty else { return [] }
-      let (isInUse, awaitsReturns) = (isEnding || stock.isInUse, stock.awaitsReturns(now: now))
+      let isInUse = isEnding || requestCount > 0 || stock.isInUse
+      let awaitsReturns = stock.awaitsReturns(now: now)
       func isDue(_ waiter: Waiter) -> Bool {
         now >= waiter.deadline || !(waiter.needsAll ? isInUse : awaitsReturns)
       }
@@ -68,7 +74,9 @@ final class Delegator: Sendable {
   }
 
   var count: Int {
-    state.withLock { $0.clients.values.reduce($0.demand.count) { $0 + $1.stock.count } }
+    state.withLock {
+      $0.clients.values.reduce($0.demand.count) { $0 + $1.stock.count + $1.recalled.count }
+    }
   }
 
   /// Starts to serve a session's client.
@@ -115,8 +123,9 @@ final class Delegator: Sendable {
       else { return nil }
       let missing = source.entries.filter { !state.clients.values[position].stock.contains($0.id) }
       let files = state.demand.choose(
-        file, with: missing, limit: min(room, PROXY_DELEGATE.fileLimit))
+        file, with: missing, limit: min(room, PROXY_DELEGATE.fileLimit), date: Int64(time(nil)))
       state.requests.append(export)
+      state.clients.values[position].requestCount += 1
       return (files, state.clients.values[position].stock.request(files, now: context.now))
     }
     guard let (files, serial) = request else { return }
@@ -139,6 +148,7 @@ final class Delegator: Sendable {
     let stateids = results?.stateids.count == files.count ? results?.stateids : nil
     let install: Completion = { [self] in
       change(clientid) { client, now in
+        client.requestCount = max(0, client.requestCount - 1)
         for (position, file) in files.enumerated() {
           client.stock.record(stateids?[position], for: file.id, serial: serial, now: now)
         }
@@ -176,8 +186,11 @@ final class Delegator: Sendable {
   }
 
   /// Forgets a delegation whose DELEGRETURN is about to be relayed.
-  func forget(_ stateid: Stateid4, of clientid: Clientid4) {
-    change(clientid) { client, _ in client.stock.forget(stateid.other) }
+  func forget(_ stateid: Stateid4, on file: NfsFh4?, of clientid: Clientid4) {
+    change(clientid) { client, _ in
+      client.stock.forget(stateid.other)
+      if let file { client.recalled[FileID(hashing: file.bytes)] = nil }
+    }
   }
 
   // MARK: Recalls
@@ -195,13 +208,16 @@ final class Delegator: Sendable {
     // A session ID starts with the client ID.
     let (clientid, stateid) = (session.high, recall.stateid)
     var open: CallID?
-    change(clientid) { client, now in open = client.stock.recordRecall(recall, now: now) }
+    change(clientid) { client, now in
+      open = client.stock.recordRecall(recall, now: now)
+      client.recalled[FileID(hashing: recall.fh.bytes)] = true
+    }
     let mayBeEarly = open.map { !hasReply(to: $0) } == true
     return { [self] reply in
       let status = reply.peekInteger(as: UInt32.self).flatMap(Nfsstat4.init)
       guard status == .NFS4ERR_BAD_STATEID || status == .NFS4ERR_BADHANDLE else { return reply }
       guard mayBeEarly else {
-        forget(stateid, of: clientid)
+        forget(stateid, on: recall.fh, of: clientid)
         return reply
       }
       // The recall may have overtaken the reply to the OPEN (RFC 8881 §2.10.6.3).
@@ -224,8 +240,9 @@ final class Delegator: Sendable {
   ) {
     let mayOpenOutdated = state.withLock { state in
       state.clients.change(clientid) { client in
-        client.stock.heldCount > 0
-          && locked.map { client.stock.isHeld(FileID(hashing: $0.bytes)) } != true
+        let file = locked.map { FileID(hashing: $0.bytes) }
+        return client.stock.heldCount > 0
+          && file.map { client.stock.isHeld($0) || client.recalled[$0] != nil } != true
       }
     }
     guard mayOpenOutdated == true else { return completion() }
@@ -235,7 +252,11 @@ final class Delegator: Sendable {
       if checked.map({ $0 != position }) == true { compareWithDirectories(clientid) }
       wait(for: clientid, needsAll: false, completion)
     }
-    if lease.withView({ $0.follower.isBehind }) { lease.afterNextSync(proceed) } else { proceed() }
+    if lease.withView({ $0.follower.isBehind }) {
+      lease.afterReadingLog(proceed)
+    } else {
+      proceed()
+    }
   }
 
   /// Ends the delegations whose directory objects have ended. It counts as a use of the others.
@@ -307,7 +328,10 @@ final class Delegator: Sendable {
         continue
       }
       compareWithDirectories(clientid)
-      change(clientid) { client, now in client.stock.expire(now: now) }
+      change(clientid) { client, now in
+        client.stock.expire(now: now)
+        client.recalled.expire(now: now)
+      }
     }
   }
 

@@ -27,6 +27,8 @@ package final class DirectoryLease: Sendable {
     var view = DirectoryView()
     /// The calls that wait for the next request to end.
     var waiters: [Waiter] = []
+    /// The replies that wait for the rest of the log.
+    var logWaiters: [Waiter] = []
     var isDraining = false
     var mode = PROXY_SYNC4args.State.serving
     /// See `PROXY_SYNC4args.host`.
@@ -170,6 +172,13 @@ package final class DirectoryLease: Sendable {
     requestSync()
   }
 
+  /// Calls `resume`, on any thread, when the peer has read what the log has now, or has failed to.
+  /// Unlike `afterNextSync`, it does not wait for a log that keeps growing.
+  func afterReadingLog(_ resume: @escaping @Sendable () -> Void) {
+    state.withLock { $0.logWaiters.append(Waiter(resume: resume)) }
+    requestSync()
+  }
+
   /// The cluster's mount address; `.unknown` before the MDS's first reply.
   var mountAddress: HostAddress { state.withLock { $0.mountAddress } }
 
@@ -249,6 +258,7 @@ package final class DirectoryLease: Sendable {
       let (waiters, wanted) = state.withLock {
         (exchange(&$0.waiters, with: []), $0.view.follower.wanted)
       }
+      var logWaiters = state.withLock { exchange(&$0.logWaiters, with: []) }
       defer {
         let now = MonotonicClock.now()
         state.withLock { state in
@@ -257,11 +267,13 @@ package final class DirectoryLease: Sendable {
           }
           if !waiters.isEmpty, !isGranted { state.view.nextWait = now + Self.refusalMemory }
         }
-        for waiter in waiters { waiter.resume() }
+        for waiter in waiters + logWaiters { waiter.resume() }
       }
       while session.connection != nil {
         let sent = state.withLock { ($0.mode, $0.host) }
-        let continues = await sync(in: session)
+        logWaiters += state.withLock { exchange(&$0.logWaiters, with: []) }
+        let (continues, isComplete) = await sync(in: session)
+        if isComplete { for waiter in exchange(&logWaiters, with: []) { waiter.resume() } }
         if !continues { state.withLock { $0.sent = sent } }
         exchanged.yield()
         if !continues { break }
@@ -270,9 +282,10 @@ package final class DirectoryLease: Sendable {
   }
 
   /// Sends one request and applies its reply.
-  /// - Returns: whether another request must follow immediately.
-  private func sync(in session: ClientSession) async -> Bool {
-    guard let (reply, sentAt, resets) = await send(in: session) else { return false }
+  /// - Returns: whether another request must follow immediately, and whether the reply had the end
+  ///   of the log.
+  private func sync(in session: ClientSession) async -> (continues: Bool, isComplete: Bool) {
+    guard let (reply, sentAt, resets) = await send(in: session) else { return (false, false) }
     let hasNews = state.withLock { state -> Bool in
       guard state.view.follower.resets == resets else { return false }
       state.reportEndedLeases(to: store)
@@ -284,7 +297,7 @@ package final class DirectoryLease: Sendable {
       }
       return state.view.follower.apply(reply, sentAt: sentAt, to: &state.view.cache)
     }
-    return hasNews
+    return (hasNews, reply.leaseSeconds > 0)
   }
 
   private func send(

@@ -227,8 +227,7 @@ final class MountOperations: Sendable {
 
   /// Returns the pin of the current file, if the MDS has stated since the call arrived that it
   /// admits the client but cannot provide the pinned version.
-  private func pinned(_ context: Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
-  {
+  private func pinned(_ context: Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)? {
     let handle = try context.currentHandle()
     guard let (open, pin) = store.withTable({ $0.pinned(handle, for: context.requester) }),
       !open.awaitsReclaim

@@ -18,6 +18,10 @@ package struct DelegationDemand: Sendable {
   /// Enough credit for the modules of a large program.
   private static let creditLimit = 1024 * price
 
+  /// For how long a neighbour must have been unchanged. A delegation makes the open of a writer on
+  /// the server wait, or fail if it has `O_NONBLOCK`, so guesses avoid files that are in use.
+  private static let quietSeconds: Int64 = 3600
+
   private var opened = BoundedCache<FileID, Bool>(capacity: 8192)
   private var credit = creditLimit
 
@@ -45,16 +49,19 @@ package struct DelegationDemand: Sendable {
   /// - Parameters:
   ///   - file: the file that has been opened again.
   ///   - neighbours: the entries of its directory object that have no delegation.
-  package mutating func choose(_ file: ListedFile, with neighbours: [ListedFile], limit: Int)
-    -> [ListedFile]
-  {
+  ///   - date: the current time in seconds since 1970.
+  package mutating func choose(
+    _ file: ListedFile, with neighbours: [ListedFile], limit: Int, date: Int64
+  ) -> [ListedFile] {
     let others = neighbours.filter {
       $0 !== file && $0.type == .NF4REG && $0.size <= PROXY_REOPEN.fileLimitBytes
         && $0.flags.isSuperset(of: [.stable, .cacheable]) && $0.permissions === file.permissions
     }
     let known = ([file] + others.filter { opened[$0.id] != nil }).prefix(limit)
     let guessCount = min(limit - known.count, credit / Self.price)
-    let guessed = others.filter { opened[$0.id] == nil }.prefix(guessCount)
+    let guessed = others.filter {
+      opened[$0.id] == nil && $0.modified?.seconds ?? date <= date - Self.quietSeconds
+    }.prefix(guessCount)
     credit -= guessed.count * Self.price
     for chosen in known { opened[chosen.id] = nil }
     return Array(known + guessed)

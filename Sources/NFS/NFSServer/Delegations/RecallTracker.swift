@@ -70,8 +70,9 @@ public final class RecallTracker<FileSystem: VirtualFileSystem>: StateAccess {
       // The client returned the delegations in the meantime.
       sessions.withTable { $0.setRevoked(false, clientid: client) }
     }
-    // A client frees only the delegations that it knows. By now it has seen the status flag.
-    for held in withState({ $0.delegations.takeProxied(revokedBefore: now - lease) }) {
+    // A client frees only the delegations that it knows. After two leases it has seen the status
+    // flag: the first renewal may be its peer's, which then relays the client's next call.
+    for held in withState({ $0.delegations.takeProxied(revokedBefore: now - lease * 2) }) {
       try? free(held.stateid, of: held.clientid)
     }
     return overdue.losers

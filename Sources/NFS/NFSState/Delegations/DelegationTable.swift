@@ -38,7 +38,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Recalled state that has not been returned, so that finding overdue recalls needs no full scan.
   private var recalledDelegations: Set<StateidOther> = []
   private var watched = WatchQueue()
-  /// The proxied delegations that were revoked within the last lease, and when.
+  /// The proxied delegations that were revoked recently, and when.
   private var revokedProxied: [(delegation: DelegationState, at: Instant)] = []
   /// Files on which any client or data server holds a delegation.
   public private(set) var fileCount = 0

@@ -75,6 +75,17 @@ import Testing
     }
   }
 
+  @Test("an idle client learns of a restart of the MDS from its next renewal")
+  func idleClient() async throws {
+    try await withMount { cluster, client in
+      _ = try client.lookup("rw")
+      // For this long, the peer renews the client's lease by itself, and would notice the restart.
+      sleep(PROXY_SYNC.shortLeaseSeconds + 1)
+      try cluster.mds.restart()
+      #expect(try nfsStatus { try client.compound { _ in } } == .NFS4ERR_BADSESSION)
+    }
+  }
+
   @Test("the connections of a session share one to the MDS, until they carry file data")
   func severalConnections() async throws {
     try await withMount { cluster, first in
