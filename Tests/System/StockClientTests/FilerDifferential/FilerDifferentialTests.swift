@@ -376,8 +376,14 @@ struct FilerDifferentialTests {
       // Without delegations, the MDS reads a file again to detect hidden overwrites.
       guard site.variant != .v4Plain else { return }
       let size = 2 << 20
-      let twins = try await Twins(
-        site, files: "make('file', data(\(size))); make('other', data(\(size), 1))")
+      let twins = try await Twins(site)
+      // The MDS reads a young file again, because a program on the filer may have it mapped.
+      let makeOldFiles = """
+        time.clock_settime(time.CLOCK_REALTIME, time.time() - 3600)
+        make('file', data(\(size))); make('other', data(\(size), 1))
+        time.clock_settime(time.CLOCK_REALTIME, time.time() + 3600)
+        """
+      #expect(try await twins.filer[.tested].evaluate(makeOldFiles) == "done")
       var nodes: [Twins.Program] = []
       for host in site.nodes { nodes.append(try await twins.program(on: host)) }
       func sentBytes() async throws -> Int {
