@@ -51,7 +51,7 @@ final class ZeroCopyWriter: ChannelOutboundHandler {
   }
 
   /// Writes ordinary memory to the socket at once, unless earlier output is waiting.
-  /// - Returns: the number of bytes written. The caller passes on the rest, which reports any error.
+  /// - Returns: the number of bytes written. The caller passes on the rest, which reports errors.
   func sendUnqueued(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) -> Int {
     guard held.isEmpty, !isWaiting, !isSending, context.channel.isActive else { return 0 }
     return bytes.withUnsafeReadableBytes { bytes in

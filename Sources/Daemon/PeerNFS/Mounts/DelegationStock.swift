@@ -151,8 +151,8 @@ struct DelegationStock: Sendable {
   /// Grants a spare delegation in the reply to an OPEN.
   /// - Parameters:
   ///   - file: an entry of a current directory object.
-  ///   - hasReply: whether the client is known to have the reply to a call. Until then it may repeat
-  ///     its DELEGRETURN, which a restarted peer would pass on to the MDS.
+  ///   - hasReply: whether the client is known to have the reply to a call. Until then it may
+  ///     repeat its DELEGRETURN, which a restarted peer would pass on to the MDS.
   mutating func grant(
     _ file: ListedFile, in call: CallID, now: Instant, hasReply: (CallID) -> Bool
   ) -> Stateid4? {

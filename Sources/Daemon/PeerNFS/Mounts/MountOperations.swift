@@ -382,8 +382,8 @@ final class MountOperations: Sendable {
     return stateid
   }
 
-  /// Opens a small file for reading, with a delegation if there is a spare one. If the client allows
-  /// it, that takes the place of the open (RFC 9754 §4).
+  /// Opens a small file for reading, with a delegation if there is a spare one. If the client
+  /// allows it, that takes the place of the open (RFC 9754 §4).
   private func open(
     _ file: ListedFile, _ arguments: OPEN4args, _ run: CompoundRun, _ context: Call.Context,
     _ results: inout OPEN4resok

@@ -166,8 +166,8 @@ struct RelayedCompound: Sendable {
     message.edit(PUTFH4args.self, at: &decoder) { $0.object = directory }
   }
 
-  /// Replaces every stateid that can be that of an open or a delegation, adds the peer's slot to new sessions, and
-  /// widens a request for `properties`.
+  /// Replaces every stateid that can be that of an open or a delegation, adds the peer's slot to
+  /// new sessions, and widens a request for `properties`.
   mutating func translate(_ stateid: (Stateid4, NfsOpnum4) throws(Detour) -> Stateid4)
     throws(Detour)
   {

@@ -109,7 +109,7 @@ import VFS
   @Test("an unknown operation gets OP_ILLEGAL after the preceding ones have run")
   func unknown() throws {
     let client = try TestClient(server)
-    for number: UInt32 in [0, 1, 2, 76, 10044, 0x5032_5006, .max] {
+    for number: UInt32 in [0, 1, 2, 76, 10044, 0x5032_5007, .max] {
       var request = client.request {
         $0.append(PUTROOTFH.self, Void4())
         $0.append(GETFH.self, Void4())
