@@ -34,7 +34,7 @@ ranks() {
 imports() { for _ in {1..5}; do source "$LOCAL/import"; done; }
 # Only the headers are on the mount.
 compile() {
-  printf 'all: %s\n%%.s:\n\t%s\n' "$(echo {1..30}.s)" "$(<"$LOCAL/compile")" | make -s -j 2 -f -
+  printf 'all: %s\n%%.s:\n\t%s\n' "$(echo {1..30}.s)" "$(<"$LOCAL/compile")" | make -r -s -j 2 -f -
 }
 append() { for n in {1..100}; do echo "$n" >>log; done; }
 readback() { for n in {1..100}; do echo "$n" >"$n"; echo "$(<"$n")"; done; }
