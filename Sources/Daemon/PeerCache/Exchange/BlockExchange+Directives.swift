@@ -164,8 +164,14 @@ extension BlockExchange {
     guard let manifest = block.wire(index: key.index)?.manifest, !manifest.parts.isEmpty else {
       return store.offer(block, for: key)
     }
+    pendingOffers.withLock { $0[key.version, default: 0] += 1 }
     // Compressing the parts takes too long for an event loop.
-    threads.submit { [store, gate] _ in
+    threads.submit { [store, gate, pendingOffers] _ in
+      defer {
+        pendingOffers.withLock {
+          $0[key.version] = $0[key.version].flatMap { $0 > 1 ? $0 - 1 : nil }
+        }
+      }
       guard let plain = try? block.decompressed(),
         store.offer(block, parts: manifest.storedParts(of: plain), for: key)
       else { return }

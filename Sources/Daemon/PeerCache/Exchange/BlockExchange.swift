@@ -51,6 +51,8 @@ package final class BlockExchange: Sendable {
   package let memory: BlockMemory
   let recent: TableLock<RecentBlocks>
   let undelivered = TableLock(UndeliveredBytes())
+  /// The number of each version's blocks that a thread has yet to offer to the disk cache.
+  let pendingOffers = TableLock<[FileVersion: Int]>([:])
   let rates = Mutex(RateMeter())
   let backlog = Mutex(ClientBacklog())
   package let requester: BlockRequester

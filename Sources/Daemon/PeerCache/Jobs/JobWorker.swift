@@ -260,7 +260,8 @@ package struct JobWorker: Sendable {
   /// Waits until the disk writes of the files' blocks have completed or failed.
   func waitUntilWritten(_ files: [BlockFile]) async {
     let versions = Set(files.map(\.version))
-    while store.isWriting(anyOf: versions), !Task.isCancelled {
+    var isOffering: Bool { exchange.pendingOffers.withLock { !versions.isDisjoint(with: $0.keys) } }
+    while isOffering || store.isWriting(anyOf: versions), !Task.isCancelled {
       store.scheduleWriter()
       try? await Task.sleep(for: .milliseconds(20))
     }
