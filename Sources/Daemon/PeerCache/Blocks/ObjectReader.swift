@@ -382,10 +382,6 @@ package final class ObjectReader: Sendable {
   package func directory(_ name: ObjectName) -> BlockFile {
     BlockFile(name, size: exchange.geometry.baseBytes, geometry: exchange.geometry)
   }
-
-  package func bundle(_ bundle: ListedFile.Bundle) -> BlockFile {
-    BlockFile(bundle.name, size: Int(bundle.byteCount), geometry: exchange.geometry)
-  }
 }
 
 extension [ByteBuffer] {

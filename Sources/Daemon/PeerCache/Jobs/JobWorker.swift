@@ -174,11 +174,9 @@ package struct JobWorker: Sendable {
     // A job entitles a peer to private files, but not to their bundles.
     guard heldBytes(file) == 0, let listed = await warmDirectory(directory, file.handle),
       listed.change == file.version.change, listed.permissions.value.isPublic,
-      let bundles = listed.bundles
+      let bundles = listed.locations(in: exchange.geometry).bundles
     else { return nil }
-    let choices = [bundles.shared, bundles.alone].map {
-      BlockFile($0.name, size: Int($0.byteCount), geometry: exchange.geometry)
-    }
+    let choices = [bundles.shared, bundles.alone]
     let cached = choices.first { missingBytes($0) == 0 }
     let bundle = cached ?? choices[0]
     exchange.gate.record(0, of: bundle.objectID, version: bundle.version)

@@ -145,7 +145,7 @@ import VFS
       let mount = Mount(running)
       let name = ObjectName(.bundle, directory: running.file.handle, high: 1, low: 1)
       // The third file spans two blocks.
-      let bundle = mount.objects.bundle(ListedFile.Bundle(name: name, byteCount: 100_000))
+      let bundle = BlockFile(name, size: 100_000, geometry: running.exchange.geometry)
       for offset: UInt64 in [0, 100, 65_500] {
         #expect(try await mount.read(offset..<offset + 100, of: bundle) == SourceCounts(mds: 100))
         #expect(
