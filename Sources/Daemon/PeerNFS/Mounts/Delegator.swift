@@ -294,13 +294,10 @@ final class Delegator: Sendable {
       state.isStopping = true
       return Array(state.clients.keys)
     }
-    for clientid in clients { endAll(of: clientid) }
     await withTaskGroup { tasks in
       for clientid in clients {
         tasks.addTask { [self] in
-          await withCheckedContinuation { done in
-            wait(for: clientid, needsAll: true) { done.resume() }
-          }
+          await withCheckedContinuation { done in endAll(of: clientid) { done.resume() } }
         }
       }
     }
