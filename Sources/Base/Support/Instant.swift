@@ -1,3 +1,5 @@
+import Glibc
+
 /// A point in time on a monotonic clock, real or simulated.
 ///
 /// Instants of one clock can be compared and subtracted. They mean nothing to another process, so a
@@ -48,12 +50,15 @@ public struct Instant: InstantProtocol {
 /// require.
 public struct MonotonicClock: Sendable {
   private static let process = MonotonicClock()
-  private let origin = ContinuousClock.now
+  private let originNanoseconds = nanoseconds(on: CLOCK_BOOTTIME)
 
   public init() {}
 
   /// The current time on this clock.
-  public var now: Instant { Instant(sinceOrigin: origin.duration(to: .now)) }
+  public var now: Instant {
+    let elapsed = nanoseconds(on: CLOCK_BOOTTIME) &- originNanoseconds
+    return Instant(sinceOrigin: Duration(attoseconds: Int128(elapsed) &* 1_000_000_000))
+  }
 
   /// Returns the current time on the clock that the whole process shares.
   public static func now() -> Instant { process.now }

@@ -1,14 +1,17 @@
 import ONCRPC
+import Support
 import Synchronization
 
 /// Counts the calls that this process exchanges with cluster members. They are encrypted, so a
 /// packet capture cannot count them.
 public enum MemberCallCounts {
   /// A procedure and the direction of its calls.
-  public struct Key: Hashable, Sendable {
+  public struct Key: FastHashable, Sendable {
     public var isSent: Bool
     public var program: UInt32
     public var procedure: UInt32
+
+    public var hashedWords: (UInt64, UInt64) { (UInt64(program), UInt64(procedure)) }
   }
 
   /// The maximum number of keys, which is needed because remote callers choose the program and

@@ -2,6 +2,7 @@ import Glibc
 import Logging
 import NIOCore
 import ONCRPC
+import Support
 import Telemetry
 import XDR
 
@@ -40,6 +41,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private let service: any RPCService
   private let security: (any ConnectionSecurity)?
   private let identity: ConnectionIdentity?
+  private let isMember: Bool
   let isEncrypted: Bool
   private let kerberos: GSSServer?
   private var limits: RPCConnectionLimits
@@ -47,7 +49,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private(set) var connection: RPCConnection?
   private(set) var context: ChannelHandlerContext?
   private var assembler: RecordAssembler
-  private var outstanding: [UInt32: Outstanding] = [:]
+  private var outstanding: [FastKey<UInt32>: Outstanding] = [:]
   /// The timer for call timeouts. All calls share one, because nearly every call gets a reply.
   private var overdueTimer: (at: NIODeadline, timer: Scheduled<Void>)?
   private var nextXid: UInt32
@@ -78,8 +80,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private var gathered: ByteBuffer?
   /// The event loop's spare buffer for them.
   private lazy var spare = SpareBuffer.here
-  /// The last AUTH_SYS or AUTH_NONE credential and its user. Most calls repeat it.
-  private var lastCaller: (credential: OpaqueAuth, principal: RPCPrincipal)?
+  private let lastHeader = RepeatedHeader()
   private(set) var writtenBytes = 0
   /// The value of `writtenBytes` at the last flush.
   private var flushedBytes = 0
@@ -113,6 +114,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     self.service = service
     self.security = security
     self.identity = identity
+    isMember = identity?.member != nil
     isEncrypted = identity.map { $0.transport != .plain } ?? false
     self.kerberos = kerberos
     self.limits = limits
@@ -121,7 +123,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     self.problems = problems
     self.account = ConnectionAccount(budget: nil, id: 0)
     self.assembler = RecordAssembler(
-      recordLimitBytes: limits.recordBytes, trustsLengths: identity?.member != nil)
+      recordLimitBytes: limits.recordBytes, trustsLengths: isMember)
     self.nextXid = firstXid
   }
 
@@ -226,50 +228,45 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   }
 
   private func handle(_ record: ByteBuffer) throws(XDRError) {
+    if let call = lastHeader.call(in: record) { return handle(call) }
     switch try RPCMessage(record: record) {
     case .reply(let reply):
       // Drop a reply that arrives after its call has timed out.
-      guard let call = outstanding.removeValue(forKey: reply.xid) else { return }
+      guard let call = outstanding.removeValue(forKey: FastKey(reply.xid)) else { return }
       if reply.status == .success {
         call.promise.succeed(reply.results)
       } else {
         let following = (0..<call.followingCount).compactMap {
-          outstanding.removeValue(forKey: reply.xid &+ 1 &+ $0)
+          outstanding.removeValue(forKey: FastKey(reply.xid &+ 1 &+ $0))
         }
         for part in [call] + following { part.promise.fail(RPCCallError.refused(reply.status)) }
       }
-    case .call(var call):
-      guard let connection else { return }
-      callsInFlight += 1
-      if connection.identity.member != nil { MemberCallCounts.add(call, isSent: false) }
-      guard call.rpcvers == rpcVersion else {
-        sendReply(
-          xid: call.xid, .rpcMismatch(low: rpcVersion, high: rpcVersion), results: [])
-        return
+    case .call(let call):
+      if call.rpcvers == rpcVersion, call.authProblem == nil {
+        lastHeader.remember(call, in: record)
       }
-      if let problem = call.authProblem {
-        return sendReply(xid: call.xid, .authError(problem), results: [])
-      }
-      if call.cred.flavor == AuthFlavor.sys || call.cred.flavor == AuthFlavor.none {
-        call.knownPrincipal = principal(of: call.cred)
-        service.received(call, on: connection)
-      } else if call.cred.flavor == AuthFlavor.rpcsecGss, let kerberos {
-        kerberos.received(call, on: connection, for: service)
-      } else {
-        return sendReply(xid: call.xid, .authError(.AUTH_REJECTEDCRED), results: [])
-      }
-      account.setCalls(callsInFlight)
+      handle(call)
     }
   }
 
-  /// - Returns: nil if the credential is malformed.
-  private func principal(of credential: OpaqueAuth) -> RPCPrincipal? {
-    if lastCaller?.credential == credential { return lastCaller?.principal }
-    guard let principal = try? RPCPrincipal(credential) else { return nil }
-    // A slice would keep NIO from using its receive buffer again.
-    let copy = ByteBuffer(bytes: credential.body.readableBytesView)
-    lastCaller = (OpaqueAuth(flavor: credential.flavor, body: copy), principal)
-    return principal
+  private func handle(_ call: RPCCall) {
+    guard let connection else { return }
+    callsInFlight += 1
+    if isMember { MemberCallCounts.add(call, isSent: false) }
+    guard call.rpcvers == rpcVersion else {
+      return sendReply(xid: call.xid, .rpcMismatch(low: rpcVersion, high: rpcVersion), results: [])
+    }
+    if let problem = call.authProblem {
+      return sendReply(xid: call.xid, .authError(problem), results: [])
+    }
+    if call.cred.flavor == AuthFlavor.sys || call.cred.flavor == AuthFlavor.none {
+      service.received(call, on: connection)
+    } else if call.cred.flavor == AuthFlavor.rpcsecGss, let kerberos {
+      kerberos.received(call, on: connection, for: service)
+    } else {
+      return sendReply(xid: call.xid, .authError(.AUTH_REJECTEDCRED), results: [])
+    }
+    account.setCalls(callsInFlight)
   }
 
   // MARK: Backpressure
@@ -419,7 +416,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     if !isReading || flushesImmediately, !isCorked { flushIfNeeded(context) }
     limitUnencryptedBytes(context)
     account.setCalls(callsInFlight)
-    resumeReading(context)
+    if !isReading { resumeReading(context) }
   }
 
   /// Appends a small reply to the batch for the current socket read. Sending the batch as one
@@ -431,13 +428,17 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     if gathered?.readableBytes ?? 0 > SpareBuffer.limitBytes - byteCount - Self.replyHeadBytes {
       writeGathered(context)
     }
+    let limitBytes =
+      4 + RPCReplyStatus.headerLimitBytes + byteCount
+      + XDRFields.paddedBytes(verifier?.body.readableBytes ?? 0)
     // Take the buffer out while writing to it, or a second reference would force a copy.
-    var encoder = XDREncoder(
-      gathered.take() ?? spare.take(byteCount + Self.replyHeadBytes))
-    let start = encoder.reserveUInt32()
-    status.encode(xid: xid, verifier: verifier, to: &encoder)
-    for piece in results { encoder.append(piece) }
-    encoder.setUInt32(recordMark(recordBytes: encoder.mark - start - 4), at: start)
+    var encoder = XDREncoder(gathered.take() ?? spare.take(limitBytes))
+    encoder.fields(limitBytes: limitBytes) { fields in
+      fields.uint32(0)
+      status.encode(xid: xid, verifier: verifier, to: &fields)
+      for piece in results { fields.copy(0..<piece.readableBytes, of: piece) }
+      fields.setUInt32(recordMark(recordBytes: fields.byteCount - 4), at: 0)
+    }
     gathered = encoder.finishContiguous()
     needsFlush = true
   }
@@ -458,7 +459,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     promises: some Collection<EventLoopPromise<ByteBuffer>>
   ) {
     guard let context, outstanding.count + promises.count <= limits.callsOutstanding,
-      !keepsXid || outstanding[call.xid] == nil
+      !keepsXid || outstanding[FastKey(call.xid)] == nil
     else {
       let error: RPCCallError = self.context == nil ? .closed : .tooManyCalls
       for promise in promises { promise.fail(error) }
@@ -467,10 +468,10 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     let count = UInt32(promises.count)
     var call = call
     if !keepsXid { call.xid = takeXids(count) }
-    if identity?.member != nil { MemberCallCounts.add(call, isSent: true) }
+    if isMember { MemberCallCounts.add(call, isSent: true) }
     let deadline = context.eventLoop.now + timeout
     for (offset, promise) in zip(0..<count, promises) {
-      outstanding[call.xid &+ offset] = Outstanding(
+      outstanding[FastKey(call.xid &+ offset)] = Outstanding(
         promise: promise, deadline: deadline, followingCount: offset == 0 ? count - 1 : 0)
     }
     watchForOverdue(at: deadline, context)
@@ -490,7 +491,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     var unusedCount: UInt32 = 0
     while unusedCount < count {
       nextXid &+= 1
-      unusedCount = outstanding[nextXid] == nil ? unusedCount + 1 : 0
+      unusedCount = outstanding[FastKey(nextXid)] == nil ? unusedCount + 1 : 0
     }
     return nextXid &- (count - 1)
   }

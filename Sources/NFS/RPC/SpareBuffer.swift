@@ -22,8 +22,7 @@ final class SpareBuffer: @unchecked Sendable {
   /// Returns an empty buffer.
   /// - Parameter byteCount: the minimum capacity.
   func take(_ byteCount: Int) -> ByteBuffer {
-    defer { spare = nil }
-    return spare ?? ByteBufferAllocator().buffer(capacity: byteCount)
+    spare.take() ?? ByteBufferAllocator().buffer(capacity: byteCount)
   }
 
   /// Keeps a buffer for reuse, unless part of it is still waiting to be sent.

@@ -130,6 +130,14 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
       self.offset = offset
       self.byteCount = byteCount
     }
+
+    /// Encodes a `member1`.
+    public func encode(to fields: inout XDRFields) {
+      fields.uint32(UInt32(position))
+      fields.uint32(UInt32(files.lowerBound) << 16 | UInt32(files.count))
+      fields.uint32(offset)
+      fields.uint32(byteCount)
+    }
   }
 
   /// One name in the directory.
@@ -181,9 +189,7 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
       attributes.encode(to: &encoder)
       encoder.opaque(target)
       encoder.optional(member) { member, encoder in
-        let files = UInt32(member.files.lowerBound) << 16 | UInt32(member.files.count)
-        encoder.uint32s(UInt32(member.position), files)
-        encoder.uint32s(member.offset, member.byteCount)
+        encoder.fields(limitBytes: 16) { member.encode(to: &$0) }
       }
     }
   }

@@ -107,7 +107,7 @@ public struct ObjectName: Hashable, Sendable {
 
   /// Whether the bytes look like an MDS filehandle, judging by the version, kind and length.
   public static func isFilehandle(_ bytes: ByteBuffer) -> Bool {
-    guard bytes.readableBytes >= 30, let start = XDRDecoder(bytes).nextUInt32 else { return false }
+    guard bytes.readableBytes >= 30, let start: UInt32 = bytes.integer(at: 0) else { return false }
     return start >> 24 == handleVersion && start >> 16 & 0xff < 4
   }
 }

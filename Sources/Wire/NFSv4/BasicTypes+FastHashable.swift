@@ -1,5 +1,6 @@
 import NIOCore
 import Support
+import XDR
 
 extension Sessionid4: FastHashable {
   @inlinable public var hashedWords: (UInt64, UInt64) { (high, low) }
@@ -18,9 +19,7 @@ extension NfsFh4: FastHashable {
 
   /// The last eight bytes of the filehandle, where servers put its HMAC or serial number.
   @inlinable public var hashedWords: (UInt64, UInt64) {
-    let last = bytes.withUnsafeReadableBytes { bytes in
-      bytes.count < 8 ? nil : bytes.loadUnaligned(fromByteOffset: bytes.count - 8, as: UInt64.self)
-    }
+    let last: UInt64? = bytes.integer(at: bytes.readableBytes - 8)
     return (last ?? UInt64(truncatingIfNeeded: bytes.hashValue), 0)
   }
 }

@@ -53,8 +53,13 @@ public struct Stateid4: XDRCodable, Hashable, Sendable {
   }
 
   @inlinable public func encode(to encoder: inout XDREncoder) {
-    encoder.uint32s(seqid, UInt32(truncatingIfNeeded: other.high >> 32))
-    encoder.uint32s(UInt32(truncatingIfNeeded: other.high), other.low)
+    encoder.fields(limitBytes: 16) { encode(to: &$0) }
+  }
+
+  @inlinable public func encode(to fields: inout XDRFields) {
+    fields.uint32(seqid)
+    fields.uint64(other.high)
+    fields.uint32(other.low)
   }
 
   /// The special stateids (RFC 8881 §8.2.3).

@@ -1,8 +1,8 @@
 /// Identifies a host for per-host limits by its address. Limits per IPv6 prefix would be harder to
 /// evade, but the nodes of a cluster usually share a prefix. Hosts behind one NAT share a key.
 public struct HostKey: Hashable, Sendable {
-  private let high: UInt64
-  private let low: UInt64
+  /// The two halves of the address.
+  public let high, low: UInt64
   private let byteCount: Int
 
   /// Creates the key for an address in network byte order. All empty addresses share one key.

@@ -43,8 +43,8 @@ public struct RPCCall: Sendable {
   public private(set) var authProblem: AuthStat?
   /// Set once an RPCSEC_GSS call has been verified and `arguments` has been unwrapped.
   public var protection: (any CallProtection)?
-  /// The result of decoding `cred`, if the connection has remembered it from an earlier call.
-  public var knownPrincipal: RPCPrincipal?
+  /// The result of decoding `cred`, if ``RepeatedHeader`` has remembered it.
+  fileprivate var knownPrincipal: RPCPrincipal?
 
   public init(
     xid: UInt32, prog: UInt32, vers: UInt32, proc: UInt32, cred: OpaqueAuth = .none,
@@ -122,6 +122,40 @@ public struct RPCCall: Sendable {
   }
 }
 
+/// Remembers the header of a connection's last AUTH_SYS or AUTH_NONE call. Most calls repeat all of
+/// it but the XID, and then need no decoding.
+public final class RepeatedHeader {
+  /// What follows the XID, up to the arguments.
+  private var bytes = ByteBuffer()
+  private var call = RPCCall(xid: 0, prog: 0, vers: 0, proc: 0, arguments: ByteBuffer())
+
+  public init() {}
+
+  /// Returns the call in a record; nil unless it has the remembered header.
+  @inline(__always) public func call(in record: ByteBuffer) -> RPCCall? {
+    var decoder = XDRDecoder(record)
+    guard bytes.readableBytes > 0, let xid = try? decoder.uint32(), decoder.skip(ifNext: bytes)
+    else { return nil }
+    var repeated = call
+    repeated.xid = xid
+    repeated.arguments = decoder.remainder
+    return repeated
+  }
+
+  /// Remembers the header of a call that was decoded from a record, if its credential is valid.
+  public func remember(_ decoded: RPCCall, in record: ByteBuffer) {
+    guard let principal = try? RPCPrincipal(decoded.cred) else { return }
+    // A slice would keep NIO from using its receive buffer again.
+    let header = ByteBuffer(
+      bytes: record.readableBytesView.dropLast(decoded.arguments.readableBytes))
+    guard case .call(let copy)? = try? RPCMessage(record: header) else { return }
+    call = copy
+    call.knownPrincipal = principal
+    bytes = header
+    bytes.moveReaderIndex(forwardBy: 4)
+  }
+}
+
 /// The status of a reply, without the procedure's results (RFC 5531 §9).
 public enum RPCReplyStatus: Equatable, Sendable {
   /// MSG_ACCEPTED and SUCCESS: results follow.
@@ -144,35 +178,40 @@ public enum RPCReplyStatus: Equatable, Sendable {
   /// Encodes a reply header. For `success`, the caller appends the results.
   /// - Parameter verifier: nil for AUTH_NONE.
   public func encode(xid: UInt32, verifier: OpaqueAuth? = nil, to encoder: inout XDREncoder) {
-    func encodeAccepted(_ acceptStat: UInt32, to encoder: inout XDREncoder) {
-      let verifierBytes = XDRFields.paddedBytes(verifier?.body.readableBytes ?? 0)
-      encoder.fields(limitBytes: 16 + verifierBytes) { fields in
-        fields.uint32(0)
-        fields.uint32(verifier?.flavor ?? AuthFlavor.none)
-        if let verifier { fields.opaque(verifier.body) } else { fields.uint32(0) }
-        fields.uint32(acceptStat)
-      }
+    let verifierBytes = XDRFields.paddedBytes(verifier?.body.readableBytes ?? 0)
+    encoder.fields(limitBytes: Self.headerLimitBytes + verifierBytes) {
+      encode(xid: xid, verifier: verifier, to: &$0)
     }
-    encoder.uint32s(xid, MsgType.REPLY.rawValue)
+  }
+
+  /// The maximum size of a reply header without the body of its verifier.
+  public static var headerLimitBytes: Int { 32 }
+
+  /// Encodes a reply header. For `success`, the caller appends the results.
+  /// - Parameter verifier: nil for AUTH_NONE.
+  public func encode(xid: UInt32, verifier: OpaqueAuth?, to fields: inout XDRFields) {
+    func accept(_ acceptStat: UInt32, _ fields: inout XDRFields) {
+      fields.uint32(0)
+      fields.uint32(verifier?.flavor ?? AuthFlavor.none)
+      if let verifier { fields.opaque(verifier.body) } else { fields.uint32(0) }
+      fields.uint32(acceptStat)
+    }
+    fields.uint32(xid)
+    fields.uint32(MsgType.REPLY.rawValue)
     switch self {
     case .rpcMismatch(let low, let high):
-      encoder.uint32(1)
-      encoder.uint32(0)
-      encoder.uint32(low)
-      encoder.uint32(high)
+      for word in [1, 0, low, high] { fields.uint32(word) }
     case .authError(let stat):
-      encoder.uint32(1)
-      encoder.uint32(1)
-      encoder.uint32(stat.rawValue)
-    case .success: encodeAccepted(0, to: &encoder)
-    case .progUnavail: encodeAccepted(1, to: &encoder)
+      for word in [1, 1, stat.rawValue] { fields.uint32(word) }
+    case .success: accept(0, &fields)
+    case .progUnavail: accept(1, &fields)
     case .progMismatch(let low, let high):
-      encodeAccepted(2, to: &encoder)
-      encoder.uint32(low)
-      encoder.uint32(high)
-    case .procUnavail: encodeAccepted(3, to: &encoder)
-    case .garbageArgs: encodeAccepted(4, to: &encoder)
-    case .systemErr: encodeAccepted(5, to: &encoder)
+      accept(2, &fields)
+      fields.uint32(low)
+      fields.uint32(high)
+    case .procUnavail: accept(3, &fields)
+    case .garbageArgs: accept(4, &fields)
+    case .systemErr: accept(5, &fields)
     }
   }
 }

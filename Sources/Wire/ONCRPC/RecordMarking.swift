@@ -1,4 +1,5 @@
 import NIOCore
+import XDR
 
 /// A framing error in a stream of RPC records. The connection must be closed.
 public enum RecordMarkingError: Error, Equatable, Sendable {
@@ -46,7 +47,7 @@ public struct RecordAssembler {
 
   /// The number of bytes still missing from the current fragment, or 0 between fragments.
   public var missingBytes: Int {
-    let mark = received.getInteger(at: received.readerIndex, as: UInt32.self)
+    let mark: UInt32? = received.integer(at: 0)
     return mark.map { max(0, 4 + Int($0 & 0x7fff_ffff) - received.readableBytes) } ?? 0
   }
 
@@ -58,6 +59,7 @@ public struct RecordAssembler {
 
   /// Appends bytes read from the socket.
   public mutating func append(_ bytes: ByteBuffer) {
+    guard received.readableBytes > 0 else { return received = bytes }
     var bytes = bytes
     if allocateForFragment(adding: bytes.readableBytes),
       let part = bytes.readSlice(length: min(missingBytes, bytes.readableBytes))
@@ -100,15 +102,14 @@ public struct RecordAssembler {
 
   private mutating func advanceIfConsumed() {
     guard received.readableBytes == 0 else { return }
-    received = following
-    following = ByteBuffer()
+    received = exchange(&following, with: ByteBuffer())
     hasExactBuffer = false
   }
 
   /// Returns the next complete record, or nil if more bytes are needed.
   /// - Throws: `recordTooLong` or `tooManyFragments` if the record exceeds a limit.
   public mutating func next() throws(RecordMarkingError) -> ByteBuffer? {
-    while let mark = received.getInteger(at: received.readerIndex, as: UInt32.self) {
+    while let mark: UInt32 = received.integer(at: 0) {
       let isLast = mark & 0x8000_0000 != 0
       let fragmentBytes = Int(mark & 0x7fff_ffff)
       let heldBefore = gathered?.readableBytes ?? 0

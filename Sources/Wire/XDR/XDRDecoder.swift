@@ -1,3 +1,4 @@
+import Glibc
 import NIOCore
 
 /// Decodes a sequence of XDR values from a buffer (RFC 4506).
@@ -39,6 +40,29 @@ public struct XDRDecoder: @unchecked Sendable {
 
   /// The next unsigned integer, without consuming it, or nil at the end of the input.
   @inlinable public var nextUInt32: UInt32? { next() }
+
+  /// Calls `body` with the next bytes, and consumes them and their padding.
+  @inlinable @inline(__always) mutating func take<Value>(
+    _ byteCount: Int, _ body: (UnsafeRawBufferPointer) -> Value
+  ) throws(XDRError) -> Value {
+    guard byteCount >= 0, byteCount <= unreadBytes else { throw .truncated }
+    let value = body(UnsafeRawBufferPointer(start: end.map { $0 - unreadBytes }, count: byteCount))
+    extendLifetime(buffer)
+    unreadBytes &-= byteCount
+    try skipPadding(after: byteCount)
+    return value
+  }
+
+  /// Consumes the next bytes if they are the same as some others.
+  @inlinable public mutating func skip(ifNext expected: ByteBuffer) -> Bool {
+    guard expected.readableBytes <= unreadBytes, let end else { return false }
+    let isEqual = expected.withUnsafeReadableBytes { bytes in
+      bytes.baseAddress.map { memcmp($0, end - unreadBytes, bytes.count) == 0 } ?? true
+    }
+    extendLifetime(buffer)
+    if isEqual { unreadBytes &-= expected.readableBytes }
+    return isEqual
+  }
 
   @inlinable @inline(__always) func next<Value: FixedWidthInteger & BitwiseCopyable>() -> Value? {
     guard unreadBytes >= MemoryLayout<Value>.size, let end else { return nil }
@@ -122,7 +146,21 @@ public struct XDRDecoder: @unchecked Sendable {
   /// Decodes a string as bytes, because NFS does not fix the encoding of names (RFC 4506 §4.11).
   /// - Throws: `tooLong` if the length exceeds `limit`, `truncated` or `nonZeroPadding`.
   @inlinable public mutating func bytes(limit: Int) throws(XDRError) -> [UInt8] {
-    try opaque(limit: limit).withUnsafeReadableBytes { Array($0) }
+    try take(count(limit: limit)) { Array($0) }
+  }
+
+  /// Like `bytes(limit:)`, into an array whose capacity is used again.
+  /// - Throws: `tooLong` if the length exceeds `limit`, `truncated` or `nonZeroPadding`.
+  @inlinable public mutating func bytes(limit: Int, into array: inout [UInt8]) throws(XDRError) {
+    array.removeAll(keepingCapacity: true)
+    try take(count(limit: limit)) { array.append(contentsOf: $0) }
+  }
+
+  /// Consumes variable-length opaque data, and returns its length.
+  /// - Throws: `tooLong` if the length exceeds `limit`, `truncated` or `nonZeroPadding`.
+  @discardableResult @inlinable public mutating func skipOpaque(limit: Int) throws(XDRError) -> Int
+  {
+    try take(count(limit: limit)) { $0.count }
   }
 
   /// Decodes the element count of a variable-length array, or the length of an opaque (RFC 4506

@@ -83,6 +83,11 @@ public struct XDREncoder: Sendable {
     fixedOpaque(bytes)
   }
 
+  /// Encodes variable-length opaque data or a string, by copying it (RFC 4506 §4.10, §4.11).
+  @inlinable public mutating func opaque(_ bytes: [UInt8]) {
+    fields(limitBytes: 4 + XDRFields.paddedBytes(bytes.count)) { $0.opaque(bytes) }
+  }
+
   /// Encodes variable-length opaque data, by copying it (RFC 4506 §4.10).
   @inlinable public mutating func opaque(_ bytes: ByteBuffer) {
     fields(limitBytes: 4 + XDRFields.paddedBytes(bytes.readableBytes)) { $0.opaque(bytes) }
@@ -229,10 +234,19 @@ public struct XDREncoder: Sendable {
 
   /// Returns all the pieces in order, and leaves the encoder empty.
   @inlinable public mutating func finish() -> [ByteBuffer] {
-    if pieces.isEmpty, buffer.readableBytes > 0 { return [exchange(&buffer, with: ByteBuffer())] }
     closePiece()
     piecesByteCount = 0
     return exchange(&pieces, with: [])
+  }
+
+  /// Takes back the result of `finish`, so that further values need no allocation.
+  /// - Parameter limitBytes: the capacity of the largest buffer that is worth keeping.
+  @inlinable public mutating func reuse(_ finished: consuming [ByteBuffer], limitBytes: Int) {
+    guard !finished.isEmpty, finished[0].storageCapacity <= limitBytes else { return }
+    swap(&buffer, &finished[0])
+    buffer.clear()
+    finished.removeAll(keepingCapacity: true)
+    pieces = finished
   }
 
   /// Like `finish`, after it has replaced two unsigned integers that precede all referenced slices.
@@ -251,11 +265,7 @@ public struct XDREncoder: Sendable {
 
   /// Returns the output as one buffer. It is copied only if it includes referenced slices.
   @inlinable public mutating func finishContiguous() -> ByteBuffer {
-    if pieces.isEmpty {
-      let result = buffer
-      buffer = ByteBuffer()
-      return result
-    }
+    if pieces.isEmpty { return exchange(&buffer, with: ByteBuffer()) }
     let all = finish()
     var result = ByteBufferAllocator().buffer(capacity: all.reduce(0) { $0 + $1.readableBytes })
     for piece in all { result.writeImmutableBuffer(piece) }
@@ -265,8 +275,7 @@ public struct XDREncoder: Sendable {
   @usableFromInline mutating func closePiece() {
     guard buffer.readableBytes > 0 else { return }
     piecesByteCount += buffer.readableBytes
-    pieces.append(buffer)
-    buffer = ByteBuffer()
+    pieces.append(exchange(&buffer, with: ByteBuffer()))
   }
 
   @usableFromInline mutating func pad(after byteCount: Int) {

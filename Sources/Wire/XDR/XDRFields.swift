@@ -55,6 +55,19 @@ public struct XDRFields {
     }
   }
 
+  /// Appends zeros.
+  @inlinable public mutating func zeros(_ count: Int) {
+    take(count).initializeMemory(as: UInt8.self, repeating: 0, count: count)
+  }
+
+  /// Encodes variable-length opaque data (RFC 4506 §4.10).
+  @inlinable public mutating func opaque(_ bytes: [UInt8]) {
+    uint32(UInt32(bytes.count))
+    let target = UnsafeMutableRawBufferPointer(start: take(bytes.count), count: bytes.count)
+    bytes.withUnsafeBytes { target.copyMemory(from: $0) }
+    zeros(-bytes.count & 3)
+  }
+
   /// Encodes fixed-length opaque data with its padding (RFC 4506 §4.9).
   @inlinable public mutating func fixedOpaque(_ bytes: ByteBuffer) {
     copy(0..<bytes.readableBytes, of: bytes)

@@ -9,6 +9,30 @@ private func words(_ words: UInt32...) -> ByteBuffer {
 }
 
 @Suite struct RPCMessageTests {
+  @Test("a remembered header stands for no call that differs from it in more than the XID")
+  func repeatedHeader() throws {
+    let credential = AuthsysParms(uid: 1, gid: 2, gids: [3]).credential
+    func record(xid: UInt32, arguments: ByteBuffer) -> ByteBuffer {
+      var encoder = XDREncoder()
+      RPCCall(xid: xid, prog: 100_003, vers: 4, proc: 1, cred: credential, arguments: arguments)
+        .encode(to: &encoder)
+      return encoder.finishContiguous()
+    }
+    let header = RepeatedHeader()
+    let (first, second) = (record(xid: 1, arguments: words(7)), record(xid: 2, arguments: words()))
+    #expect(header.call(in: first) == nil)
+    guard case .call(let decoded) = try RPCMessage(record: first) else { throw CancellationError() }
+    header.remember(decoded, in: first)
+    let call = try #require(header.call(in: record(xid: 3, arguments: words(8, 9))))
+    #expect(call.xid == 3 && call.cred == credential && call.arguments == words(8, 9))
+    for index in 4..<second.readableBytes {
+      var other = [UInt8](buffer: second)
+      #expect(header.call(in: ByteBuffer(bytes: other[..<index])) == nil)
+      other[index] ^= 1
+      #expect(header.call(in: ByteBuffer(bytes: other)) == nil, "byte \(index)")
+    }
+  }
+
   @Test("a call is encoded as specified in RFC 5531 §9 and decodes to the same value")
   func call() throws {
     let call = RPCCall(

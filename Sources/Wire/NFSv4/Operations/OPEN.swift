@@ -88,10 +88,14 @@ public struct OPEN4resok: XDRCodable, Hashable, Sendable {
   }
 
   public func encode(to encoder: inout XDREncoder) {
-    stateid.encode(to: &encoder)
-    cinfo.encode(to: &encoder)
-    encoder.uint32(rflags)
-    attrset.encode(to: &encoder)
+    encoder.fields(limitBytes: 40 + Bitmap4.encodedLimitBytes) { fields in
+      stateid.encode(to: &fields)
+      fields.bool(cinfo.atomic)
+      fields.uint64(cinfo.before)
+      fields.uint64(cinfo.after)
+      fields.uint32(rflags)
+      attrset.encode(to: &fields)
+    }
     delegation.encode(to: &encoder)
   }
 }

@@ -31,18 +31,19 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
   /// Identifies the open of one file by one open-owner.
   public struct Key: XDRCodable, FastHashable, Sendable {
     public var clientid: Clientid4
-    public var owner: [UInt8]
-    public var handle: NfsFh4
+    /// A hash of the owner and the filehandle, because an open is looked up many times.
+    private let digest: UInt64
+    public let owner: [UInt8]
+    public let handle: NfsFh4
 
     /// A client chooses its owners, but a table of these keys has only the clients of one node.
-    public var hashedWords: (UInt64, UInt64) {
-      handle.hashedWords(with: clientid ^ xxh3Hash64(owner))
-    }
+    public var hashedWords: (UInt64, UInt64) { (digest, clientid) }
 
     public init(clientid: Clientid4, owner: [UInt8], handle: NfsFh4) {
       self.clientid = clientid
       self.owner = owner
       self.handle = handle
+      digest = xxh3Hash64(owner) ^ handle.hashedWords.0
     }
 
     public init(from decoder: inout XDRDecoder) throws(XDRError) {
