@@ -115,8 +115,8 @@ final class CompoundRunner: Sendable {
     let (limit, step) = Self.retryWait
     // A peer retries quickly after NFS4ERR_DELAY, and would take a long wait for a dead connection.
     let mayWait = waited < limit && caller.member == nil
-    guard var run = sessions.prepare(call.arguments, caller: caller, connection: connection.id)
-    else { return connection.reply(to: call, .garbageArgs) }
+    var run = sessions.makeRun(for: caller, on: connection.id)
+    guard run.begin(call.arguments) else { return connection.reply(to: call, .garbageArgs) }
     switch sessions.start(&run, now: operations.currentTime, mayWait: mayWait) {
     case .wait:
       connection.eventLoop.scheduleTask(in: step) {

@@ -118,6 +118,7 @@ struct PeerProcess {
         store: grants, client: client, counters: counters, geometry: settings.cache.geometry),
       members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
+    await server.mounts.loadPins()
     unmounts.watch { [weak server] in server?.mounts.hasMounts == true }
     let main = try await listenOnConfiguredPort(server)
     let listener = main.listener
@@ -372,6 +373,9 @@ struct PeerProcess {
           await gossip.leave()
         }
         await main.listener.close()
+        _ = try? await threads.runIfActive {
+          within(PeerRole.closeLimit) { server.mounts.handOver() }
+        }
         throw CancellationError()
       }
       defer {

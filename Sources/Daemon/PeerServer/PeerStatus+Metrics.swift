@@ -92,6 +92,9 @@ extension PeerStatus {
         "mount_delayed_calls_total",
         "COMPOUNDs told to retry because too many others were stalled.",
         .counter, load(counters.delayed)),
+      .single(
+        "mount_delegations_total", "Delegations that the peer has granted to mounts.", .counter,
+        server.mounts.grantedDelegationCount),
       .family(
         "mount_objects_loaded_total", "Objects that were loaded for mounts, by kind.", .counter,
         "kind", [("directory", load(counters.directories)), ("bundle", load(counters.bundles))]),

@@ -6,7 +6,8 @@ import Support
 /// The directory in RAM in which a peer leaves what its next process needs to continue the node's
 /// mounts. Like those mounts, it lasts until the host reboots.
 ///
-///     mounts-ID             the journal of `MountStore`, while there are mounts
+///     mounts-ID.records     the table of `MountStore`, while there are mounts
+///     mounts-ID             the same table, after the peer has stopped
 ///     remote-mounts         exists while other hosts have mounts, for `p2pnfs leave`
 ///     identity, serve-off   copies of the files in `cache.path`
 ///     *.yml, *_file         see `LastConfiguration`; an MDS has these too

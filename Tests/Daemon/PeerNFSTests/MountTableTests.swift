@@ -37,17 +37,17 @@ import VFS
   private static let caller = Caller(
     principal: .sys(uid: 1, gid: 2, gids: [3]), address: [127, 0, 0, 1], isPrivileged: true,
     transport: .plain)
+  private static let sender = Sender(caller)
   private static let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
-  private var context: Call.Context {
-    let requester = Requester(caller: Self.caller, clientid: 1, mount: nil)
-    return Self.context(of: requester)
-  }
+  private var context: Call.Context { Self.context(of: 1) }
 
-  private static func context(of requester: Requester) -> Call.Context {
-    let context = Call.Context(requester: requester, began: .zero)
+  private static func context(of clientid: Clientid4, by caller: Caller = caller) -> Call.Context {
+    let context = Call.Context(Sender(caller))
+    context.clientid = clientid
     context.set(handle)
     return context
   }
+
   private var isPinned: Bool { store.withTable { $0.pinCount > 0 } }
 
   private func open(_ key: MountOpen.Key = key, byteCount: Int = 1) throws -> Stateid4? {
@@ -55,13 +55,13 @@ import VFS
       name: [1], cookie: 3, handle: key.handle, attributes: Fattr4())
     let pin = Pin(
       file: try #require(ListedFile(entry, .init(.init(id: 1)), in: Self.source)),
-      contents: .cached([ByteBuffer(repeating: 1, count: byteCount)]), access: .READ, since: .zero,
+      slices: [ByteBuffer(repeating: 1, count: byteCount)], access: .READ, since: .zero,
       region: .init(export: 0, label: 7))
-    return store.withTable { $0.open(key, by: Self.caller, pinning: pin) }
+    return store.withTable { $0.open(key, by: Self.sender, pinning: pin) }
   }
 
   private func openForLong(byteCount: Int) throws -> Stateid4? {
-    defer { store.withTable { $0.savePins() } }
+    defer { store.withTable { $0.savePins(openedBefore: .zero) } }
     return try open(byteCount: byteCount)
   }
 
@@ -85,7 +85,7 @@ import VFS
   }
 
   private func relayOpen(_ reply: Stateid4, reads: Bool = true) -> Stateid4 {
-    store.withTable { $0.opened(Self.key, as: reply, reads: reads, by: Self.caller) }
+    store.withTable { $0.opened(Self.key, as: reply, reads: reads, by: Self.sender) }
   }
 
   private func translate(_ stateid: Stateid4?) -> String {
@@ -98,10 +98,12 @@ import VFS
     }
   }
 
-  private func save() {
-    let done = DispatchSemaphore(value: 0)
-    store.whenSaved { done.signal() }
-    done.wait()
+  /// Returns the store of the next process, and the size of the file that it finds.
+  private func restart(in directory: String) throws -> (store: MountStore, fileBytes: Int) {
+    let byteCount = try Data(contentsOf: URL(filePath: directory + "/mounts.records")).count
+    let next = MountStore()
+    next.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
+    return (next, byteCount)
   }
 
   @Test("the seqid rises by one with each OPEN, whether the peer or the MDS answers")
@@ -165,7 +167,7 @@ import VFS
     case 3: try reopen(.overwritten, change: 2)
     case 4:
       let other = MountOpen.Key(clientid: 1, owner: [8], handle: Self.handle)
-      let settled = MountOpen(key: other, stateid: Self.mds(1, 2), opener: Self.caller)
+      let settled = MountOpen(key: other, stateid: Self.mds(1, 2), opener: Self.sender)
       store.withTable { $0.apply(.open(other, settled)) }
       try reopen(.overwritten)
     default: try reopen(.overwritten, now: .zero + Pin.overwrittenLifetime)
@@ -204,8 +206,7 @@ import VFS
     callers[2].isPrivileged = false
     callers[3].address = [10, 0, 0, 1]
     let found = zip(callers, [1, 2, 1, 1] as [Clientid4]).map { caller, clientid in
-      let requester = Requester(caller: caller, clientid: clientid, mount: nil)
-      return store.withTable { $0.pinned(Self.handle, for: requester) != nil }
+      store.withTable { $0.pinned(Self.handle, for: Self.context(of: clientid, by: caller)) != nil }
     }
     #expect(found == [true, false, false, false])
   }
@@ -266,7 +267,7 @@ import VFS
     var requests: [MountTable.Sent] = []
     let verdicts: [PROXY_REOPEN4resok.Verdict] = [.done, .overwritten, .gone, .refused, .undecided]
     for _ in 0..<500 {
-      let clientid = context.requester.clientid
+      let clientid = context.clientid
       let keys = [7, 8].map { MountOpen.Key(clientid: clientid, owner: [$0], handle: Self.handle) }
       let key = keys[.random(in: keys.indices, using: &random)]
       switch Int.random(in: 0..<16, using: &random) {
@@ -285,19 +286,18 @@ import VFS
       case 12:
         let stateid = Self.mds(1, UInt64(key.owner[0]))
         let reads = Bool.random(using: &random)
-        _ = store.withTable { $0.opened(key, as: stateid, reads: reads, by: Self.caller) }
+        _ = store.withTable { $0.opened(key, as: stateid, reads: reads, by: Self.sender) }
       case 13: store.withTable { $0.show(nil, of: Self.handle, to: clientid) }
       case 14: _ = store.withTable { $0.reclaim(key) }
       default:
         // The MDS restarts.
         requests = []
         add(client: clientid + 1)
-        let requester = Requester(caller: Self.caller, clientid: clientid + 1, mount: nil)
-        context = Self.context(of: requester)
+        context = Self.context(of: clientid + 1)
       }
       for key in keys { store.withTable { $0.assertInvariants(of: key) } }
     }
-    store.withTable { $0.apply(.client(context.requester.clientid, nil)) }
+    store.withTable { $0.apply(.client(context.clientid, nil)) }
     #expect(store.withTable { $0.snapshot.isEmpty })
   }
 
@@ -310,111 +310,141 @@ import VFS
     #expect(try open(other) != nil)
   }
 
-  @Test("the next process has the same table, from a journal that does not grow")
-  func journal() throws {
+  @Test("the next process has the same table, from a file that does not grow")
+  func restored() throws {
     try withTemporaryDirectory { directory in
-      let path = directory + "/mounts"
-      let problems = ProblemTracker(logger: quiet)
-      store.restore("mounts", in: directory, problems: problems)
-      for _ in 0..<200 {
-        try close(openForLong(byteCount: 100_000))
-        save()
-      }
+      store.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
+      for _ in 0..<200 { try close(openForLong(byteCount: 100_000)) }
       let stateid = try openForLong(byteCount: 3)
-      save()
-      let saved = try Data(contentsOf: URL(fileURLWithPath: path))
-      #expect(saved.count < 2 * MountStore.slackBytes)
-      // The process was killed in the middle of a further record.
-      try (saved + [0, 0, 0, 3, 1]).write(to: URL(fileURLWithPath: path))
-      let next = MountStore()
-      next.restore("mounts", in: directory, problems: problems)
+      let (next, fileBytes) = try restart(in: directory)
+      #expect(fileBytes < 300_000)
       #expect(next.withTable { $0.clients } == store.withTable { $0.clients })
       let restored = next.withTable { $0.send(Self.key) }
-      #expect(restored?.open?.opener == Self.caller && restored?.open?.stateid == stateid)
+      #expect(restored?.open?.opener == Self.sender && restored?.open?.stateid == stateid)
       #expect(restored?.open?.isOutdated == true)
       #expect(restored?.pin?.data == ByteBuffer(repeating: 1, count: 3))
       #expect(next.withTable { $0.unsettled.count } == 1)
     }
   }
 
-  @Test("a brief open is journaled without its file, and the next process passes it to the MDS")
-  func briefOpen() throws {
+  @Test("a recent open is stored without its file, which the next process seeks in its cache")
+  func recentOpen() throws {
     try withTemporaryDirectory { directory in
-      let problems = ProblemTracker(logger: quiet)
-      store.restore("mounts", in: directory, problems: problems)
+      store.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
       let stateid = try open(byteCount: 5000)
-      save()
-      #expect(try Data(contentsOf: URL(filePath: directory + "/mounts")).count < 5000)
-      let next = MountStore()
-      next.restore("mounts", in: directory, problems: problems)
+      let (next, fileBytes) = try restart(in: directory)
+      #expect(fileBytes < 5000)
+      #expect(next.withTable { $0.unloadedPins.map(\.key) } == [Self.key])
+      next.withTable { $0.loadPin(Self.key, nil) }
       next.withTable { $0.assertInvariants(of: Self.key) }
       let restored = try #require(next.withTable { $0.send(Self.key) })
       #expect(restored.open?.stateid == stateid && restored.pin == nil)
     }
   }
 
-  @Test("the journal does not keep the contents of a closed file")
+  @Test("a pin that stands in for its file is stored at once")
+  func standIn() throws {
+    try withTemporaryDirectory { directory in
+      store.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
+      _ = try open(byteCount: 5000)
+      try reopen(.gone)
+      let pin = try restart(in: directory).store.withTable { $0.send(Self.key)?.pin }
+      #expect(pin?.data == ByteBuffer(repeating: 1, count: 5000))
+    }
+  }
+
+  @Test("the contents of a closed file are erased, and their space is given back")
   func erasure() throws {
     try withTemporaryDirectory { directory in
       store.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
-      try close(openForLong(byteCount: 5000))
-      save()
-      let file = URL(fileURLWithPath: directory + "/mounts")
-      try #require(try Data(contentsOf: file).count > 5000)
-      store.maintain(now: MonotonicClock.now() + MountStore.erasureDelay)
-      // A further change is written after the maintenance.
-      _ = try open(byteCount: 3)
-      save()
+      let keys = (0..<8).map { MountOpen.Key(clientid: 1, owner: [$0], handle: Self.handle) }
+      let stateids = try keys.map { try open($0, byteCount: 1 << 20) }
+      store.withTable { $0.savePins(openedBefore: .zero) }
+      let file = URL(filePath: directory + "/mounts.records")
+      try #require(try Data(contentsOf: file).count > 8 << 20)
+      for stateid in stateids { try close(stateid) }
+      #expect(try Data(contentsOf: file).firstRange(of: Data(repeating: 1, count: 8)) == nil)
+      store.maintain()
       #expect(try Data(contentsOf: file).count < 5000)
     }
   }
 
-  @Test("a journal of format 2 is restored, and written again with the same bytes")
-  func journalSample() throws {
-    // One record of each kind. Never change a released sample.
-    let text = """
-      cDJwbW91AAIAAAAEAAAAAQAAAAAAAAABAAAAAQAAAAAAAAABAAAAAAAAAAUAAAAEbm9kZQAAAAAAAAAAAAAABH8AAAEA
-      AAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAABAAAAAAAAAAYAAAACAAAAAAAAEAAAACAAAAAIAAAAAAgAAAAQAAAAAAAA
-      AAIAAAAAAAAAAQAAAAEHAAAAAAAABGZpbGUAAAABAAAAAwAAAAAAAAAKAAAACQAAAAEAAAAYAAAAAAAAAAAAAAABAAAA
-      AgAAAAEAAAADAAAABH8AAAEAAAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAALAAAACQAAAAIAAAAAAAAAAAAAAAEAAAAB
-      AAAAAAAAAAwAAAADAAAAAAAAAAEAAAABBwAAAAAAAARmaWxlAAAAAQAAAAAAAAABAAAAAAAAAAEAAAABAAAAAQAAAAAA
-      AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABGZpbGUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
-      AAAAAAAAAAAAENFkaXIAAAACAAAAAAAAAAMAAAAAAAAABAAAAAEAAAADYWJjAAAAAAQAAAAAAAAAAQAAAAEHAAAAAAAA
-      BGZpbGUAAAABAAAAAQAAABDRZGlyAAAAAgAAAAAAAAADAAAAAAAAAAQ=
-      """
+  /// One record of each kind, by format. Never change a released sample.
+  private static let samples = [
+    2: """
+    cDJwbW91AAIAAAAEAAAAAQAAAAAAAAABAAAAAQAAAAAAAAABAAAAAAAAAAUAAAAEbm9kZQAAAAAAAAAAAAAABH8AAAEA
+    AAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAABAAAAAAAAAAYAAAACAAAAAAAAEAAAACAAAAAIAAAAAAgAAAAQAAAAAAAA
+    AAIAAAAAAAAAAQAAAAEHAAAAAAAABGZpbGUAAAABAAAAAwAAAAAAAAAKAAAACQAAAAEAAAAYAAAAAAAAAAAAAAABAAAA
+    AgAAAAEAAAADAAAABH8AAAEAAAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAALAAAACQAAAAIAAAAAAAAAAAAAAAEAAAAB
+    AAAAAAAAAAwAAAADAAAAAAAAAAEAAAABBwAAAAAAAARmaWxlAAAAAQAAAAAAAAABAAAAAAAAAAEAAAABAAAAAQAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABGZpbGUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAENFkaXIAAAACAAAAAAAAAAMAAAAAAAAABAAAAAEAAAADYWJjAAAAAAQAAAAAAAAAAQAAAAEHAAAAAAAA
+    BGZpbGUAAAABAAAAAQAAABDRZGlyAAAAAgAAAAAAAAADAAAAAAAAAAQ=
+    """,
+    3: """
+    cDJwbW91AAMAAAAAAAAAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABAAAAAAAAAAAAAAAA
+    AAAAfAAAAAEAAAAAAAAAAQAAAAEAAAAAAAAAAQAAAAAAAAAFAAAABG5vZGUAAAAAAAAAAAAAAAR/AAABAAAAAQAAAAEA
+    AAAAAAAAAAAAAAEAAAAAAAAAAQAAAAAAAAAGAAAAAgAAAAAAABAAAAAgAAAACAAAAAAIAAAAEAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAQAAAAAAAAAAAAAAAAAAAJQAAAACAAAAAAAAAAEAAAAB
+    BwAAAAAAAARmaWxlAAAAAQAAAAMAAAAAAAAACgAAAAkAAAABAAAAGAAAAAAAAAAAAAAAAQAAAAIAAAABAAAAAwAAAAR/
+    AAABAAAAAQAAAAEAAAAAAAAAAAAAAAEAAAAAAAAACwAAAAkAAAACAAAAAAAAAAAAAAABAAAAAQAAAAAAAAAMAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAEAAAAAAAAAAAAAAAAAAACcAAAABQAAAAAAAAABAAAAAQcAAAAAAAAEZmlsZQAAAAEAAAAE
+    AmRpcgAAAAIAAAAAAAAAAwAAAAAAAAAEAAAAAAAAAAEAAAABAAAAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAABGZpbGUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABAAAAAQAAAANhYmMAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABAAAA
+    AAAAAAAAAAAAAAAAQAAAAAYAAAAAAAAAAQAAAAEHAAAAAAAABGZpbGUAAAABAAAAAQAAAAQCZGlyAAAAAgAAAAAAAAAD
+    AAAAAAAAAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=
+    """,
+  ]
+
+  @Test("a table of each format is restored", arguments: [2, 3], [1, 2])
+  func sample(format: Int, restarts: Int) throws {
+    let text = try #require(Self.samples[format])
     let sample = try #require(Data(base64Encoded: text, options: .ignoreUnknownCharacters))
     try withTemporaryDirectory { directory in
-      let file = URL(filePath: directory + "/mounts")
-      try sample.write(to: file)
-      let next = MountStore()
-      next.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
-      #expect(try Data(contentsOf: file) == sample)
+      // A process can be killed between writing a journal and removing the records.
+      try Data().write(to: URL(filePath: directory + "/mounts.records"))
+      try sample.write(to: URL(filePath: directory + (format == 2 ? "/mounts" : "/mounts.records")))
+      if restarts == 2 { _ = try restart(in: directory) }
+      let next = try restart(in: directory).store
+      #expect(try FileManager.default.contentsOfDirectory(atPath: directory) == ["mounts.records"])
       let table = next.withTable { $0 }
       let open = try #require(table.opens[Self.key])
       #expect(table.clients[1]?.sessions.map(\.id) == [Sessionid4(high: 1, low: 6)])
-      #expect(open.opener.principal == Self.caller.principal && open.stateid == Self.mds(3, 10))
+      #expect(open.opener.caller.principal == Self.caller.principal)
+      #expect(open.stateid == Self.mds(3, 10))
       #expect(open.localCount == 2 && open.verdict == .overwritten && open.statedChange == 12)
-      #expect(table.pinCount == 1 && table.unsettled.count == 1)
+      #expect(table.unsettled.count == 1)
+      #expect(next.withTable { $0.send(Self.key)?.pin?.data } == ByteBuffer(string: "abc"))
+      // The previous release reads what a peer leaves when it stops.
+      next.handOver()
+      #expect(try FileManager.default.contentsOfDirectory(atPath: directory) == ["mounts"])
+      let journal = try Data(contentsOf: URL(filePath: directory + "/mounts"))
+      let released = Data(base64Encoded: Self.samples[2] ?? "", options: .ignoreUnknownCharacters)
+      #expect(journal == released)
     }
   }
 
-  @Test("a journal that cannot be written is reported, and a missing one is written again")
+  @Test("a table that cannot be written is reported, and a missing one is written again")
   func unwritable() throws {
     try withTemporaryDirectory { directory in
       let problems = ProblemTracker(logger: quiet)
-      let path = directory + "/missing/mounts"
+      let path = directory + "/missing/mounts.records"
       store.restore("mounts", in: directory + "/missing", problems: problems)
       #expect(try open() != nil)
-      save()
-      store.maintain(now: .zero)
+      store.maintain()
       #expect(problems.active.map(\.kind) == ["mount_table_unwritable"])
       try FileManager.default.createDirectory(
         atPath: directory + "/missing", withIntermediateDirectories: false)
       for _ in 0..<2 {
-        for _ in 0..<3000 where access(path, F_OK) != 0 {
-          store.maintain(now: .zero)
-          usleep(10_000)
-        }
+        store.maintain()
         try FileManager.default.removeItem(atPath: path)
       }
     }

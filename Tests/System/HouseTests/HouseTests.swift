@@ -87,6 +87,17 @@ enum Repository {
     #expect(users.map(\.path) == [])
   }
 
+  @Test("the code that answers a peer's calls touches raw memory only through XDR")
+  func unsafeCode() throws {
+    let files = try Repository.files(
+      "Sources/Wire/NFSv4", "Sources/NFS/NFSSessions", "Sources/NFS/Coherence",
+      "Sources/Daemon/PeerNFS", "Sources/Daemon/PeerCache")
+    let violations = Repository.violations(in: files) {
+      $0.contains("Unsafe") || $0.contains("unsafe") || $0.contains("Unmanaged")
+    }
+    #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
+  }
+
   @Test("no file has markers for unfinished work", arguments: ["TODO", "FIXME", "XXX:"])
   func leftForLater(word: String) throws {
     let files = try others().filter { $0.contains(word) }

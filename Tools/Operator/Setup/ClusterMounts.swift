@@ -83,7 +83,7 @@ public struct ClusterMounts: Sendable {
     guard let admin = try? PeerSetup.settingsInUse().admin,
       let status = try? await AdminClient(local: admin).status()
     else {
-      // The peer removes its journal with the last mount, and can exit before it removes the mark.
+      // The peer removes its records with the last mount, and can exit before it removes the mark.
       let names = (try? LocalHost.names(in: PeerSetup.runtimeDirectory)) ?? []
       guard names.contains("remote-mounts"), names.contains(where: { $0.hasPrefix("mounts-") })
       else { return nil }

@@ -111,11 +111,12 @@ package final class ObjectReader: Sendable {
     var contents = FileContents(locations.own)
     // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
     if let (alone, shared) = locations.bundles, let member = listed.member,
-      !isCached(locations.own)
+      case let isInMemory = blocks.memory.contains(firstBlock(of: shared)),
+      isInMemory || !isCached(locations.own)
     {
       let object =
         if let loaded, [shared, alone, locations.own].contains(loaded) { loaded } else {
-          isMissing(shared)
+          !isInMemory && isMissing(shared)
             ? choose(among: [shared, alone, locations.own], listed, member) : shared
         }
       contents = FileContents(

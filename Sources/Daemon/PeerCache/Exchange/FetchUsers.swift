@@ -12,6 +12,8 @@ package final class FetchUsers: Sendable {
 
   var count: Int { users.withLock { $0.count } }
 
+  package var isWanted: Bool { isOn.load(ordering: .relaxed) }
+
   /// Applies `ReportReply.wantsUsers`.
   package func turn(on: Bool) {
     if isOn.exchange(on, ordering: .relaxed), !on { users.withLock { $0.removeAll() } }
@@ -19,14 +21,14 @@ package final class FetchUsers: Sendable {
 
   /// Records a reader. A credential has no room for a Kerberos principal, so its user is unknown.
   package func record(_ principal: RPCPrincipal, reading object: ObjectID) {
-    guard isOn.load(ordering: .relaxed) else { return }
+    guard isWanted else { return }
     let uid: UInt32? = if case .sys(let uid, _, _) = principal { uid } else { nil }
     users.withLock { $0[object.handle.detached()] = uid }
   }
 
   /// Returns the credential for a FETCH to the MDS.
   func credential(for file: BlockFile1) -> OpaqueAuth {
-    guard isOn.load(ordering: .relaxed) else { return .none }
+    guard isWanted else { return .none }
     let handle = ObjectID(wire: file.fh.bytes, change: file.change).handle
     return users.withLock { $0.use(handle) }.map { AuthsysParms(uid: $0, gid: 0).credential }
       ?? .none

@@ -8,6 +8,7 @@ import PeerCache
 import RPC
 import Support
 import VFS
+import XDR
 
 /// Why an operation cannot produce its results now.
 enum Detour: Error {
@@ -38,12 +39,17 @@ enum Awaited: Sendable {
   case reopening(MountOpen.Key)
 }
 
-/// The sender of a call.
-struct Requester: Sendable {
+/// A `Caller` that calls and opens share, because a copy of that costs a twentieth of a call.
+final class Sender: Equatable, Sendable {
   let caller: Caller
-  let clientid: Clientid4
-  /// The session, if the call came through a peer's mount. The MDS created that session.
-  let mount: MountSession?
+  let usesKerberos: Bool
+
+  init(_ caller: Caller) {
+    self.caller = caller
+    usesKerberos = caller.usesKerberos
+  }
+
+  static func == (a: Sender, b: Sender) -> Bool { a === b || a.caller == b.caller }
 }
 
 /// The file that a READ may be served from.
@@ -53,30 +59,39 @@ struct ReadSource: Sendable {
   let reader: UInt64?
 }
 
-/// A COMPOUND that runs in a session.
-struct Call: Sendable {
-  /// The state that passes from one operation to the next. Nearly every step needs it, and copies
-  /// of a struct would cost a tenth of a call.
-  ///
-  /// It is `@unchecked Sendable` because only the connection's event loop accesses it.
+/// A COMPOUND on its way from the receive buffer to its reply.
+///
+/// A connection uses the same object for each call that is answered at once, so those allocate
+/// nothing. A call that waits takes the object along.
+///
+/// It is `@unchecked Sendable` because only the connection's event loop accesses it.
+final class Call: @unchecked Sendable {
+  /// The state that passes from one operation to the next.
   final class Context: @unchecked Sendable {
-    let requester: Requester
+    let sender: Sender
+    var clientid: Clientid4 = 0
+    /// The session, if the call came through a peer's mount. The MDS created that session.
+    var mount: MountSession?
     /// When the call arrived.
-    let began: Instant
+    private(set) var began = Instant.zero
     /// When the call arrived or was last resumed.
-    var now: Instant
+    var now = Instant.zero
     /// When the call last got data that it had waited for.
     var loadedAt: Instant?
     /// The current filehandle, which is checked only when an operation uses it.
-    var handle: NfsFh4?
+    private(set) var handle: NfsFh4?
+    /// The ID of `handle`, unless that comes from a layout.
+    private(set) var id = FileID(high: 0, low: 0)
     /// Whether `handle` comes from a layout.
-    var hasLayout = false
+    private(set) var hasLayout = false
     /// The directory entry for `handle`, if it has been found since the call was last resumed.
     var file: ListedFile?
     /// The caller's rights to `handle`, if the peer has just opened it.
     var access: Access4?
     /// The current stateid (RFC 8881 §16.2.3.1.2).
     var stateid: Stateid4?
+    /// The name that the current operation looks up.
+    var name: Component4 = []
     /// The data that the current operation has waited for. It may no longer be in RAM.
     var loaded: ObjectRead? { didSet { hasLoaded = loaded != nil } }
     /// Whether `loaded` is set, which is cheaper to ask than to clear that after each operation.
@@ -99,13 +114,9 @@ struct Call: Sendable {
     /// The number of READs by their most distant source.
     var reads = SourceCounts()
 
-    init(requester: Requester, began: Instant) {
-      self.requester = requester
-      self.began = began
-      now = began
-    }
+    init(_ sender: Sender) { self.sender = sender }
 
-    var caller: Caller { requester.caller }
+    var caller: Caller { sender.caller }
 
     /// Whether the client would have sent this call to a server without peers. There, a delegation
     /// can save it a CLOSE and a further OPEN, so those do not count.
@@ -113,7 +124,50 @@ struct Call: Sendable {
       hasLayout ? reads.total > 0 : handle != nil && !hasClosed && !hasOpenedByHandle
     }
 
-    func set(_ handle: NfsFh4, file: ListedFile? = nil, hasLayout: Bool = false) {
+    /// Forgets the previous call.
+    fileprivate func begin(at arrival: Instant) {
+      release()
+      began = arrival
+      now = arrival
+      loadedAt = nil
+      hasLayout = false
+      access = nil
+      stateid = nil
+      hasUsedGrant = false
+      grantExpiry = nil
+      isInDoubt = false
+      hasOpened = false
+      hasClosed = false
+      hasOpenedByHandle = false
+      reads = SourceCounts()
+    }
+
+    /// Drops all that can refer to a buffer.
+    fileprivate func release() {
+      handle = nil
+      file = nil
+      if hasLoaded { loaded = nil }
+      if !asked.isEmpty { asked = [] }
+      if name.capacity > 2 * NFS4.nameLimitBytes { name = [] }
+    }
+
+    /// Prepares for the operation that has waited to start again.
+    func resume(at time: Instant) {
+      now = time
+      file = nil
+    }
+
+    func set(_ handle: NfsFh4, hasLayout: Bool = false) {
+      if !hasLayout { id = FileID(hashing: handle.bytes) }
+      move(to: handle, nil, hasLayout: hasLayout)
+    }
+
+    func set(_ file: ListedFile) {
+      id = file.id
+      move(to: file.handle, file, hasLayout: false)
+    }
+
+    private func move(to handle: NfsFh4, _ file: ListedFile?, hasLayout: Bool) {
       self.handle = handle
       self.file = file
       self.hasLayout = hasLayout
@@ -122,7 +176,7 @@ struct Call: Sendable {
     }
 
     /// - Throws: NFS4ERR_NOFILEHANDLE.
-    func currentHandle() throws(Detour) -> NfsFh4 {
+    @inline(__always) func currentHandle() throws(Detour) -> NfsFh4 {
       guard let handle else { throw .fail(.NFS4ERR_NOFILEHANDLE) }
       return handle
     }
@@ -130,99 +184,40 @@ struct Call: Sendable {
 
   var run: CompoundRun
   let context: Context
-  let request: RPCCall
+  private(set) var request: RPCCall
   let connection: RPCConnection
   /// The way to the MDS, if the session is a mount's.
-  let relay: Relay?
-  /// What the connections of its event loop share.
-  let clients: ClientConnections
+  var relay: Relay?
+
+  init(_ request: RPCCall, by caller: Caller, on connection: RPCConnection, in run: CompoundRun) {
+    self.run = run
+    context = Context(Sender(caller))
+    self.request = request
+    self.connection = connection
+  }
+
+  /// Starts at the first operation of a request.
+  /// - Returns: false if its header is malformed.
+  func begin(_ request: RPCCall) -> Bool {
+    self.request = request
+    context.begin(at: MonotonicClock.now())
+    return run.begin(request.arguments)
+  }
+
+  /// Releases the receive buffer, so that NIO can use it again.
+  func end() {
+    request.arguments = ByteBuffer()
+    context.release()
+    run.decoder = XDRDecoder(request.arguments)
+  }
 
   /// Ends the COMPOUND with a failure of its next operation.
-  mutating func fail(_ status: Nfsstat4) {
+  func fail(_ status: Nfsstat4) {
     guard run.remainingOperations > 0 else { return }
     run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(status) }
   }
-}
 
-/// A call that waits for data or for the MDS. It ends with the first of its result, its timeout and
-/// the loss of its connection.
-///
-/// It is `@unchecked Sendable` because only the connection's event loop accesses it.
-final class WaitingCall: @unchecked Sendable {
-  private var call: Call?
-  private let loop: any EventLoop
-  private var timers: [Scheduled<Void>] = []
-  /// The session among whose waiting calls this one counts.
-  private var session: MountSession?
-
-  init(_ call: Call) {
-    self.call = call
-    loop = call.connection.eventLoop
-    call.relay?.waiting[ObjectIdentifier(self)] = self
-  }
-
-  /// Continues with the call on its event loop, unless it has ended. Thread-safe.
-  func resume(_ body: @escaping @Sendable (inout Call) -> Void) {
-    // Always enqueue, or a synchronous completion would re-enter the method that started the wait.
-    loop.execute {
-      guard var call = self.take(hasProgressed: true) else { return }
-      body(&call)
-    }
-  }
-
-  /// Continues with the call at a deadline, unless it has ended by then.
-  /// - Parameter postponed: called whenever the deadline is reached, and returns the new one.
-  func resume(
-    at deadline: Instant, postponedTo postponed: @escaping @Sendable () -> Instant,
-    _ body: @escaping @Sendable (inout Call) -> Void
-  ) {
-    // `limitStalls` expects its own timer to be the last.
-    timers.insert(
-      loop.scheduleTask(in: TimeAmount(deadline - MonotonicClock.now())) {
-        if self.call != nil, case let next = postponed(), next > MonotonicClock.now() {
-          return self.resume(at: next, postponedTo: postponed, body)
-        }
-        guard var call = self.take() else { return }
-        body(&call)
-      }, at: 0)
-  }
-
-  /// Keeps calls that wait for the network from taking all slots of a mount's session, which would
-  /// stop the node's cached reads too.
-  /// - Parameters:
-  ///   - cancel: stops the wait, or returns false if the call has to keep waiting.
-  ///   - giveUp: called if the call has to free its slot.
-  func limitStalls(
-    cancel: @escaping @Sendable () -> Bool,
-    giveUp: @escaping @Sendable (inout Call) -> Void
-  ) {
-    guard let mount = call?.context.requester.mount else { return }
-    if session == nil {
-      session = mount
-      guard mount.beginWait(now: MonotonicClock.now()) else { return }
-    }
-    guard mount.isStalled(now: MonotonicClock.now()), cancel() else {
-      let check = loop.scheduleTask(in: TimeAmount(MountSession.stallTime / 4)) {
-        // NIO still runs a cancelled task if it was due in the same tick.
-        guard self.call != nil else { return }
-        self.timers.removeLast()
-        self.limitStalls(cancel: cancel, giveUp: giveUp)
-      }
-      return timers.append(check)
-    }
-    if var call = take() { giveUp(&call) }
-  }
-
-  /// Ends the wait.
-  /// - Returns: the call to the first caller, and nil afterwards.
-  func take(hasProgressed: Bool = false) -> Call? {
-    loop.assertInEventLoop()
-    guard let call = call.take() else { return nil }
-    for timer in exchange(&timers, with: []) { timer.cancel() }
-    call.relay?.waiting[ObjectIdentifier(self)] = nil
-    call.context.now = MonotonicClock.now()
-    call.context.file = nil
-    session?.endWait(progressedAt: hasProgressed ? call.context.now : nil)
-    return call
+  func reply(_ status: RPCReplyStatus, _ results: [ByteBuffer] = []) {
+    connection.reply(to: request, status, results: results)
   }
 }

@@ -1,4 +1,3 @@
-import NIOCore
 import RPC
 import Supervision
 import Support
@@ -11,32 +10,39 @@ final class ClientConnections: @unchecked Sendable {
   /// appear overloaded.
   private static let countedLimitBytes = 2 << 20
 
-  private var all: [ConnectionID: RPCConnection] = [:]
-  private var relays: [ConnectionID: Relay] = [:]
-  /// The buffer of the last small reply, for the next one.
-  var spare: ByteBuffer?
-  private var lastBacklogBytes = (local: 0, remote: 0)
+  /// A connection, and what its calls share.
+  final class Entry {
+    let connection: RPCConnection
+    /// It is created for the first call from a mount.
+    var relay: Relay?
+    /// The last call, unless that is still waiting.
+    var idle: Call?
 
-  func insert(_ connection: RPCConnection) { all[connection.id] = connection }
-  /// - Returns: the connection's relay, if it has one.
-  func remove(_ connection: RPCConnection) -> Relay? {
-    all[connection.id] = nil
-    return relays.removeValue(forKey: connection.id)
+    fileprivate init(_ connection: RPCConnection) { self.connection = connection }
   }
 
-  /// Returns the relay of a connection, which is created for its first call from a mount.
-  func relay(for connection: RPCConnection, making make: (RPCConnection) -> Relay) -> Relay {
-    if let known = relays[connection.id] { return known }
-    let relay = make(connection)
-    relays[connection.id] = relay
-    return relay
+  private var all: [ConnectionID: Entry] = [:]
+  private var lastBacklogBytes = (local: 0, remote: 0)
+
+  /// Call it only for an open connection.
+  subscript(connection: RPCConnection) -> Entry {
+    if let known = all[connection.id] { return known }
+    let entry = Entry(connection)
+    all[connection.id] = entry
+    return entry
+  }
+
+  /// - Returns: the connection's relay, if it has one.
+  func remove(_ connection: RPCConnection) -> Relay? {
+    all.removeValue(forKey: connection.id)?.relay
   }
 
   /// Returns the change in undelivered reply bytes since the last call. Clients on this host are
   /// counted apart, because their traffic does not use the network link.
   func backlogGrowth() -> (local: Int, remote: Int) {
     var bytes = (local: 0, remote: 0)
-    for connection in all.values {
+    // The backlog counts only the replies to clients.
+    for connection in all.values.lazy.map(\.connection) where connection.identity.member == nil {
       let count = min(connection.unconfirmedBytes, Self.countedLimitBytes)
       guard count > 0 else { continue }
       if connection.localAddress?.hostAddress == connection.remoteHost

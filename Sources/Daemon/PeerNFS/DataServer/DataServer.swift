@@ -52,15 +52,13 @@ package final class DataServer: RPCService {
     var silence = TimeAmount.seconds(5)
   }
 
-  /// The size of the largest reply buffer that is used again.
-  private static let spareLimitBytes = 4096
-
   package let sessions: SessionService
   package let mounts: MountServer
   let grants: GrantStore
   let broker: GrantBroker
   package let reader: ObjectReader
   let control: ControlLoop
+  private let distance: StorageDistance
   let counters: PeerCounters
   package let fallbacks: Fallbacks<ReadFallback>
   let limits = Limits()
@@ -77,6 +75,7 @@ package final class DataServer: RPCService {
     sessions = mounts.sessions
     reader = mounts.reader
     control = mounts.reader.control
+    distance = mounts.reader.distance
     self.grants = grants
     self.broker = broker
     self.members = members
@@ -100,10 +99,6 @@ package final class DataServer: RPCService {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
     members.opened(connection)
     guard !mounts.isCutOff(connection) else { return mounts.turnAway(connection) }
-    // The backlog counts only the replies to clients.
-    if connection.identity.member == nil {
-      clients.value(making: ClientConnections.init).insert(connection)
-    }
     connection.enableZeroCopy()
     connection.resetWhenStalled(for: limits.silence)
   }
@@ -112,10 +107,10 @@ package final class DataServer: RPCService {
     connectionCount.wrappingSubtract(1, ordering: .relaxed)
     if let relay = clients.currentValue?.remove(connection) {
       // Free the slots, because the client retries these calls on its next connection.
-      for call in relay.waiting.values.compactMap({ $0.take() }) {
+      for call in relay.waitingCalls.compactMap({ $0.take() }) {
         sessions.release(call.run)
         // Nothing is sent, but only a reply returns the call's share of the memory budget.
-        connection.reply(to: call.request, .systemErr)
+        call.reply(.systemErr)
       }
       mounts.close(relay)
     }
@@ -138,113 +133,124 @@ package final class DataServer: RPCService {
     }
   }
 
-  private func caller(_ principal: RPCPrincipal, on connection: RPCConnection) -> Caller {
-    Caller(
-      principal: principal,
-      address: connection.remoteHost, isPrivileged: members.isPrivileged(connection),
-      member: connection.identity.member?.id, transport: connection.identity.transport)
+  private func entry(of connection: RPCConnection) -> ClientConnections.Entry {
+    clients.value(making: ClientConnections.init)[connection]
   }
 
   private func relay(for connection: RPCConnection) -> Relay {
-    clients.value(making: ClientConnections.init).relay(for: connection, making: mounts.makeRelay)
+    let entry = entry(of: connection)
+    let relay = entry.relay ?? mounts.makeRelay(for: connection)
+    entry.relay = relay
+    return relay
   }
 
   // MARK: Sessions
 
   private func compound(_ request: RPCCall, on connection: RPCConnection) {
     guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
-    let caller: Caller
+    let principal: RPCPrincipal
     do throws(AuthStat) {
-      caller = self.caller(try request.principal(), on: connection)
+      principal = try request.principal()
     } catch {
       return connection.reply(to: request, .authError(error))
     }
-    guard caller.member == nil, SessionService.isOutsideSession(request.arguments),
-      let compound = RelayedCompound(request.arguments)
-    else { return start(request, by: caller, on: connection) }
-    mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
-      guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
-      guard isForMount else { return start(request, by: caller, on: connection) }
-      var compound = compound
-      try? compound.translate { stateid, _ in stateid }
-      guard let id = compound.operations.first?.arguments(DESTROY_SESSION.self)?.sessionid else {
-        return relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
+    let entry = entry(of: connection)
+    if entry.idle?.context.sender.caller.principal != principal { entry.idle = nil }
+    var call = entry.idle.take() ?? makeCall(request, by: principal, on: connection)
+    start(call, with: request)
+    guard isKnownUniquelyReferenced(&call) else { return }
+    call.end()
+    entry.idle = call
+  }
+
+  private func makeCall(
+    _ request: RPCCall, by principal: RPCPrincipal, on connection: RPCConnection
+  ) -> Call {
+    let caller = Caller(
+      principal: principal,
+      address: connection.remoteHost, isPrivileged: members.isPrivileged(connection),
+      member: connection.identity.member?.id, transport: connection.identity.transport)
+    return Call(
+      request, by: caller, on: connection, in: sessions.makeRun(for: caller, on: connection.id))
+  }
+
+  private func start(_ call: Call, with request: RPCCall) {
+    guard call.begin(request) else { return call.reply(.garbageArgs) }
+    guard call.run.decoder.nextUInt32 != NfsOpnum4.OP_SEQUENCE.rawValue,
+      call.context.caller.member == nil, call.run.remainingOperations == 1,
+      let operation = Operations(request.arguments).first(where: { _ in true })
+    else { return enterSession(call) }
+    mounts.isForMount(operation, by: call.context.caller, on: call.connection) { [self] isMount in
+      guard call.connection.channel.isActive else { return call.reply(.systemErr) }
+      guard isMount else { return enterSession(call) }
+      guard let id = operation.arguments(DESTROY_SESSION.self)?.sessionid else {
+        return relayWithoutSlot(call, .session)
       }
       // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has the client's state.
       mounts.lease.reopener.flush()
-      mounts.delegator.endAll(of: id.high) { [self, compound] in
-        connection.eventLoop.execute { [self] in
-          guard connection.channel.isActive else {
-            return connection.reply(to: request, .systemErr)
-          }
-          relayWithoutSlot(compound, of: request, by: caller, on: connection, .session)
+      mounts.delegator.endAll(of: id.high) { [self] in
+        call.connection.eventLoop.execute { [self] in
+          guard call.connection.channel.isActive else { return call.reply(.systemErr) }
+          relayWithoutSlot(call, .session)
         }
       }
     }
   }
 
-  private func relayWithoutSlot(
-    _ compound: RelayedCompound, of request: RPCCall, by caller: Caller,
-    on connection: RPCConnection, _ reason: RelayReason
-  ) {
-    let relay = relay(for: connection)
+  private func restart(_ call: Call) { start(call, with: call.request) }
+
+  private func relayWithoutSlot(_ call: Call, _ reason: RelayReason) {
+    let relay = relay(for: call.connection)
     relay.sessionlessCount += 1
-    mounts.send(compound, as: request.relayedCredential, by: caller, on: relay, reason) {
-      [self] reply in
+    var compound = Forwarding(call.request.arguments)
+    try? compound.translate()
+    mounts.send(
+      compound, as: call.request.relayedCredential, by: call.context.sender, on: relay, reason
+    ) { reply in
       relay.sessionlessCount -= 1
-      mounts.store.whenSaved { connection.reply(to: request, with: reply) }
+      call.connection.reply(to: call.request, with: reply)
     }
   }
 
   /// Sends the session layer's reply to a call, unless the MDS may have a better one. A new leader
   /// replies to the changes that its predecessor has made, although their session has ended. After
   /// NFS4ERR_BADSESSION from the peer, the client would make such a change a second time.
-  private func reply(
-    _ results: [ByteBuffer], to request: RPCCall, by caller: Caller, on connection: RPCConnection
-  ) {
+  private func reply(_ results: [ByteBuffer], to call: Call) {
     guard results.first?.peekInteger(as: UInt32.self) == Nfsstat4.NFS4ERR_BADSESSION.rawValue,
-      caller.member == nil, let compound = RelayedCompound(request.arguments),
-      compound.outlastsSession, let id = compound.sessionid
-    else { return connection.reply(to: request, .success, results: results) }
-    mounts.isFormerSession(id, on: connection) { [self] isFormer in
-      guard isFormer, connection.channel.isActive else {
-        return connection.reply(to: request, .success, results: results)
-      }
-      relayWithoutSlot(compound, of: request, by: caller, on: connection, .endedSession)
+      call.context.caller.member == nil, case let forwarding = Forwarding(call.request.arguments),
+      forwarding.outlastsSession, let id = forwarding.sessionid
+    else { return call.reply(.success, results) }
+    mounts.isFormerSession(id, on: call.connection) { [self] isFormer in
+      guard isFormer, call.connection.channel.isActive else { return call.reply(.success, results) }
+      relayWithoutSlot(call, .endedSession)
     }
   }
 
-  private func start(_ request: RPCCall, by caller: Caller, on connection: RPCConnection) {
-    let clients = clients.value(making: ClientConnections.init)
-    guard
-      var run = sessions.prepare(
-        request.arguments, caller: caller, connection: connection.id, spare: clients.spare.take())
-    else { return connection.reply(to: request, .garbageArgs) }
-    let now = MonotonicClock.now()
-    if case .reply(let results) = sessions.start(&run, now: now) {
-      return reply(results, to: request, by: caller, on: connection)
+  /// Runs a call's first operation, and then the others.
+  private func enterSession(_ call: Call) {
+    let context = call.context
+    if case .reply(let results) = sessions.start(&call.run, now: context.now) {
+      return reply(results, to: call)
     }
-    guard let ticket = run.ticket else { return connection.reply(to: request, .systemErr) }
-    let relay = ticket.isAdopted ? clients.relay(for: connection, making: mounts.makeRelay) : nil
-    let mount = relay.flatMap { mounts.session(ticket.sessionid, on: $0) }
-    var call = Call(
-      run: consume run,
-      context: Call.Context(
-        requester: Requester(caller: caller, clientid: ticket.clientid, mount: mount), began: now),
-      request: request, connection: connection, relay: relay, clients: clients)
-    if let mount, !isForLayout(call.run) {
+    guard let ticket = call.run.ticket else { return call.reply(.systemErr) }
+    context.clientid = ticket.clientid
+    call.relay = ticket.isAdopted ? call.relay ?? relay(for: call.connection) : nil
+    context.mount = call.relay.flatMap { mounts.session(ticket.sessionid, on: $0) }
+    guard let mount = context.mount, let relay = call.relay else {
+      return isForMount(call.run) ? replaceSession(of: call) : advance(call)
+    }
+    // A client that only renews its lease must learn of an MDS restart within the grace period.
+    let isInDoubt =
+      !mount.admitCall(on: relay, at: context.now)
+      || call.run.remainingOperations == 0 && !relay.isConnected
+      || ticket.isRetry && !Forwarding(call.request.arguments).isReadOnly
+    context.isInDoubt = isInDoubt && !isForLayout(call.run)
+    if context.isInDoubt, pinnedOpen(firstHandle(of: call.run), call) == nil {
       mounts.counters.calls.add(1, ordering: .relaxed)
-      // A client that only renews its lease must learn of an MDS restart within the grace period.
-      call.context.isInDoubt =
-        !mount.mayAnswer(at: now) || call.run.remainingOperations == 0 && relay?.isConnected != true
-        || ticket.isRetry && RelayedCompound(request.arguments)?.isReadOnly != true
-      if call.context.isInDoubt, pinnedOpen(firstHandle(of: call.run), call) == nil {
-        return divert(&call, .relay(.session))
-      }
-    } else if mount == nil, isForMount(call.run) {
-      return replaceSession(of: call)
+      return divert(call, .relay(.session))
     }
-    advance(&call)
+    advance(call)
+    if !context.hasLayout { mounts.counters.calls.add(1, ordering: .relaxed) }
   }
 
   /// Whether a filehandle was issued for a data server, although perhaps not for this one.
@@ -265,7 +271,7 @@ package final class DataServer: RPCService {
 
   private func pinnedOpen(_ handle: NfsFh4?, _ call: Call) -> (MountOpen, Pin)? {
     guard let handle else { return nil }
-    return mounts.store.withTable { $0.pinned(handle, for: call.context.requester) }
+    return mounts.store.withTable { $0.pinned(handle, for: call.context) }
   }
 
   private func isForMount(_ run: CompoundRun) -> Bool {
@@ -284,16 +290,16 @@ package final class DataServer: RPCService {
     mounts.gate.check(call.connection) { isOnNode in
       waiting.resume { [self] call in
         let caller = call.context.caller
-        let clientid = call.context.requester.clientid
-        guard let isOnNode else { return divert(&call, .fail(.NFS4ERR_DELAY)) }
+        let clientid = call.context.clientid
+        guard let isOnNode else { return divert(call, .fail(.NFS4ERR_DELAY)) }
         guard isOnNode, caller.member == nil else {
           mounts.counters.refused.add(1, ordering: .relaxed)
           problems.logger.audit(.hostRefused, by: caller, object: "the mounts of this node")
-          return divert(&call, .fail(.NFS4ERR_ACCESS))
+          return divert(call, .fail(.NFS4ERR_ACCESS))
         }
         if let client = sessions.withTable({ $0.client(clientid) }) { mounts.expect(client.owner) }
         sessions.cutOff(clientid)
-        start(call.request, by: caller, on: call.connection)
+        restart(call)
       }
     }
   }
@@ -301,23 +307,28 @@ package final class DataServer: RPCService {
   // MARK: Operations
 
   /// Runs a call's remaining operations, until it has a reply or has to wait.
-  private func advance(_ call: inout Call) {
-    if call.run.remainingOperations > 0 { control.recordActivity() }
-    defer { if let relay = call.relay { mounts.lookAhead(on: relay) } }
-    while call.run.remainingOperations > 0 {
-      let mark = call.run.mark
-      var detour: Detour?
-      call.run.step { opnum, run, encoder throws(OperationFailure) in
-        try perform(opnum, &run, call.context, &encoder, detour: &detour)
+  private func advance(_ call: Call) {
+    if let detour = perform(&call.run, call.context) { divert(call, detour) } else { reply(call) }
+    if distance.isAnyFar, let relay = call.relay { mounts.lookAhead(on: relay) }
+  }
+
+  /// Runs operations until one takes a detour. Through `inout`, reading `run` does not copy it.
+  private func perform(_ run: inout CompoundRun, _ context: Call.Context) -> Detour? {
+    if run.remainingOperations > 0 { control.recordActivity() }
+    var detour: Detour?
+    while run.remainingOperations > 0 {
+      let mark = run.mark
+      run.step { opnum, run, encoder throws(OperationFailure) in
+        try perform(opnum, &run, context, &encoder, detour: &detour)
       }
-      if let detour {
-        call.run.rewind(to: mark)
-        return divert(&call, detour)
+      guard detour == nil else {
+        run.rewind(to: mark)
+        break
       }
-      if call.context.hasLoaded { call.context.loaded = nil }
-      call.context.hasUsedGrant = false
+      if context.hasLoaded { context.loaded = nil }
+      context.hasUsedGrant = false
     }
-    reply(&call)
+    return detour
   }
 
   /// - Parameter detour: set if the operation's results must be discarded.
@@ -325,7 +336,7 @@ package final class DataServer: RPCService {
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: Call.Context,
     _ encoder: inout XDREncoder, detour: inout Detour?
   ) throws(OperationFailure) {
-    let isMount = context.requester.mount != nil
+    let isMount = context.mount != nil
     guard opnum == .OP_PUTFH || opnum == .OP_READ || isMount && !context.hasLayout else {
       // This status makes the Linux client send the operation to the MDS instead.
       if opnum == .OP_WRITE || opnum == .OP_COMMIT {
@@ -342,7 +353,7 @@ package final class DataServer: RPCService {
         let handle = try run.arguments(PUTFH.self).object
         context.set(handle, hasLayout: !isMount || isFromLayout(handle))
         if context.hasLayout { try check(handle) }
-        guard context.hasLayout || !context.caller.usesKerberos else {
+        guard context.hasLayout || !context.sender.usesKerberos else {
           throw .fail(.NFS4ERR_WRONGSEC)
         }
       case .OP_READ:
@@ -363,6 +374,7 @@ package final class DataServer: RPCService {
       default: try mounts.operations.perform(opnum, &run, context, &encoder)
       }
     } catch {
+      if case .fail(let status) = error { throw OperationFailure(status) }
       detour = error
     }
   }
@@ -416,7 +428,7 @@ package final class DataServer: RPCService {
     let caller = context.caller
     let now = context.now
     var key = GrantKey(
-      client: context.requester.clientid, stateid: stateid.other, handle: handle,
+      client: context.clientid, stateid: stateid.other, handle: handle,
       principal: caller.principal, isPrivileged: caller.isPrivileged)
     key.mountCookie = mountCookie
     key.address = caller.address
@@ -435,20 +447,20 @@ package final class DataServer: RPCService {
 
   // MARK: Waiting
 
-  private func divert(_ call: inout Call, _ detour: Detour) {
+  private func divert(_ call: Call, _ detour: Detour) {
     switch detour {
     case .fail(let status):
       call.fail(status)
-      reply(&call)
+      reply(call)
     case .park(let awaited): park(call, until: awaited)
-    case .relay(let reason): relay(&call, reason)
+    case .relay(let reason): relay(call, reason)
     case .fallBack(let reason, let status) where call.context.hasLayout:
       if reason != .outdatedLayout { counters.refused(status) }
       fallbacks.record(reason)
-      divert(&call, .fail(status))
+      divert(call, .fail(status))
     case .fallBack(let reason, _):
       if let handle = call.context.handle { mounts.operations.relayReads(of: handle) }
-      relay(&call, RelayReason(reason))
+      relay(call, RelayReason(reason))
     }
   }
 
@@ -463,8 +475,8 @@ package final class DataServer: RPCService {
           call.context.loaded = loaded
           if loaded != nil { call.context.loadedAt = call.context.now }
           if case .reopening(let key) = awaited { call.context.asked.append(key) }
-          proceed(&call)
-        case .failure(let detour): divert(&call, detour)
+          proceed(call)
+        case .failure(let detour): divert(call, detour)
         }
       }
     }
@@ -503,11 +515,11 @@ package final class DataServer: RPCService {
     // The MDS may have run a change that is being retried; see `relay` and `Relay.send`.
     let isNew = call.run.ticket?.isRetry == false && call.relay?.hasHadReply == true
     waiting.limitStalls { [reader, arguments = call.request.arguments] in
-      guard isNew || RelayedCompound(arguments)?.isChange != true else { return false }
+      guard isNew || !Forwarding(arguments).isChange else { return false }
       guard case .data(let read) = awaited else { return true }
       return MonotonicClock.now() - reader.lastProgress(of: read) >= MountSession.stallTime
     } giveUp: { [self] in
-      delay(&$0)
+      delay($0)
     }
   }
 
@@ -529,19 +541,19 @@ package final class DataServer: RPCService {
     }
     waiting.resume(at: min(earliest, latest), postponedTo: deadline) { [self] call in
       counters.timedOut.wrappingAdd(1, ordering: .relaxed)
-      divert(&call, .fallBack(.timeout))
+      divert(call, .fallBack(.timeout))
     }
   }
 
   /// Continues a call that has waited. If its session has ended meanwhile, SEQUENCE says so.
-  private func proceed(_ call: inout Call) {
-    guard call.context.requester.mount?.hasEnded == true else { return advance(&call) }
-    start(call.request, by: call.context.caller, on: call.connection)
+  private func proceed(_ call: Call) {
+    guard call.context.mount?.hasEnded == true else { return advance(call) }
+    restart(call)
   }
 
-  private func delay(_ call: inout Call) {
+  private func delay(_ call: Call) {
     mounts.counters.delayed.add(1, ordering: .relaxed)
-    divert(&call, .fail(.NFS4ERR_DELAY))
+    divert(call, .fail(.NFS4ERR_DELAY))
   }
 
   private func requestGrant(
@@ -588,11 +600,10 @@ package final class DataServer: RPCService {
 
   // MARK: Replying
 
-  private func relay(_ call: inout Call, _ reason: RelayReason) {
+  private func relay(_ call: Call, _ reason: RelayReason) {
     assert(!call.context.hasClosed, "the MDS would run the CLOSE again")
-    guard let relay = call.relay, var compound = RelayedCompound(call.request.arguments) else {
-      return divert(&call, .fail(.NFS4ERR_NOTSUPP))
-    }
+    guard let relay = call.relay else { return divert(call, .fail(.NFS4ERR_NOTSUPP)) }
+    var compound = Forwarding(call.request.arguments)
     // A READ that the MDS does not serve would keep its place in `DirectWindows`.
     let closeWindow: @Sendable () -> Void = { [mounts, handle = call.context.handle] in
       guard reason == .loneReader, let handle else { return }
@@ -608,7 +619,7 @@ package final class DataServer: RPCService {
       }
       try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
         guard opnum != .OP_DELEGRETURN else {
-          mounts.delegator.forget(stateid, on: context.handle, of: context.requester.clientid)
+          mounts.delegator.forget(stateid, on: context.handle, of: context.clientid)
           return stateid
         }
         return try mounts.store.withTable { table throws(Detour) in
@@ -617,11 +628,12 @@ package final class DataServer: RPCService {
       }
     } catch {
       closeWindow()
-      return divert(&call, error)
+      return divert(call, error)
     }
-    if !IOFlusher.isEnabled, compound.operations.contains(where: { $0.opnum == .OP_WRITE }),
+    if compound.writes, call.context.now >= relay.nextWarning, !IOFlusher.isEnabled,
       call.connection.isFromThisHost
     {
+      relay.nextWarning = call.context.now + .seconds(1)
       problems.report(Problem(.mountWritesMayHang, subject: "this host"), for: .seconds(600))
     }
     if let export = call.context.handle?.exportID, !compound.isChange {
@@ -631,46 +643,38 @@ package final class DataServer: RPCService {
     }
     let waiting = WaitingCall(call)
     let message = mounts.send(
-      compound, as: call.request.relayedCredential, by: call.context.caller, on: relay, reason
-    ) { [self, isReadOnly = compound.isReadOnly] reply in
-      let status = try? reply.get().first?.peekInteger(as: UInt32.self)
+      compound, as: call.request.relayedCredential, by: call.context.sender, on: relay, reason
+    ) { [self] reply in
+      let status: UInt32? = try? reply.get().first?.integer(at: 0)
       if status != Nfsstat4.NFS4_OK.rawValue { closeWindow() }
       guard let call = waiting.take(hasProgressed: true) else { return }
       sessions.release(call.run)
-      guard !isReadOnly else { return call.connection.reply(to: call.request, with: reply) }
-      mounts.store.whenSaved { call.connection.reply(to: call.request, with: reply) }
+      call.connection.reply(to: call.request, with: reply)
     }
     // After NFS4ERR_DELAY the client sends a new call, which the MDS would run a second time.
     waiting.limitStalls { [isReadOnly = compound.isReadOnly, ticket = call.run.ticket] in
       (isReadOnly || ticket?.isRetry == false) && relay.cancel(message, evenIfSent: isReadOnly)
     } giveUp: { [self] in
       closeWindow()
-      delay(&$0)
+      delay($0)
     }
   }
 
-  private func reply(_ call: inout Call) {
-    if !call.context.hasLayout, let handle = call.context.handle {
-      call.run.meter.exportID = handle.exportID
+  private func reply(_ call: Call) {
+    let context = call.context
+    if !context.hasLayout, context.handle != nil {
+      call.run.meter.exportID = context.id.export
       if call.run.status != .NFS4ERR_DELAY { call.relay?.hasAnswered = true }
     }
-    if call.context.replacesServerCall, call.run.status != .NFS4ERR_DELAY {
+    if context.replacesServerCall, call.run.status != .NFS4ERR_DELAY {
       counters.sparedCalls.wrappingAdd(1, ordering: .relaxed)
     }
+    if context.hasOpened || context.hasClosed { mounts.lease.reopener.schedule() }
     let results = sessions.close(&call.run)
-    if call.context.hasOpened || call.context.hasClosed {
-      mounts.lease.reopener.schedule()
-      mounts.store.whenSaved { [connection = call.connection, request = call.request] in
-        connection.reply(to: request, .success, results: results)
-      }
-    } else {
-      call.connection.reply(to: call.request, .success, results: results)
-    }
-    if let first = results.first, first.storageCapacity <= Self.spareLimitBytes {
-      call.clients.spare = first
-    }
-    guard call.context.reads.total > 0 else { return }
-    counters.took(MonotonicClock.now() - call.context.began, reads: call.context.reads)
+    call.reply(.success, results)
+    call.run.reuse(results)
+    guard context.reads.total > 0 else { return }
+    counters.took(MonotonicClock.now() - context.began, reads: context.reads)
   }
 
   package var tableSizes: [TableSize] {
@@ -703,8 +707,12 @@ extension ObjectReader {
   func read(
     _ object: BlockFile, _ range: Range<UInt64>, by client: UInt64?, _ context: Call.Context
   ) throws(Detour) -> ObjectRead {
-    if let loaded = context.loaded, loaded.object == object, loaded.range == range { return loaded }
-    users.record(context.caller.principal, reading: object.objectID)
+    if context.hasLoaded, let loaded = context.loaded, loaded.object == object,
+      loaded.range == range
+    {
+      return loaded
+    }
+    if users.isWanted { users.record(context.caller.principal, reading: object.objectID) }
     guard let read = read(object, range, by: client) else { throw .fallBack(.blockUnavailable) }
     guard read.isComplete else { throw .park(.data(read)) }
     return read

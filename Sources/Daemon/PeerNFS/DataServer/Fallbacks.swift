@@ -36,6 +36,16 @@ package enum RelayReason: String, CaseIterable, Sendable {
   /// A call of the peer's own, in a client's session.
   case renewal
 
+  /// Whether a healthy peer relays calls for this reason all the time.
+  var isRoutine: Bool {
+    switch self {
+    case .session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS, .revalidation,
+      .loneReader:
+      true
+    default: false
+    }
+  }
+
   /// - Returns: nil if the peer answers the OPEN.
   init?(_ decision: OpenPolicy.Decision) {
     switch decision {
@@ -66,6 +76,14 @@ package final class Fallbacks<
   private struct Tally: Sendable {
     var count = 0
     var nextLine = Instant.zero
+
+    /// - Returns: the count, if it is time to log it.
+    mutating func add(now: Instant) -> Int? {
+      count += 1
+      guard nextLine <= now else { return nil }
+      nextLine = now + Fallbacks.logInterval
+      return count
+    }
   }
 
   /// The minimum time between two log lines for one reason.
@@ -90,12 +108,7 @@ package final class Fallbacks<
   /// - Parameter level: the level of the log line.
   func record(_ reason: Reason, level: Logger.Level = .info) {
     let now = MonotonicClock.now()
-    let loggedCount = tallies.withLock { tallies -> Int? in
-      tallies[reason, default: Tally()].count += 1
-      guard let tally = tallies[reason], tally.nextLine <= now else { return nil }
-      tallies[reason]?.nextLine = now + Self.logInterval
-      return tally.count
-    }
+    let loggedCount = tallies.withLock { $0[reason, default: Tally()].add(now: now) }
     guard let loggedCount else { return }
     logger.log(
       level: level, message, metadata: ["reason": "\(reason.rawValue)", "count": "\(loggedCount)"])

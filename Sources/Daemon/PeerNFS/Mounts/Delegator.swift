@@ -90,6 +90,9 @@ final class Delegator: Sendable {
 
   // MARK: The client's calls
 
+  /// The number of delegations that clients have got.
+  let grantedCount = Atomic<Int>(0)
+
   /// Returns a delegation for the reply to an OPEN, if there is a spare one.
   func grant(_ file: ListedFile, for ticket: SlotTicket, now: Instant) -> Stateid4? {
     state.withLock { state in
@@ -98,13 +101,14 @@ final class Delegator: Sendable {
       }
       guard case let stateid?? = stateid else { return nil }
       state.demand.recordUse()
+      grantedCount.add(1, ordering: .relaxed)
       return stateid
     }
   }
 
   /// Whether the MDS has already granted or declined a delegation on a file.
   func hasEntry(for file: ListedFile, _ context: Call.Context) -> Bool {
-    state.withLock { $0.clients.change(context.requester.clientid) { $0.stock.contains(file.id) } }
+    state.withLock { $0.clients.change(context.clientid) { $0.stock.contains(file.id) } }
       == true
   }
 
@@ -112,8 +116,7 @@ final class Delegator: Sendable {
 
   /// Records an OPEN that has got no delegation, and asks for some if the file was opened before.
   func recordOpen(of file: ListedFile, in source: Directory, _ context: Call.Context) {
-    guard !file.permissions.isRemote else { return }
-    let (clientid, export) = (context.requester.clientid, file.id.export)
+    let (clientid, export) = (context.clientid, file.id.export)
     let request = state.withLock { state -> (files: [ListedFile], serial: Int)? in
       guard state.demand.recordOpen(of: file.id), !state.isStopping,
         state.requests.count(where: { $0 == export }) < Self.requestLimit,
@@ -165,7 +168,7 @@ final class Delegator: Sendable {
   func held(_ stateid: Stateid4, _ context: Call.Context) -> ListedFile? {
     guard let handle = context.handle, !context.isInDoubt else { return nil }
     return state.withLock { state in
-      state.clients.change(context.requester.clientid) { $0.stock.held(stateid, of: handle) } ?? nil
+      state.clients.change(context.clientid) { $0.stock.held(stateid, of: handle) } ?? nil
     }
   }
 

@@ -80,8 +80,8 @@ package final class DirectoryLease: Sendable {
   /// Calls `body` with the directory objects, and requests or renews the leases that they need. No
   /// log entry is applied while it runs.
   /// - Throws: what the call must do instead, if the objects may not be used for it now.
-  func withObjects<Value>(
-    of export: UInt32, for caller: Caller,
+  @inline(__always) func withObjects<Value>(
+    of export: UInt32, for sender: Sender,
     _ body: (inout DirectoryView) throws(Detour) -> Value
   ) throws(Detour) -> Value {
     var isDue = false
@@ -89,7 +89,7 @@ package final class DirectoryLease: Sendable {
     return try state.withLock { state throws(Detour) in
       guard !state.isDraining else { throw .relay(.draining) }
       guard state.view.cache.exports?.contains(export) == true else { throw .relay(.noDirectory) }
-      guard state.view.cache.isAdmitted(caller, to: export) else { throw .relay(.firstUse) }
+      guard state.view.cache.isAdmitted(sender.caller, to: export) else { throw .relay(.firstUse) }
       defer { isDue = exchange(&state.view.isSyncDue, with: false) }
       return try body(&state.view)
     }
@@ -106,21 +106,22 @@ package final class DirectoryLease: Sendable {
   }
 
   /// Records attributes that the MDS is about to report to a client.
-  func record(_ files: [(NfsFh4, FileAttributes)], for clientid: Clientid4, sentAt: Instant) {
+  func record(_ files: some Collection<ShownFile>, for clientid: Clientid4, sentAt: Instant) {
     let now = MonotonicClock.now()
     withCache { cache in
-      for (handle, attributes) in files {
-        if let change = attributes.change {
-          cache.seen.record(change, of: FileID(hashing: handle.bytes), sentAt: sentAt, now: now)
+      for file in files {
+        if let change = file.change {
+          cache.seen.record(
+            change, of: FileID(hashing: file.handle.bytes), sentAt: sentAt, now: now)
         }
-        guard attributes.type == .NF4DIR else { continue }
-        cache.recordDirectory(handle, now: now)
-        cache.demand.recordSize(attributes.size ?? 0, of: handle)
+        guard let size = file.directorySize else { continue }
+        cache.recordDirectory(file.handle, now: now)
+        cache.demand.recordSize(size, of: file.handle)
       }
     }
     store.withTable { table in
-      for (handle, attributes) in files where attributes.change != nil {
-        table.show(attributes.change, of: handle, to: clientid)
+      for file in files where file.change != nil {
+        table.show(file.change, of: file.handle, to: clientid)
       }
     }
   }
@@ -241,8 +242,7 @@ package final class DirectoryLease: Sendable {
       reopener.flush()
       try? await Task.sleep(for: .milliseconds(10))
     }
-    store.withTable { $0.savePins() }
-    await withCheckedContinuation { done in store.whenSaved { done.resume() } }
+    store.withTable { $0.savePins(openedBefore: MonotonicClock.now()) }
     state.withLock { $0.mode = .released }
     end()
     guard isSettled, exports?.isEmpty == false, session.connection != nil else { return }

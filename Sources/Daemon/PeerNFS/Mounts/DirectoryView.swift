@@ -25,16 +25,18 @@ struct DirectoryView: Sendable {
   // MARK: Objects
 
   /// Returns a part of a directory, which the peer fetches only for a user who may list it.
-  mutating func directory(_ handle: NfsFh4, part: UInt32 = 0, _ context: Call.Context)
+  /// - Parameter key: the directory's `PROXY_SYNC.key`.
+  mutating func directory(_ handle: NfsFh4, key: UInt64, part: UInt32 = 0, _ context: Call.Context)
     throws(Detour) -> Directory
   {
     let query = DirectoryQuery(
-      handle, part: part, for: context.use, arrival: context.began, after: points[handle.exportID])
+      handle, key: key, part: part, for: context.use, arrival: context.began,
+      after: points[context.id.export])
     let result = query.decide(&cache, &follower, now: context.now, margin: DirectoryLease.margin)
     if result.isSyncDue { isSyncDue = true }
     switch result.decision {
     case .answer(let directory):
-      recordCall(on: handle, isAnswered: true, context)
+      if directory.revalidateSeconds != nil { recordCall(on: handle, isAnswered: true, context) }
       if context.use != .none, distance.isAnyFar {
         recordUse(of: directory.name, isWaiting: false, context)
       }
@@ -58,6 +60,13 @@ struct DirectoryView: Sendable {
       }
       throw .park(.directory(name))
     }
+  }
+
+  /// Returns another part of a directory.
+  mutating func part(_ part: UInt32, of head: Directory, _ context: Call.Context) throws(Detour)
+    -> Directory
+  {
+    try directory(head.handle, key: head.file.sourceKey, part: part, context)
   }
 
   private mutating func recordCall(on directory: NfsFh4, isAnswered: Bool, _ context: Call.Context)
@@ -106,7 +115,7 @@ struct DirectoryView: Sendable {
   mutating func head(allowing needed: Access4, _ context: Call.Context) throws(Detour) -> Directory
   {
     guard context.file?.type ?? .NF4DIR == .NF4DIR else { throw .relay(.operation) }
-    let head = try directory(context.currentHandle(), context)
+    let head = try directory(context.currentHandle(), key: context.id.high, context)
     if head.isComplete { _ = try usable(head.file, now: context.now) }
     guard try rights(to: head.file, context).access.isSuperset(of: needed) else {
       throw .relay(.permissions)
@@ -121,10 +130,10 @@ struct DirectoryView: Sendable {
   ) throws(Detour) -> ListedFile? {
     guard !head.pages.isEmpty else { return select(head) }
     let shard = DirectoryObject.shard(of: fingerprint, pageCount: head.pages.count)
-    let index = try shard == 0 ? head.index : directory(head.handle, part: shard, context).index
+    let index = try shard == 0 ? head.index : part(shard, of: head, context).index
     for position in DirectoryObject.positions(of: fingerprint, in: index) {
       let page = UInt32(truncatingIfNeeded: index[position])
-      if let found = select(try directory(head.handle, part: page, context)) { return found }
+      if let found = select(try part(page, of: head, context)) { return found }
     }
     return nil
   }
@@ -149,11 +158,11 @@ struct DirectoryView: Sendable {
   /// Returns the entry for the current filehandle, from the directory that last listed it.
   mutating func file(_ context: Call.Context) throws(Detour) -> ListedFile {
     let handle = try context.currentHandle()
-    guard let (parent, fingerprint) = cache.parent(of: handle) else { throw .relay(.noDirectory) }
-    let head = try directory(parent, context)
+    guard let parent = cache.parent(of: context.id) else { throw .relay(.noDirectory) }
+    let head = try directory(parent.directory, key: parent.key, context)
     let file =
-      parent == handle
-      ? head.file : try find(fingerprint, in: head, context) { $0.byHandle[handle] }
+      parent.key == context.id.high && parent.directory == handle
+      ? head.file : try find(parent.fingerprint, in: head, context) { $0.byHandle[handle] }
     guard let file else {
       // The successor of an incomplete object may list it.
       if head.isComplete { cache.forgetParent(of: handle) }
@@ -164,7 +173,9 @@ struct DirectoryView: Sendable {
 
   /// Returns the object that lists a file, if the peer may still open the file from it.
   mutating func source(of file: ListedFile, _ context: Call.Context) throws(Detour) -> Directory {
-    let source = try directory(file.source.directory, part: file.source.part, context)
+    let part = file.source.part
+    let source = try directory(
+      file.source.directory, key: file.sourceKey &- UInt64(part), part: part, context)
     guard OpenPolicy.confirm(file, in: source, &cache, now: context.now) else {
       throw .relay(.changed)
     }

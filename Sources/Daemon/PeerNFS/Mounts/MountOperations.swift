@@ -72,10 +72,13 @@ final class MountOperations: Sendable {
     switch opnum {
     case .OP_GETFH: try context.currentHandle().encode(to: &encoder)
     case .OP_LOOKUP:
-      let name = try run.arguments(LOOKUP.self).objname
-      let file = try withObjects(context) { view throws(Detour) in try view.lookup(name, context) }
+      guard (try? run.decoder.bytes(limit: NFS4.componentLimitBytes, into: &context.name)) != nil
+      else { throw .fail(.NFS4ERR_BADXDR) }
+      let file = try withObjects(context) { view throws(Detour) in
+        try view.lookup(context.name, context)
+      }
       show(file, context)
-      context.set(file.handle, file: file)
+      context.set(file)
     case .OP_GETATTR:
       let mask = try run.arguments(GETATTR.self).attrRequest
       if mask == Self.aclAttribute {
@@ -84,8 +87,8 @@ final class MountOperations: Sendable {
         return permissions.value.acl.encode(to: &encoder)
       }
       guard mask.isSubset(of: ListedFile.attributeMask) else {
-        guard mask.isSubset(of: RelayedCompound.properties),
-          let properties = context.requester.mount?.properties(for: context)
+        guard mask.isSubset(of: Forwarding.properties),
+          let properties = context.mount?.properties(for: context)
         else { throw .relay(.operation) }
         return properties.encode(mask: mask, to: &encoder)
       }
@@ -154,9 +157,8 @@ final class MountOperations: Sendable {
       var decoder = run.decoder
       if opnum == .OP_LOCK, (try? LOCK4args(from: &decoder))?.reclaim == true {
         let handle = try context.currentHandle()
-        let requester = context.requester
-        let verdict = store.withTable { $0.pinned(handle, for: requester)?.open.verdict }
-        // See `RelayedCompound.mayReclaim`. The MDS does not delay the statement that a file is
+        let verdict = store.withTable { $0.pinned(handle, for: context)?.open.verdict }
+        // See `Forwarding.mayReclaim`. The MDS does not delay the statement that a file is
         // gone.
         guard verdict == .gone else { throw .relay(.operation) }
       }
@@ -181,18 +183,18 @@ final class MountOperations: Sendable {
 
   // MARK: Names and attributes
 
-  private func withObjects<Value>(
+  @inline(__always) private func withObjects<Value>(
     _ context: Call.Context, _ body: (inout DirectoryView) throws(Detour) -> Value
   ) throws(Detour) -> Value {
     guard !context.isInDoubt else { throw .relay(.session) }
-    return try lease.withObjects(of: context.currentHandle().exportID, for: context.caller, body)
+    guard context.handle != nil else { throw .fail(.NFS4ERR_NOFILEHANDLE) }
+    return try lease.withObjects(of: context.id.export, for: context.sender, body)
   }
 
   /// Returns the directory entry of the current filehandle.
   private func listedFile(_ context: Call.Context) throws(Detour) -> ListedFile {
     if let file = context.file { return file }
-    let file = try withObjects(context) { view throws(Detour) in try view.file(context)
-    }
+    let file = try withObjects(context) { view throws(Detour) in try view.file(context) }
     context.file = file
     return file
   }
@@ -212,7 +214,7 @@ final class MountOperations: Sendable {
   /// Returns the attributes for the client: those of a pin if the file is read from that.
   private func file(_ context: Call.Context) throws(Detour) -> ListedFile {
     if !context.hasOpened, let (open, pin) = try pinned(context),
-      open.verdict == .gone || open.verdict == .overwritten && open.opener == context.caller
+      open.verdict == .gone || open.verdict == .overwritten && open.opener == context.sender
     {
       return (open.verdict == .gone ? pin.file.unlinked() : nil) ?? pin.file
     }
@@ -222,14 +224,14 @@ final class MountOperations: Sendable {
   }
 
   private func show(_ file: ListedFile, _ context: Call.Context) {
-    store.withTable { $0.show(file.change, of: file.handle, to: context.requester.clientid) }
+    store.withTable { $0.show(file.change, of: file.handle, to: context.clientid) }
   }
 
   /// Returns the pin of the current file, if the MDS has stated since the call arrived that it
   /// admits the client but cannot provide the pinned version.
   private func pinned(_ context: Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)? {
     let handle = try context.currentHandle()
-    guard let (open, pin) = store.withTable({ $0.pinned(handle, for: context.requester) }),
+    guard let (open, pin) = store.withTable({ $0.pinned(handle, for: context) }),
       !open.awaitsReclaim
     else { return nil }
     if context.asked.contains(open.key) {
@@ -247,7 +249,7 @@ final class MountOperations: Sendable {
     guard wanted.attrmask.isSubset(of: times), let values = try? FileAttributes(decoding: wanted),
       let (open, pin) = try pinned(context), open.verdict == .gone
     else { throw .relay(.operation) }
-    guard open.opener == context.caller, pin.access.contains(.MODIFY) else {
+    guard open.opener == context.sender, pin.access.contains(.MODIFY) else {
       throw .fail(.NFS4ERR_ACCESS)
     }
     func resolve(_ wanted: Settime4) -> Nfstime4 {
@@ -269,7 +271,7 @@ final class MountOperations: Sendable {
         throw .relay(.changed)
       }
       let common = Access4(rawValue: file.permissions.value.access)
-      return open.opener == context.caller ? pin.access : common
+      return open.opener == context.sender ? pin.access : common
     }
     return try withObjects(context) { view throws(Detour) in
       try view.rights(to: file, includesWriting: includesWriting, context).access
@@ -313,7 +315,7 @@ final class MountOperations: Sendable {
       view.cache.demand.recordListing(of: try context.currentHandle(), now: context.now)
       let head = try view.head(allowing: [.READ, .LOOKUP], context)
       guard head.isComplete else { throw .relay(.changed) }
-      let directory = try view.directory(head.handle, part: head.part(after: cookie), context)
+      let directory = try view.part(head.part(after: cookie), of: head, context)
       view.recordListing(of: directory, context)
       return (head, directory)
     }
@@ -377,7 +379,7 @@ final class MountOperations: Sendable {
 
   private func reclaim(for owner: [UInt8], _ context: Call.Context) throws(Detour) -> Stateid4 {
     let key = MountOpen.Key(
-      clientid: context.requester.clientid, owner: owner, handle: try context.currentHandle())
+      clientid: context.clientid, owner: owner, handle: try context.currentHandle())
     guard let stateid = store.withTable({ $0.reclaim(key) }) else { throw .relay(.openAtMDS) }
     return stateid
   }
@@ -392,12 +394,15 @@ final class MountOperations: Sendable {
     if decision != .wantsDelegation, let reason = RelayReason(decision) { throw .relay(reason) }
     let access = try requireData(of: file, includesWriting: true, context)
     let key = MountOpen.Key(
-      clientid: context.requester.clientid, owner: arguments.owner.owner, handle: file.handle)
+      clientid: context.clientid, owner: arguments.owner.owner, handle: file.handle)
     let wants = arguments.shareAccess
-    let mayDelegate = [
-      OPEN4.SHARE_ACCESS_WANT_NO_PREFERENCE, OPEN4.SHARE_ACCESS_WANT_READ_DELEG,
-      OPEN4.SHARE_ACCESS_WANT_ANY_DELEG,
-    ].contains(wants & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK)
+    let mayDelegate =
+      switch wants & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK {
+      case OPEN4.SHARE_ACCESS_WANT_NO_PREFERENCE, OPEN4.SHARE_ACCESS_WANT_READ_DELEG,
+        OPEN4.SHARE_ACCESS_WANT_ANY_DELEG:
+        true
+      default: false
+      }
     func spare(at now: Instant) -> Stateid4? {
       mayDelegate ? run.ticket.flatMap { delegator.grant(file, for: $0, now: now) } : nil
     }
@@ -427,7 +432,7 @@ final class MountOperations: Sendable {
       delegator.recordOpen(of: file, in: source, context)
     }
     reader.recordOpen(of: file, in: source)
-    context.set(file.handle, file: file)
+    context.set(file)
     context.access = access
   }
 
@@ -436,7 +441,7 @@ final class MountOperations: Sendable {
   private func pin(
     _ file: ListedFile, as key: MountOpen.Key, access: Access4, _ context: Call.Context
   ) throws(Detour) -> (Stateid4, Directory) {
-    let contents = reader.contents(of: file, loaded: context.loaded?.object)
+    let contents = contents(of: file, context)
     let range = contents.range(offset: 0, count: Int(file.size)).range
     guard let slices = try reader.read(contents.object, range, by: nil, context).slices else {
       throw .relay(.blockUnavailable)
@@ -448,10 +453,9 @@ final class MountOperations: Sendable {
       let source = try view.source(of: file, context)
       show(file, context)
       let pin = Pin(
-        file: file, contents: .cached(slices), access: access, since: context.now,
-        region: source.region)
+        file: file, slices: slices, access: access, since: context.now, region: source.region)
       assert(pin.byteCount == file.size)
-      guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
+      guard let stateid = store.withTable({ $0.open(key, by: context.sender, pinning: pin) }) else {
         throw .relay(.openAtMDS)
       }
       return (stateid, source)
@@ -508,10 +512,14 @@ final class MountOperations: Sendable {
     guard run.followingCount == 1, (try? decoder.uint32()) == NfsOpnum4.OP_CLOSE.rawValue,
       let other = try? CLOSE4args(from: &decoder).openStateid.other
     else { return false }
-    return store.withTable { $0.open(other, of: context.requester.clientid) }?.isRelayed == false
+    return store.withTable { $0.open(other, of: context.clientid) }?.isRelayed == false
   }
 
   // MARK: Reading
+
+  private func contents(of file: ListedFile, _ context: Call.Context) -> FileContents {
+    reader.contents(of: file, loaded: context.hasLoaded ? context.loaded?.object : nil)
+  }
 
   /// Relays the READs of a file for a while, so that they do not all wait for the same failure.
   func relayReads(of handle: NfsFh4, for time: Duration = DirectoryCache.retryInterval) {
@@ -539,7 +547,7 @@ final class MountOperations: Sendable {
     // A filer may deny one user a public file.
     let permissions = pin.file.permissions
     let isPublic = open.verdict == .gone && permissions.value.isPublic && !permissions.isRemote
-    if isPublic || open.opener == context.caller { return pin.data }
+    if isPublic || open.opener == context.sender { return pin.data }
     // This user puts the current bytes into the page cache that the opener uses too.
     store.withTable { $0.show(nil, of: open.key.handle, to: open.key.clientid) }
     return nil
@@ -548,7 +556,7 @@ final class MountOperations: Sendable {
   /// Decides what allows the caller to read the current file with a stateid.
   func authority(_ stateid: Stateid4, _ context: Call.Context) throws(Detour) -> Authority {
     let handle = try context.currentHandle()
-    let clientid = context.requester.clientid
+    let clientid = context.clientid
     let now = context.now
     let opened = store.withTable { $0.open(stateid.other, of: clientid)?.key.handle }
     guard opened ?? handle == handle else { throw .fail(.NFS4ERR_BAD_STATEID) }
@@ -574,7 +582,7 @@ final class MountOperations: Sendable {
       }
       return .directory(
         ReadSource(
-          contents: reader.contents(of: file, loaded: context.loaded?.object),
+          contents: contents(of: file, context),
           reader: file.size > PROXY_REOPEN.fileLimitBytes ? clientid : nil))
     } catch .relay(let reason)
       where stateid != .anonymous

@@ -103,17 +103,38 @@ package final class MountServer: Sendable {
     for client in store.withTable({ $0.clients.values }) { accept(client, isRestored: true) }
   }
 
+  /// Reads the files of the previous process's pins from the disk cache. Call it before any mount
+  /// can connect. An open whose file is not there is left to the MDS.
+  package func loadPins() async {
+    let reads = store.withTable { $0.unloadedPins }.map { key, file in
+      let contents = reader.contents(of: file, loaded: nil)
+      let range = contents.range(offset: 0, count: Int(file.size)).range
+      let read = reader.read(contents.object, range)
+      return (key: key, read: read.flatMap { reader.isLocal($0) ? $0 : nil })
+    }
+    let loaded = TableLock<[MountOpen.Key: [ByteBuffer]?]>([:])
+    for (key, read) in reads {
+      let finish: @Sendable ([ByteBuffer]?) -> Void = { data in
+        loaded.withLock { $0[key] = .some(data) }
+      }
+      if let read { reader.load(read) { finish(try? $0.get().slices) } } else { finish(nil) }
+    }
+    // The disk may hang.
+    for _ in 0..<200 where loaded.withLock({ $0.count }) < reads.count {
+      try? await Task.sleep(for: .milliseconds(10))
+    }
+    let all = loaded.withLock { $0 }
+    store.withTable { table in for (key, _) in reads { table.loadPin(key, all[key] ?? nil) } }
+  }
+
   // MARK: Clients and sessions
 
-  /// Decides whether a COMPOUND without SEQUENCE concerns a mount, and so has to be relayed.
+  /// Decides whether the only operation of a COMPOUND concerns a mount, and so is relayed.
   /// - Parameter completion: called on the connection's event loop.
   func isForMount(
-    _ compound: RelayedCompound, by caller: Caller, on connection: RPCConnection,
+    _ operation: Operations.Operation, by caller: Caller, on connection: RPCConnection,
     completion: @escaping @Sendable (Bool) -> Void
   ) {
-    guard compound.operations.count == 1, let operation = compound.operations.first else {
-      return completion(false)
-    }
     guard let arguments = operation.arguments(EXCHANGE_ID.self) else {
       let id =
         operation.arguments(BIND_CONN_TO_SESSION.self)?.sessid
@@ -230,10 +251,9 @@ package final class MountServer: Sendable {
 
   func session(_ id: Sessionid4) -> MountSession? { state.withLock { $0.sessions[id] } }
 
-  /// Returns the session of a call, and makes the call's relay the one for its renewals.
+  /// Returns the session of a call on a relay's connection.
   func session(_ id: Sessionid4, on relay: Relay) -> MountSession? {
     if relay.session?.id != id { relay.session = session(id) }
-    relay.session?.setRelay(relay)
     if !relay.isExempt, relay.session?.isAdmitted == true { exempt(relay) }
     return relay.session
   }
@@ -312,28 +332,23 @@ package final class MountServer: Sendable {
   }
 
   /// Sends a COMPOUND to the MDS and records the reply. Call it on the relay's event loop.
-  /// - Returns: a number for `Relay.cancel`.
+  /// - Returns: the argument for `Relay.cancel`.
   @discardableResult
   func send(
-    _ compound: RelayedCompound, as credential: OpaqueAuth, by caller: Caller, on relay: Relay,
+    _ compound: Forwarding, as credential: OpaqueAuth, by sender: Sender, on relay: Relay,
     _ reason: RelayReason,
     completion: @escaping @Sendable (Result<[ByteBuffer], RPCCallError>) -> Void
-  ) -> UInt64 {
-    let isRoutine = [
-      .session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS, .revalidation, .loneReader,
-    ].contains(
-      reason)
-    relayed.record(reason, level: isRoutine ? .debug : .info)
+  ) -> Relay.Number {
+    relayed.record(reason, level: reason.isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
     let path = compound.path(in: relay.session, isMDSFar: reader.distance.isMDSFar)
-    return relay.send(compound.arguments, as: credential, over: path) {
-      [self] result in
+    return relay.send(compound.pieces, as: credential, over: path) { [self] result in
       var locked: NfsFh4?
       let reply = result.map { response in
         if case let export = response.statement.admitted, export != 0 {
-          lease.withCache { $0.admit(caller, to: export, epoch: epoch) }
+          lease.withCache { $0.admit(sender.caller, to: export, epoch: epoch) }
         }
-        var recorder = ReplyRecorder(response, to: compound, by: caller, self)
+        var recorder = ReplyRecorder(response, to: compound, by: sender, self)
         let reply = recorder.run()
         if let id = recorder.boundSession { relay.becomeTrunk(of: session(id)) }
         locked = recorder.handle
@@ -348,6 +363,12 @@ package final class MountServer: Sendable {
     }
   }
 
+  /// The number of delegations that the peer has given to its mounts.
+  package var grantedDelegationCount: Int { delegator.grantedCount.load(ordering: .relaxed) }
+
+  /// Leaves the mounts' opens to the next process, which may be of the previous release.
+  package func handOver() { store.handOver() }
+
   /// Ends the mounts' delegations, because the peer is about to exit.
   package func endDelegations() async { await delegator.stop() }
 
@@ -355,11 +376,10 @@ package final class MountServer: Sendable {
   private func renew(_ session: MountSession, _ arguments: SEQUENCE4args, on relay: Relay) {
     var builder = CompoundBuilder(minorversion: session.minorversion)
     builder.append(SEQUENCE.self, arguments)
-    guard relay.connection.channel.isActive, let compound = RelayedCompound(builder.finish()) else {
-      return session.endRenewal(isBehind: false)
-    }
+    guard relay.connection.channel.isActive else { return session.endRenewal(isBehind: false) }
+    let compound = Forwarding(builder.finish())
     relay.connection.eventLoop.execute { [self] in
-      send(compound, as: .none, by: .server(for: .unknown), on: relay, .renewal) {
+      send(compound, as: .none, by: Sender(.server(for: .unknown)), on: relay, .renewal) {
         let status = try? CompoundResults($0.get().joined()).status
         session.endRenewal(isBehind: status == .NFS4ERR_SEQ_MISORDERED)
       }
@@ -429,7 +449,6 @@ package final class MountServer: Sendable {
 
   /// Sends the requests that calls are likely to need soon. Call it on the relay's event loop.
   func lookAhead(on relay: Relay, after loaded: ObjectName? = nil) {
-    guard reader.distance.isAnyFar || loaded != nil else { return }
     @Sendable func proceed(after name: ObjectName) {
       relay.connection.eventLoop.execute { self.lookAhead(on: relay, after: name) }
     }
@@ -438,13 +457,9 @@ package final class MountServer: Sendable {
       case .check(let name, let since): revalidate(name, since: since, on: relay) { _ in }
       case .load(let name): load(name, isDemand: false) { proceed(after: name) }
       case .admit(let name, let id, let caller):
-        var credential = OpaqueAuth.none
-        if case .sys(let uid, let gid, let gids) = caller.principal {
-          credential = AuthsysParms(uid: uid, gid: gid, gids: gids).credential
-        }
         let question = ADMIT1args(
           object: name.directory, directory: name.directory, permissionClass: id)
-        ask(question, for: caller, as: credential, on: relay) { [self] verdict in
+        ask(question, for: caller, as: caller.credential, on: relay) { [self] verdict in
           guard verdict?.admission == .granted else { return proceed(after: name) }
           load(name, isDemand: false) { proceed(after: name) }
         }
@@ -512,7 +527,8 @@ package final class MountServer: Sendable {
       view.cache.demand.expire(now: now)
     }
     lease.reopener.expire(now: now)
-    store.maintain(now: now)
+    store.withTable { $0.savePins(openedBefore: now - MountTable.savingDelay) }
+    store.maintain()
     var seen = state.withLock { state in
       state.exchanged.expire(unusedFor: .seconds(300), now: now)
       state.expected.expire(unusedFor: .seconds(300), now: now)

@@ -13,7 +13,7 @@ final class MountSession: Sendable {
   /// one mount(2), in which Linux asks for them up to six times.
   private static let propertiesLifetime = Duration.seconds(1)
 
-  /// The MDS's latest reply on `RelayedCompound.properties`.
+  /// The MDS's latest reply on `Forwarding.properties`.
   private struct Properties: Sendable {
     let values: FileAttributes
     let handle: NfsFh4
@@ -41,6 +41,10 @@ final class MountSession: Sendable {
     var properties: Properties?
 
     var openTrunk: Relay.Trunk? { trunk?.connection.channel.isActive == true ? trunk : nil }
+
+    func mayAnswer(at now: Instant) -> Bool {
+      newsAt == nil && now + DirectoryLease.margin < validUntil
+    }
   }
 
   let id: Sessionid4
@@ -62,7 +66,15 @@ final class MountSession: Sendable {
   /// Whether the peer may answer a call, with `DirectoryLease.margin` to spare. If not,
   /// the MDS may have revoked the client's locks, or has something to tell it.
   func mayAnswer(at now: Instant) -> Bool {
-    state.withLock { $0.newsAt == nil && now + DirectoryLease.margin < $0.validUntil }
+    state.withLock { $0.mayAnswer(at: now) }
+  }
+
+  /// Like `mayAnswer`, and makes the call's relay the one for the session's renewals.
+  func admitCall(on relay: Relay, at now: Instant) -> Bool {
+    state.withLock { state in
+      if state.relay !== relay { state.relay = relay }
+      return state.mayAnswer(at: now)
+    }
   }
 
   /// Records that a request has renewed the client's lease at the MDS.
@@ -113,8 +125,6 @@ final class MountSession: Sendable {
       if isBehind { state.sequenceid &+= 1 << 31 }
     }
   }
-
-  func setRelay(_ relay: Relay) { state.withLock { if $0.relay !== relay { $0.relay = relay } } }
 
   /// The connection to the MDS that the session's relays share; nil if it has closed.
   var trunk: Relay.Trunk? { state.withLock { $0.openTrunk } }

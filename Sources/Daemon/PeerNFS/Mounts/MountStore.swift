@@ -1,6 +1,5 @@
-import CLinux
-import Dispatch
 import Glibc
+import NFSv4
 import NIOCore
 import Support
 import Telemetry
@@ -13,215 +12,215 @@ extension Problem.Kind {
     remedy: "check that the file's directory is writable and has free space")
 }
 
-/// The ``MountTable`` behind a lock, with a journal from which the next process restores it.
+/// The ``MountTable`` behind a lock, with a ``RecordFile`` from which the next process restores it.
 ///
-/// The reply to an OPEN or a CLOSE waits until its changes are written, but no thread waits for a
-/// disk, and the table is not locked meanwhile. The journal needs no fsync(2), because a crash of
-/// the host also ends the clients.
+/// Each change is stored before the lock is released, so no reply waits for it. The file needs no
+/// fsync(2), because a crash of the host also ends the clients. It exists while there are clients.
 final class MountStore: Sendable {
-  private struct Waiter: Sendable {
-    let resume: @Sendable () -> Void
+  /// The part of the table that a record describes.
+  private struct Name: FastHashable, Sendable {
+    /// The order in which the records are restored.
+    enum Kind: UInt64 { case client, open, pin, unsettled }
+
+    let kind: Kind
+    var clientid: Clientid4 = 0
+    var key: MountOpen.Key?
+
+    var hashedWords: (UInt64, UInt64) {
+      let words = key?.hashedWords ?? (clientid, 0)
+      return (words.0, words.1 ^ kind.rawValue << 60)
+    }
   }
 
   private struct State: Sendable {
     var table = MountTable()
-    var journal: (path: String, isInRAM: Bool, problems: ProblemTracker)? {
-      didSet { hasJournal = journal != nil }
+    var path: String?
+    var problems: ProblemTracker?
+    var file: RecordFile?
+    var places: [Name: RecordFile.Place] = [:]
+    /// The buffer in which a record is encoded.
+    var scratch = ByteBuffer()
+    /// Why there is no file. `maintain` tries again.
+    var failure: IOError?
+    /// Whether a journal has replaced the file. See `handOver`.
+    var isStopping = false
+
+    mutating func saveChanges() {
+      defer { table.changes.removeAll(keepingCapacity: table.changes.count < 64) }
+      guard failure == nil, path != nil else { return }
+      guard file != nil, !table.clients.isEmpty else { return rewrite() }
+      do throws(IOError) { try store(table.changes) } catch { fail(error) }
     }
-    /// Whether `journal` is set. Comparing that with nil would copy it, in every call.
-    private(set) var hasJournal = false
-    /// The replies that wait for the next write.
-    var waiters: [Waiter] = []
-    /// The replies that wait for the write in progress, and the time at which it began.
-    var writing: (waiters: [Waiter], since: Instant)?
-    /// Set while changes are missing from the journal, so that it has to be rewritten.
-    var failure: Int32?
+
+    /// Replaces the file by one that has just the table.
+    mutating func rewrite() {
+      guard let path else { return }
+      let (journal, records) = (path, path + MountStore.suffix)
+      file = nil
+      places = [:]
+      failure = nil
+      // Remove any leftover file, because another user could own it.
+      unlink(records + ".new")
+      do throws(IOError) {
+        if table.clients.isEmpty {
+          try remove(journal, records)
+        } else if isStopping {
+          var encoder = XDREncoder()
+          encoder.uint64(MountStore.magic - 1)
+          encoder.array(table.snapshot) { $0.encodeForJournal(to: &$1) }
+          try WholeFile.replace(journal, with: Array(buffer: encoder.finishContiguous()))
+          try remove(records)
+        } else {
+          file = try RecordFile(creating: records + ".new", magic: MountStore.magic)
+          try store(table.snapshot)
+          guard rename(records + ".new", records) == 0 else {
+            throw IOError(errnoCode: errno, reason: "rename")
+          }
+          try remove(journal)
+        }
+      } catch {
+        fail(error)
+      }
+    }
+
+    private func remove(_ paths: String...) throws(IOError) {
+      for path in paths where unlink(path) != 0 && errno != ENOENT {
+        throw IOError(errnoCode: errno, reason: "unlink")
+      }
+    }
+
+    private mutating func store(_ changes: [MountTable.Change]) throws(IOError) {
+      for change in changes {
+        let (name, isRemoval) = MountStore.describe(change)
+        var previous: RecordFile.Place?
+        if isRemoval {
+          previous = places.removeValue(forKey: name)
+        } else {
+          scratch.clear()
+          var encoder = XDREncoder(exchange(&scratch, with: ByteBuffer()))
+          change.encode(to: &encoder)
+          let record = encoder.finishContiguous()
+          previous = (try file?.add(record)).flatMap { places.updateValue($0, forKey: name) }
+          if record.storageCapacity <= 4096 { scratch = record }
+        }
+        if let previous { file?.remove(previous) }
+      }
+      file?.commit()
+    }
+
+    private mutating func fail(_ error: IOError) {
+      failure = error
+      file = nil
+      places = [:]
+      // An outdated file would restore wrong stateids.
+      guard let path else { return }
+      for suffix in ["", MountStore.suffix, MountStore.suffix + ".new"] { unlink(path + suffix) }
+    }
   }
 
-  /// The journal, which only `queue` uses.
-  private struct File: Sendable {
-    var descriptor: Int32 = -1
-    /// The number of bytes that may be appended before it is rewritten.
-    var spareBytes = 0
-    /// When it must be rewritten, because it has the contents of a file that is no longer pinned.
-    var erasesAt: Instant?
-  }
-
-  /// The start of a journal, whose last two bytes are the version of its format.
-  private static let magic: UInt64 = 0x7032_706d_6f75_0002
-  /// The journal is rewritten when it has this many bytes beyond twice its initial size.
+  /// The start of the file, whose last two bytes are the version of its format.
+  private static let magic: UInt64 = 0x7032_706d_6f75_0003
+  /// What the name of the file has beyond that of the journal.
+  private static let suffix = ".records"
+  /// The file is rewritten when it has this many bytes beyond twice those that are in use.
   static let slackBytes = 4 << 20
-  /// How long the journal keeps the contents of a file after its pin, since they may be private. A
-  /// shorter time rewrites the journal more often.
-  static let erasureDelay = Duration.seconds(5)
-  /// How long replies wait for a write. After that, a restart could close the mounts' files.
-  private static let stallTime = Duration.seconds(1)
-  private static let tmpfsMagic: UInt64 = 0x0102_1994
 
   private let state = TableLock(State())
-  private let file = TableLock(File())
-  private let queue = DispatchQueue(label: "p2pnfs.MountStore")
 
-  deinit { file.withLock { if $0.descriptor >= 0 { close($0.descriptor) } } }
-
-  /// Loads the journal of the previous process, and saves all further changes.
-  func restore(_ name: String, in directory: String, problems: ProblemTracker) {
-    let path = directory + "/" + name
-    var decoder = XDRDecoder(Self.contents(of: path))
-    let magic = (try? decoder.uint64()) ?? 0
-    guard magic >> 16 != Self.magic >> 16 || magic <= Self.magic else {
-      let detail = "a newer version of p2pnfs wrote it; remove it and restart the peer"
-      return problems.report(
-        Problem(.mountTableUnwritable, subject: path, detail: detail), for: .seconds(Int32.max))
+  private static func describe(_ change: MountTable.Change) -> (name: Name, isRemoval: Bool) {
+    switch change {
+    case .client(let id, let client): (Name(kind: .client, clientid: id), client == nil)
+    case .open(let key, let open): (Name(kind: .open, key: key), open == nil)
+    case .pin(let key, let pin): (Name(kind: .pin, key: key), pin == nil)
+    case .unsettled(let key, let pending): (Name(kind: .unsettled, key: key), pending == nil)
     }
-    var status = clinux_statfs()
-    let folder = open(directory, O_RDONLY | O_CLOEXEC)
-    let isInRAM = clinux_fstatfs(folder, &status) == 0 && status.type == Self.tmpfsMagic
-    close(folder)
-    state.withLock { state in
-      state.journal = (path, isInRAM, problems)
-      // The last batch is incomplete if the process was killed while it wrote that.
-      while magic == Self.magic,
-        let batch = try? decoder.array(limit: .max, MountTable.Change.init(from:))
-      {
-        for change in batch { state.table.apply(change) }
-      }
-      state.table.isRestored = !state.table.opens.isEmpty
-      state.table.outdateUnconfirmedPins(now: .zero) { _, _ in .zero }
-    }
-    queue.sync { write() }
   }
 
-  /// Calls `body` with the table locked. Its changes are saved by `whenSaved` or `maintain`.
-  func withTable<Value, Failure>(_ body: (inout MountTable) throws(Failure) -> Value)
-    throws(Failure) -> Value
-  {
+  /// Loads the table of the previous process, and saves all further changes.
+  func restore(_ name: String, in directory: String, problems: ProblemTracker) {
+    let path = directory + "/" + name
+    // A journal is never older than the records beside it.
+    let previous = access(path, F_OK) == 0 ? path : path + Self.suffix
+    guard let changes = Self.changes(in: Self.contents(of: previous)) else {
+      let detail = "a newer version of p2pnfs wrote it; remove it and restart the peer"
+      return problems.report(
+        Problem(.mountTableUnwritable, subject: previous, detail: detail), for: .seconds(Int32.max))
+    }
+    state.withLock { state in
+      state.path = path
+      state.problems = problems
+      for change in changes { state.table.apply(change) }
+      state.table.isRestored = !state.table.opens.isEmpty
+      state.table.outdateUnconfirmedPins(now: .zero) { _, _ in .zero }
+      state.table.changes = []
+      state.rewrite()
+    }
+  }
+
+  /// Stores the table as a journal of format 2 from now on, which the previous release reads after
+  /// a rollback. Each change rewrites that, so call it just before the process exits.
+  func handOver() {
+    state.withLock { state in
+      state.isStopping = true
+      state.rewrite()
+    }
+  }
+
+  /// Returns the changes that restore a table; nil if the format is newer than this version's.
+  static func changes(in contents: ByteBuffer) -> [MountTable.Change]? {
+    var decoder = XDRDecoder(contents)
+    switch (try? decoder.uint64()) ?? 0 {
+    case magic:
+      return RecordFile.records(in: contents).compactMap { try? MountTable.Change(xdr: $0) }
+        .sorted { describe($0).name.kind.rawValue < describe($1).name.kind.rawValue }
+    case magic - 1:
+      var changes: [MountTable.Change] = []
+      // The last batch is incomplete if the process was killed while it wrote that.
+      while let batch = try? decoder.array(limit: .max, MountTable.Change.init(from:)) {
+        changes += batch
+      }
+      return changes
+    case let other: return other >> 16 == magic >> 16 && other > magic ? nil : []
+    }
+  }
+
+  /// Calls `body` with the table locked, and saves its changes.
+  @inline(__always) func withTable<Value, Failure>(
+    _ body: (inout MountTable) throws(Failure) -> Value
+  ) throws(Failure) -> Value {
     try state.withLock { state throws(Failure) in
-      defer { if state.failure != nil || !state.hasJournal { state.table.changes.removeAll() } }
+      defer { if !state.table.changes.isEmpty { state.saveChanges() } }
       return try body(&state.table)
     }
   }
 
-  /// Calls `resume`, on any thread, when all changes so far are saved or cannot be.
-  func whenSaved(_ resume: @escaping @Sendable () -> Void) {
-    let isQuick = state.withLock { state -> Bool? in
-      guard state.failure == nil, !state.table.changes.isEmpty || state.writing != nil else {
-        return nil
+  /// Replaces a file that was removed, could not be written or is mostly empty, and reports a
+  /// failure. Call it about once a second.
+  func maintain() {
+    guard case (let path?, let problems?) = state.withLock({ ($0.path, $0.problems) }) else {
+      return
+    }
+    let isMissing = access(path + Self.suffix, F_OK) != 0
+    let failure = state.withLock { state in
+      let isDue = state.file.map { file in
+        isMissing || file.size.bytes > 2 * file.size.usedBytes + Self.slackBytes
       }
-      state.waiters.append(Waiter(resume: resume))
-      return state.journal?.isInRAM == true && state.writing == nil
+      if isDue == true || state.failure != nil { state.rewrite() }
+      return state.failure
     }
-    guard let isQuick else { return resume() }
-    // Appending to a tmpfs takes less time than switching threads. Rewriting does not.
-    if isQuick, file.withLock({ $0.spareBytes > 0 }) {
-      queue.sync { write() }
-    } else {
-      queue.async { self.write() }
-    }
+    guard let failure else { return }
+    let detail = String(cString: strerror(failure.errnoCode))
+    problems.report(
+      Problem(.mountTableUnwritable, subject: path, detail: detail), for: Problem.recurrence)
   }
 
-  /// Replaces a journal that was removed or could not be written, and reports a failure. Call it
-  /// about once a second.
-  func maintain(now: Instant) {
-    var stalled: [Waiter] = []
-    let (journal, failure, isIdle) = state.withLock { state in
-      if let (waiters, since) = state.writing, now - since > Self.stallTime {
-        stalled = waiters + exchange(&state.waiters, with: [])
-        state.writing = ([], since)
-        state.failure = ETIMEDOUT
-      }
-      let isUsed = !state.table.clients.isEmpty || !state.table.changes.isEmpty
-      return (
-        state.journal, state.failure, state.writing == nil && (isUsed || state.failure != nil)
-      )
-    }
-    for waiter in stalled { waiter.resume() }
-    if isIdle { queue.async { self.write(maintainingAt: now) } }
-    guard let journal, let failure else { return }
-    journal.problems.report(
-      Problem(
-        .mountTableUnwritable, subject: journal.path, detail: String(cString: strerror(failure))),
-      for: Problem.recurrence)
-  }
-
-  /// Appends the table's changes to the journal, or replaces it, and resumes the waiting replies.
-  /// - Parameter now: if given, it also erases old contents and checks that the journal exists.
-  private func write(maintainingAt now: Instant? = nil) {
-    var file = file.withLock { $0 }
-    if let now, let due = file.erasesAt, now >= due { file.spareBytes = 0 }
-    let (path, changes, whole) = state.withLock { state in
-      state.writing = (exchange(&state.waiters, with: []), MonotonicClock.now())
-      let isWhole =
-        state.failure.take() != nil || file.spareBytes <= 0
-        || state.table.clients.isEmpty
-      return (
-        state.journal?.path, exchange(&state.table.changes, with: []), isWhole ? state.table : nil
-      )
-    }
-    var failure: Int32?
-    if let path {
-      let isSaved =
-        if let whole { Self.replace(&file, at: path, with: whole.snapshot) } else {
-          changes.isEmpty || Self.append(changes, to: &file)
-        }
-      if !isSaved { failure = errno }
-      // An incomplete journal would restore wrong stateids.
-      if !isSaved { _ = Self.replace(&file, at: path, with: []) }
-      if now != nil, access(path, F_OK) != 0 { file.spareBytes = 0 }
-    }
-    self.file.withLock { [file] in $0 = file }
-    let waiters = state.withLock { [failure] state in
-      state.failure = failure ?? state.failure
-      return state.writing.take()?.waiters ?? []
-    }
-    for waiter in waiters { waiter.resume() }
-  }
-
-  private static func replace(_ file: inout File, at path: String, with all: [MountTable.Change])
-    -> Bool
-  {
-    if file.descriptor >= 0 { close(file.descriptor) }
-    file = File()
-    // Remove any leftover file, because another user could own it.
-    unlink(path + ".new")
-    guard !all.isEmpty else { return unlink(path) == 0 || errno == ENOENT }
-    file.descriptor = open(path + ".new", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-    defer { file.spareBytes = slackBytes - file.spareBytes }
-    return file.descriptor >= 0 && append(all, after: magic, to: &file)
-      && rename(path + ".new", path) == 0
-  }
-
-  private static func append(
-    _ changes: [MountTable.Change], after header: UInt64? = nil, to file: inout File
-  ) -> Bool {
-    var encoder = XDREncoder(capacity: 1024)
-    if let header { encoder.uint64(header) }
-    encoder.array(changes) { $0.encode(to: &$1) }
-    file.spareBytes -= encoder.byteCount
-    for case .pin(_, nil) in changes where file.erasesAt == nil {
-      file.erasesAt = MonotonicClock.now() + erasureDelay
-    }
-    // A short write sets no errno.
-    errno = ENOSPC
-    return encoder.finish().allSatisfy { [descriptor = file.descriptor] in
-      $0.withUnsafeReadableBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) == $0.count }
-    }
-  }
-
-  /// Returns the contents of a file, or nothing if it is missing or belongs to another ordinary
-  /// user.
-  static func contents(of path: String) -> ByteBuffer {
-    var bytes = ByteBuffer()
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-    guard descriptor >= 0 else { return bytes }
-    defer { close(descriptor) }
+  /// Returns the contents of a file, or nothing if it is missing, is a symbolic link or belongs to
+  /// another ordinary user.
+  private static func contents(of path: String) -> ByteBuffer {
     var status = stat()
-    guard fstat(descriptor, &status) == 0, [0, geteuid()].contains(status.st_uid) else {
-      return bytes
-    }
-    while bytes.writeWithUnsafeMutableBytes(
-      minimumWritableBytes: 1 << 16, { max(0, read(descriptor, $0.baseAddress, $0.count)) }) > 0
-    {}
-    return bytes
+    guard lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
+      [0, geteuid()].contains(status.st_uid)
+    else { return ByteBuffer() }
+    return ByteBuffer(bytes: (try? WholeFile.read(path)) ?? [])
   }
 }

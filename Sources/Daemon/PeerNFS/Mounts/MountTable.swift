@@ -35,7 +35,7 @@ struct MountOpen: Sendable {
   var key: Key
   /// The stateid as the client knows it.
   var stateid: Stateid4
-  var opener: Caller
+  var opener: Sender
   /// The stateid at the MDS.
   var upstream: StateidOther?
   /// The number of OPENs that the peer has answered, which is the client's seqid minus the MDS's.
@@ -64,36 +64,19 @@ struct Pin: Sendable {
   /// A shorter time mixes versions for slower readers.
   static let overwrittenLifetime = Duration.seconds(60)
 
-  enum Contents: Sendable {
-    /// Slices of cached blocks. Most files are closed before their pins need more than that.
-    case cached([ByteBuffer])
-    /// A copy, which is in the journal too.
-    case saved(ByteBuffer)
-  }
-
   var file: ListedFile
-  var contents: Contents
+  /// The file's bytes, in the blocks of the cache. Nil until a new process has found them there.
+  var slices: [ByteBuffer]?
   /// The opener's rights.
   let access: Access4
   let since: Instant
   /// The region under whose lease the file was opened; nil if an earlier process has opened it.
   var region: PROXY_SYNC.Region?
+  /// Whether the pin has the bytes to itself, and they are in its record.
+  var isSaved = false
 
-  var isSaved: Bool { if case .saved = contents { true } else { false } }
-
-  var data: ByteBuffer {
-    switch contents {
-    case .cached(let slices): slices.joined()
-    case .saved(let data): data
-    }
-  }
-
-  var byteCount: Int {
-    switch contents {
-    case .cached(let slices): slices.reduce(0) { $0 + $1.readableBytes }
-    case .saved(let data): data.readableBytes
-    }
-  }
+  var data: ByteBuffer { slices?.count == 1 ? slices?[0] ?? ByteBuffer() : (slices ?? []).joined() }
+  var byteCount: Int { slices?.reduce(0) { $0 + $1.readableBytes } ?? 0 }
 }
 
 /// The clients of a peer's mounts and their opens. It does no I/O: ``MountStore`` saves `changes`.
@@ -130,6 +113,9 @@ struct MountTable: Sendable {
   static let reopenDelay = Duration.seconds(1)
   /// How long a CLOSE waits for others that can share its request.
   static let closeDelay = Duration.milliseconds(250)
+  /// How long a pin relies on the cache while the MDS makes no statement. It keeps whole blocks in
+  /// memory for that time.
+  static let savingDelay = Duration.seconds(2)
   /// The maximum total size of pinned files, in bytes. Further opens are relayed.
   static let pinLimitBytes = 64 << 20
 
@@ -144,12 +130,12 @@ struct MountTable: Sendable {
   private(set) var clients: [Clientid4: MountClient] = [:]
   private(set) var opens: [Key: MountOpen] = [:]
   private var keys: [StateidOther: Key] = [:]
-  private var pins: [NfsFh4: [Key: Pin]] = [:]
+  private var pins: [NfsFh4: [(key: Key, pin: Pin)]] = [:]
   private(set) var pinCount = 0
   private var pinnedBytes = 0
   private(set) var unsettled: [Key: Unsettled] = [:]
   private var lastStateid = StateidOther.randomOfPeer()
-  /// Whether it comes from an earlier process, whose last pins may not have been saved.
+  /// Whether it comes from an earlier process, whose pinned files may no longer be cached.
   var isRestored = false
   /// The changes that have not been saved yet.
   var changes: [Change] = []
@@ -158,8 +144,7 @@ struct MountTable: Sendable {
   var snapshot: [Change] {
     let parts: [[Change]] = [
       clients.map { .client($0, $1) }, opens.map { .open($0, $1) },
-      pins.values.joined().filter(\.value.isSaved).map { .pin($0, $1) },
-      unsettled.map { .unsettled($0, $1) },
+      pins.values.joined().map { .pin($0, $1) }, unsettled.map { .unsettled($0, $1) },
     ]
     return Array(parts.joined())
   }
@@ -170,21 +155,22 @@ struct MountTable: Sendable {
       clients[clientid] = client
       guard client == nil else { break }
       for key in opens.keys where key.clientid == clientid { apply(.open(key, nil)) }
-      unsettled = unsettled.filter { $0.key.clientid != clientid }
+      for key in unsettled.keys where key.clientid == clientid { apply(.unsettled(key, nil)) }
     case .open(let key, let open):
       assert(open == nil || open?.key == key && clients[key.clientid] != nil)
       if let previous = exchange(&opens[key], with: open) { keys[previous.stateid.other] = nil }
       if let open { keys[open.stateid.other] = key } else { apply(.pin(key, nil)) }
     case .pin(let key, let pin):
       assert(pin == nil || opens[key] != nil)
-      let previous = self.pin(key)
+      guard pin != nil || pins[key.handle] != nil else { return }
+      var others = pins.removeValue(forKey: key.handle) ?? []
+      let previous = others.firstIndex { $0.key == key }.map { others.remove(at: $0).pin }
+      if let pin { others.append((key, pin)) }
+      if !others.isEmpty { pins[key.handle] = others }
       guard pin != nil || previous != nil else { return }
-      pins[key.handle, default: [:]][key] = pin
-      if pins[key.handle]?.isEmpty == true { pins[key.handle] = nil }
       pinCount += (pin == nil ? 0 : 1) - (previous == nil ? 0 : 1)
       pinnedBytes += (pin?.byteCount ?? 0) - (previous?.byteCount ?? 0)
       assert((0...Self.pinLimitBytes).contains(pinnedBytes))
-      guard (pin ?? previous)?.isSaved == true else { return }
     case .unsettled(let key, let value):
       guard exchange(&unsettled[key], with: value) != nil || value != nil else { return }
     }
@@ -264,7 +250,7 @@ struct MountTable: Sendable {
 
   /// Opens a file for reading.
   /// - Returns: nil if the MDS must do it.
-  mutating func open(_ key: Key, by opener: Caller, pinning pin: Pin) -> Stateid4? {
+  mutating func open(_ key: Key, by opener: Sender, pinning pin: Pin) -> Stateid4? {
     defer { assertInvariants(of: key) }
     var open = opens[key] ?? MountOpen(key: key, stateid: newStateid(), opener: opener)
     guard clients[key.clientid] != nil, !open.isRelayed, !open.awaitsReclaim, open.opener == opener,
@@ -307,7 +293,7 @@ struct MountTable: Sendable {
   mutating func close(_ stateid: Stateid4, listedIn source: ObjectName?, _ context: Call.Context)
     throws(Detour) -> (key: Key, source: ObjectName?)?
   {
-    guard let open = open(stateid.other, of: context.requester.clientid), !open.isRelayed else {
+    guard let open = open(stateid.other, of: context.clientid), !open.isRelayed else {
       throw .relay(.openAtMDS)
     }
     guard open.key.handle == context.handle, stateid.seqid <= open.stateid.seqid else {
@@ -332,22 +318,36 @@ struct MountTable: Sendable {
 
   // MARK: Pins
 
-  private func pin(_ key: Key) -> Pin? { pins[key.handle]?[key] }
+  private func pin(_ key: Key) -> Pin? { pins[key.handle]?.first { $0.key == key }?.pin }
 
-  /// Gives each pin a copy of its file, so that it releases its blocks and outlasts the process.
-  mutating func savePins() {
-    for (key, pin) in pins.values.joined() where !pin.isSaved { savePin(key) }
+  /// Gives older pins their own bytes, so that they release their blocks and outlast the cache.
+  mutating func savePins(openedBefore time: Instant) {
+    for (key, pin) in pins.values.joined() where !pin.isSaved && pin.since <= time { savePin(key) }
   }
 
   private mutating func savePin(_ key: Key) {
-    guard var pin = pin(key), !pin.isSaved else { return }
-    pin.contents = .saved(pin.data)
+    guard var pin = pin(key), !pin.isSaved, let slices = pin.slices else { return }
+    pin.slices = [slices.joined()]
+    pin.isSaved = true
     apply(.pin(key, pin))
+  }
+
+  /// The pins of an earlier process that refer to the cache.
+  var unloadedPins: [(key: Key, file: ListedFile)] {
+    pins.values.joined().filter { $0.pin.slices == nil }.map { ($0.key, $0.pin.file) }
+  }
+
+  /// Completes one of `unloadedPins`, or removes it if `slices` is nil.
+  mutating func loadPin(_ key: Key, _ slices: [ByteBuffer]?) {
+    guard var pin = pin(key) else { return }
+    pin.slices = slices
+    let fits = pinnedBytes + pin.byteCount <= Self.pinLimitBytes
+    apply(.pin(key, slices != nil && fits ? pin : nil))
   }
 
   /// Sets the times of a file that exists only in a client's pins. Nil leaves a time as it is.
   mutating func setTimes(of open: Key, accessed: Nfstime4?, modified: Nfstime4?) {
-    for (key, var pin) in pins[open.handle] ?? [:] where key.clientid == open.clientid {
+    for (key, var pin) in pins[open.handle] ?? [] where key.clientid == open.clientid {
       pin.file = pin.file.unlinked(accessed: accessed, modified: modified) ?? pin.file
       apply(.pin(key, pin))
     }
@@ -361,15 +361,15 @@ struct MountTable: Sendable {
 
   /// Returns a pinned open of a file by the same client, address, kind of port and transport. It
   /// prefers the caller's own.
-  func pinned(_ handle: NfsFh4, for requester: Requester) -> (open: MountOpen, pin: Pin)? {
+  func pinned(_ handle: NfsFh4, for context: Call.Context) -> (open: MountOpen, pin: Pin)? {
     guard let all = pins[handle] else { return nil }
     var found: (MountOpen, Pin)?
-    for (key, pin) in all where key.clientid == requester.clientid {
+    for (key, pin) in all where key.clientid == context.clientid {
       guard let open = opens[key] else { continue }
-      var caller = requester.caller
-      if open.opener == caller { return (open, pin) }
-      caller.principal = open.opener.principal
-      if open.opener == caller { found = (open, pin) }
+      if open.opener == context.sender { return (open, pin) }
+      var caller = context.caller
+      caller.principal = open.opener.caller.principal
+      if open.opener.caller == caller { found = (open, pin) }
     }
     return found
   }
@@ -433,7 +433,6 @@ struct MountTable: Sendable {
       return nil
     }
     unsettled[key]?.wasSent = true
-    savePin(key)
     return Sent(key: key, open: open, pin: pin(key))
   }
 
@@ -470,7 +469,8 @@ struct MountTable: Sendable {
     open.verdict = result.verdict
     open.statedChange = result.change
     save(open)
-    if !keepsPin { apply(.pin(key, nil)) }
+    // No cache keeps a version that the MDS cannot provide.
+    if keepsPin { savePin(key) } else { apply(.pin(key, nil)) }
     return true
   }
 
@@ -480,7 +480,7 @@ struct MountTable: Sendable {
   /// - Parameter reads: whether the OPEN has asked for read access alone. Otherwise the MDS must
   ///   still learn of the peer's OPENs, or it would refuse a downgrade to their access.
   /// - Returns: the stateid for the client.
-  mutating func opened(_ key: Key, as stateid: Stateid4, reads: Bool, by opener: Caller) -> Stateid4
+  mutating func opened(_ key: Key, as stateid: Stateid4, reads: Bool, by opener: Sender) -> Stateid4
   {
     defer { assertInvariants(of: key) }
     guard clients[key.clientid] != nil else { return stateid }
@@ -517,17 +517,17 @@ struct MountTable: Sendable {
   )
     throws(Detour) -> Stateid4
   {
-    guard var open = open(stateid.other, of: context.requester.clientid) else { return stateid }
+    guard var open = open(stateid.other, of: context.clientid) else { return stateid }
     assertInvariants(of: open.key)
     if unsettled[open.key] != nil || open.upstream == nil, !context.asked.contains(open.key) {
       throw .park(.reopening(open.key))
     }
     // This status makes the client copy the file itself, and so read it from the pin.
-    if [.OP_COPY, .OP_CLONE].contains(opnum), pin(open.key) != nil { throw .fail(.NFS4ERR_XDEV) }
+    if opnum == .OP_COPY || opnum == .OP_CLONE, pin(open.key) != nil { throw .fail(.NFS4ERR_XDEV) }
     guard let upstream = open.upstream else {
       throw .fail(open.verdict == .gone ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }
-    if [.OP_LOCK, .OP_CLOSE].contains(opnum), !exchange(&open.isUsedAtMDS, with: true) {
+    if opnum == .OP_LOCK || opnum == .OP_CLOSE, !exchange(&open.isUsedAtMDS, with: true) {
       save(open)
     }
     guard stateid.seqid != 0 else { return Stateid4(seqid: 0, other: upstream) }

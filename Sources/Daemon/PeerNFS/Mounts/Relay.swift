@@ -31,6 +31,9 @@ final class Relay: @unchecked Sendable {
 
   typealias Completion = @Sendable (Result<Response, RPCCallError>) -> Void
 
+  /// Identifies a message. Later ones have higher numbers.
+  typealias Number = FastKey<UInt64>
+
   /// The connection to the MDS that carries a session's callbacks.
   struct Trunk: Sendable {
     let connection: RPCConnection
@@ -47,7 +50,7 @@ final class Relay: @unchecked Sendable {
     case own
   }
 
-  private struct Message {
+  private final class Message {
     /// Nil for a COMPOUND.
     let procedure: BlockProtocol.Procedure?
     let arguments: [ByteBuffer]
@@ -55,11 +58,22 @@ final class Relay: @unchecked Sendable {
     let path: Path
     let completion: Completion
     /// Whether the MDS may have received the call.
-    var wasSent: Bool
+    var wasSent = false
     /// The connection that waits for the reply, and since when.
     var flight: (carrier: RPCConnection, start: Instant)?
 
     var isInFlight: Bool { flight != nil }
+
+    init(
+      _ arguments: [ByteBuffer], to procedure: BlockProtocol.Procedure?, as credential: OpaqueAuth,
+      over path: Path, completion: @escaping Completion
+    ) {
+      self.procedure = procedure
+      self.arguments = arguments
+      self.credential = credential
+      self.path = path
+      self.completion = completion
+    }
   }
 
   /// How long a call may wait for its storage at an MDS that responds; see `watchSlowCalls`.
@@ -82,11 +96,13 @@ final class Relay: @unchecked Sendable {
   /// The client's connection.
   let connection: RPCConnection
   /// The client's calls that are parked or relayed.
-  var waiting: [ObjectIdentifier: WaitingCall] = [:] { didSet { watchForOutage() } }
+  private var waiting: [FastKey<UInt>: WaitingCall] = [:]
   /// The number of relayed calls outside a session, or in one that has ended.
   var sessionlessCount = 0 { didSet { watchForOutage() } }
   /// Whether the peer has answered a call from its cache since the last check for an outage.
   var hasAnswered = false
+  /// When a WRITE may next cause a report of `mountWritesMayHang`.
+  var nextWarning = Instant.zero
   /// Whether the connection is exempt from the listener's memory budget.
   var isExempt = false
   /// Whether the peer has closed the connection because the MDS is unreachable.
@@ -102,11 +118,11 @@ final class Relay: @unchecked Sendable {
   }
   private let hasUpstream = Atomic(false)
   private var connecting: Task<Void, Never>?
-  private var messages: [UInt64: Message] = [:]
+  private var messages: [Number: Message] = [:]
   private var lastMessage: UInt64 = 0
   /// The number of large calls in flight, and those that wait here so that small ones can overtake.
   private var largeCount = 0
-  private var heldBack: [UInt64] = []
+  private var heldBack: [Number] = []
   private var isClosed = false
   /// Whether the MDS has answered any call. Sending one proves nothing, because the trunk may have
   /// closed unnoticed.
@@ -126,6 +142,17 @@ final class Relay: @unchecked Sendable {
       address: connection.isFromThisHost ? .unknown : connection.remoteHost,
       isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport,
       mounted: connection.localAddress?.hostAddress ?? .unknown)
+  }
+
+  var waitingCalls: [WaitingCall] { Array(waiting.values) }
+
+  func add(_ call: WaitingCall) {
+    waiting[FastKey(UInt(bitPattern: ObjectIdentifier(call)))] = call
+    watchForOutage()
+  }
+
+  func remove(_ call: WaitingCall) {
+    waiting[FastKey(UInt(bitPattern: ObjectIdentifier(call)))] = nil
   }
 
   var hasOwnConnection: Bool { hasUpstream.load(ordering: .relaxed) }
@@ -151,21 +178,22 @@ final class Relay: @unchecked Sendable {
     _ arguments: [ByteBuffer], to procedure: BlockProtocol.Procedure? = nil,
     as credential: OpaqueAuth, over path: Path = .any,
     completion: @escaping Completion
-  ) -> UInt64 {
+  ) -> Number {
     connection.eventLoop.assertInEventLoop()
     lastMessage += 1
-    let number = lastMessage
+    let number = Number(lastMessage)
+    let message = Message(
+      arguments, to: procedure, as: credential, over: path, completion: completion)
     // A client starts a connection with its unanswered calls, which another relay may have sent.
-    messages[number] = Message(
-      procedure: procedure, arguments: arguments, credential: credential, path: path,
-      completion: completion, wasSent: !hasHadReply)
+    message.wasSent = !hasHadReply
+    messages[number] = message
     if isClosed { fail(.closed) } else { transmit(number) }
     return number
   }
 
   /// Gives up a call.
   /// - Returns: false if the call continues, because the MDS may have received it.
-  func cancel(_ number: UInt64, evenIfSent: Bool) -> Bool {
+  func cancel(_ number: Number, evenIfSent: Bool) -> Bool {
     guard evenIfSent || messages[number]?.wasSent == false else { return false }
     messages[number] = nil
     return true
@@ -218,14 +246,15 @@ final class Relay: @unchecked Sendable {
   /// Whether a file in the format of fstab(5) lists a soft mount of a server, or no mount of it.
   static func mayHaveSoftMount(of address: String, in path: String) -> Bool {
     let wanted = "addr=\(address.trimmingPrefix("::ffff:"))"
-    let options = String(buffer: MountStore.contents(of: path)).split(separator: "\n")
+    let options = String(decoding: (try? WholeFile.read(path)) ?? [], as: UTF8.self)
+      .split(separator: "\n")
       .compactMap { $0.split(separator: " ").dropFirst(3).first?.split(separator: ",") }
       .filter { $0.contains { $0 == wanted } }
     return options.isEmpty || options.contains { !$0.contains("hard") }
   }
 
   /// Sends a call if there is a connection for it, and opens one if it needs that.
-  private func transmit(_ number: UInt64) {
+  private func transmit(_ number: Number) {
     guard let message = messages[number], !message.isInFlight else { return }
     let shared = message.path == .own ? nil : trunk
     if shared == nil || message.path != .any {
@@ -241,30 +270,35 @@ final class Relay: @unchecked Sendable {
       largeCount += 1
       charged.addData(byteCount)
     }
-    messages[number]?.wasSent = true
+    message.wasSent = true
     let sentAt = MonotonicClock.now()
-    messages[number]?.flight = (carrier, sentAt)
+    message.flight = (carrier, sentAt)
     watchSlowCalls()
     // An MDS of another version makes no statements. The peer then relays all calls.
     let isStated = message.procedure == nil && !client.state.withLock { $0.isIncompatible }
     let (program, version, procedure) =
       message.procedure.map { (BlockProtocol.program, BlockProtocol.baseVersion, $0.rawValue) }
       ?? (NFS4.program, NFS4.version, isStated ? RelayStatement1.procedure : NFS4.PROC_COMPOUND)
+    let hasRun =
+      !isStated && message.procedure == nil
+      && SessionService.isOutsideSession(message.arguments[0])
     carrier.call(
       program: program, version: version, procedure: procedure,
       credential: message.credential, arguments: ByteBuffer(), payload: message.arguments,
       timeout: Self.callTimeout
-    ).flatMapThrowing { bytes in
-      var decoder = XDRDecoder(bytes)
-      var statement = isStated ? try RelayStatement1(from: &decoder) : RelayStatement1()
-      if !isStated { statement.hasRun = SessionService.isOutsideSession(message.arguments[0]) }
-      return Response(statement: statement, results: decoder.remainder, sentAt: sentAt)
-    }.hop(to: connection.eventLoop).whenComplete { [self] result in
+    ).hop(to: connection.eventLoop).whenComplete { [self] reply in
       if let charged {
         largeCount -= 1
         charged.addData(-byteCount)
       }
-      let result = result.mapError { $0 as? RPCCallError ?? .closed }
+      let result = reply.mapError { $0 as? RPCCallError ?? .closed }.flatMap { bytes in
+        var (decoder, statement) = (XDRDecoder(bytes), RelayStatement1?.some(RelayStatement1()))
+        if isStated { statement = try? RelayStatement1(from: &decoder) }
+        if hasRun { statement?.hasRun = true }
+        return statement.map {
+          .success(Response(statement: $0, results: decoder.remainder, sentAt: sentAt))
+        } ?? .failure(.closed)
+      }
       switch result {
       case .success, .failure(.refused):
         hasHadReply = true
@@ -284,7 +318,11 @@ final class Relay: @unchecked Sendable {
 
   private func transmitHeldBack() {
     guard !heldBack.isEmpty else { return }
-    for number in Set(exchange(&heldBack, with: [])).sorted() { transmit(number) }
+    transmitInOrder(Set(exchange(&heldBack, with: [])))
+  }
+
+  private func transmitInOrder(_ numbers: some Sequence<Number>) {
+    for number in numbers.sorted(by: { $0.number < $1.number }) { transmit(number) }
   }
 
   /// Replaces the connection of a slow call only if the MDS sends nothing on it, even after a NULL
@@ -357,7 +395,7 @@ final class Relay: @unchecked Sendable {
     }
     upstream = opened
     opened.resetUnlessConfirmed(within: Self.silenceLimit)
-    for number in messages.keys.sorted() { transmit(number) }
+    transmitInOrder(messages.keys)
     closeWhenUnneeded(opened)
     opened.channel.closeFuture.whenComplete { _ in self.forget(opened) }
   }

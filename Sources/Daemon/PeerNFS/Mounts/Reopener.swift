@@ -121,8 +121,6 @@ final class Reopener: Sendable {
     guard !state.withLock({ exchange(&$0.isScheduled, with: true) }) else { return }
     loop.scheduleTask(in: Self.interval) { [weak self] in
       self?.state.withLock { $0.isScheduled = false }
-      self?.store.withTable { $0.savePins() }
-      self?.store.whenSaved {}
       if self?.state.withLock({ $0.beginReport(now: MonotonicClock.now()) }) == true {
         self?.sendReads()
       }
@@ -184,7 +182,7 @@ final class Reopener: Sendable {
           digest: xxh3Hash64($0.data, seed: 0), ageMilliseconds: milliseconds)
       }
       return PROXY_REOPEN4args.Entry(
-        sent.key, opener: sent.open?.opener.credential, pinned: version)
+        sent.key, opener: sent.open?.opener.caller.credential, pinned: version)
     }
     let request = ClientSession.Request(isRepeatable: true, timeout: Self.timeout) {
       $0.append(PROXY_REOPEN.self, PROXY_REOPEN4args(entries: entries))

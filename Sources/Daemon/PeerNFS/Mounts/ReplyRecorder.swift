@@ -14,8 +14,10 @@ import XDR
 /// no rights, and only brings the client's own opens up to date.
 struct ReplyRecorder {
   private let mounts: MountServer
-  private let compound: RelayedCompound
-  private let caller: Caller
+  private let compound: Forwarding
+  /// The operations whose results have not been read.
+  private var operations: Operations
+  private let sender: Sender
   private let statement: RelayStatement1
   /// When the COMPOUND was sent; zero if the reply may be older than that.
   private let sentAt: Instant
@@ -36,7 +38,7 @@ struct ReplyRecorder {
   private(set) var boundSession: Sessionid4?
 
   init(
-    _ response: Relay.Response, to compound: RelayedCompound, by caller: Caller,
+    _ response: Relay.Response, to compound: Forwarding, by sender: Sender,
     _ mounts: MountServer
   ) {
     reply = Splice(response.results)
@@ -44,22 +46,29 @@ struct ReplyRecorder {
     statement = response.statement
     sentAt = statement.hasRun ? response.sentAt : .zero
     self.compound = compound
-    self.caller = caller
+    operations = Operations(compound.received)
+    self.sender = sender
     self.mounts = mounts
   }
 
   /// Returns the reply for the client.
   mutating func run() -> [ByteBuffer] {
     if let id = statement.ended { mounts.endSession(id) }
+    // Nil unless the COMPOUND has opened or read a file.
+    var isRead: Bool?
     do throws(XDRError) {
-      _ = (try decoder.uint32(), try decoder.opaque(limit: NFS4.tagLimitBytes))
-      for (position, operation) in compound.operations.prefix(Int(try decoder.uint32()))
-        .enumerated()
-      {
-        guard try decoder.uint32() == operation.opnum.rawValue else { break }
+      _ = (try decoder.uint32(), try decoder.skipOpaque(limit: NFS4.tagLimitBytes))
+      for position in 0..<(try decoder.uint32()) {
+        guard let operation = operations.next(), try decoder.uint32() == operation.opnum.rawValue
+        else { break }
+        switch operation.opnum {
+        case .OP_OPEN: isRead = false
+        case .OP_READ, .OP_READ_PLUS: isRead = isRead ?? true
+        default: break
+        }
         let status = try Nfsstat4(from: &decoder)
         guard status == .NFS4_OK else {
-          failed(at: position, status)
+          failed(operation, isFirst: position == 0, status)
           break
         }
         try succeeded(operation)
@@ -67,21 +76,20 @@ struct ReplyRecorder {
     } catch {
       // The client finds the same fault.
     }
-    if let handle, compound.operations.contains(where: \.opensOrReads) {
-      let isRead = !compound.operations.contains { $0.opnum == .OP_OPEN }
+    if let handle, let isRead {
       mounts.operations.setDirect(statement.isDirect, isRead: isRead, for: handle)
     }
     return reply.pieces
   }
 
-  private mutating func succeeded(_ operation: RelayedCompound.Operation) throws(XDRError) {
-    if [.OP_REMOVE, .OP_RENAME].contains(operation.opnum) { postpone(handle) }
+  private mutating func succeeded(_ operation: Operations.Operation) throws(XDRError) {
+    if operation.opnum == .OP_REMOVE || operation.opnum == .OP_RENAME { postpone(handle) }
     // An incomplete object outlasts new names, so it is worth asking for in an old directory.
     if operation.addsName { postpone(handle, onlyFurther: true) }
     if operation.mayTakeLock { mounts.lease.reach(statement.lock, in: handle?.exportID) }
     switch operation.opnum {
     case .OP_SEQUENCE:
-      session = operation.arguments(SEQUENCE.self).flatMap { mounts.session($0.sessionid) }
+      session = compound.sessionid.flatMap(mounts.session)
       let highest = session.map { $0.peerSlot - 1 } ?? .max
       let results = reply.edit(SEQUENCE4resok.self, at: &decoder) {
         $0.highestSlotid = min(highest, $0.highestSlotid)
@@ -103,7 +111,7 @@ struct ReplyRecorder {
       if let wanted = compound.wantedProperties { return try narrowProperties(to: wanted) }
       let attributes = try GETATTR4resok(from: &decoder).objAttributes
       guard let handle else { return }
-      record([(handle, try FileAttributes(decoding: attributes))])
+      record(CollectionOfOne(try ShownFile(handle, attributes)))
     case .OP_READDIR: listed(try READDIR4resok(from: &decoder))
     case .OP_OPEN:
       let start = decoder
@@ -136,27 +144,27 @@ struct ReplyRecorder {
       if results.dir != .CDFS4_FORE { boundSession = results.sessid }
     default:
       try OperationCatalogue.skipResults(of: operation.opnum, from: &decoder)
-      if [.OP_CREATE, .OP_SECINFO, .OP_SECINFO_NO_NAME].contains(operation.opnum) { move(to: nil) }
       isCreated = operation.opnum == .OP_CREATE
+      if isCreated || operation.opnum == .OP_SECINFO || operation.opnum == .OP_SECINFO_NO_NAME {
+        move(to: nil)
+      }
       ended(by: operation)
     }
   }
 
-  private func failed(at position: Int, _ status: Nfsstat4) {
+  private func failed(_ operation: Operations.Operation, isFirst: Bool, _ status: Nfsstat4) {
     // Leave the session's calls to the MDS until it has accepted one again.
-    if position == 0, let id = compound.sessionid { mounts.session(id)?.doubt() }
+    if isFirst, let id = compound.sessionid { mounts.session(id)?.doubt() }
     // The client will look the name up again, and must not get the same file.
     if status == .NFS4ERR_STALE { mounts.lease.recordConsistencyPoint() }
     if status == .NFS4ERR_STALE_CLIENTID,
-      let id = compound.operations[position].arguments(DESTROY_CLIENTID.self)?.clientid
+      let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid
     {
-      mounts.endExpiredClient(id, for: caller)
+      mounts.endExpiredClient(id, for: sender.caller)
     }
     // A client does not repeat a CLOSE after these errors.
     if [.NFS4ERR_STALE, .NFS4ERR_BAD_STATEID, .NFS4ERR_EXPIRED, .NFS4ERR_ACCESS].contains(status) {
-      for close in compound.operations[position...] where close.opnum == .OP_CLOSE {
-        ended(by: close)
-      }
+      for close in [operation] + operations where close.opnum == .OP_CLOSE { ended(by: close) }
     }
   }
 
@@ -179,19 +187,18 @@ struct ReplyRecorder {
   /// filehandles, without a lookup that would tell the peer where they are.
   private func listed(_ results: READDIR4resok) {
     let files = results.entries.compactMap { entry in
-      (try? FileAttributes(decoding: entry.attrs)).flatMap { all in
-        all.filehandle.map { (name: entry.name, handle: $0, attributes: all) }
-      }
+      (try? FileAttributes(decoding: entry.attrs))?.filehandle
+        .flatMap { try? (name: entry.name, file: ShownFile($0, entry.attrs)) }
     }
     if let handle {
       mounts.lease.withCache { cache in
-        for file in files { cache.setParent(of: file.handle, to: handle, name: file.name) }
+        for (name, file) in files { cache.setParent(of: file.handle, to: handle, name: name) }
       }
     }
-    record(files.map { ($0.handle, $0.attributes) })
+    record(files.map(\.file))
   }
 
-  private func record(_ files: [(NfsFh4, FileAttributes)]) {
+  private func record(_ files: some Collection<ShownFile>) {
     // The session may have ended. Its ID starts with the client ID.
     if let id = compound.sessionid { mounts.lease.record(files, for: id.high, sentAt: sentAt) }
   }
@@ -201,7 +208,7 @@ struct ReplyRecorder {
     var start = decoder
     let values = try FileAttributes(decoding: Fattr4(from: &decoder))
     reply.edit(Fattr4.self, at: &start) { $0 = Fattr4(values, mask: wanted) }
-    if let handle { session?.record(values, of: handle, for: caller, sentAt: sentAt) }
+    if let handle { session?.record(values, of: handle, for: sender.caller, sentAt: sentAt) }
   }
 
   /// Makes all further reads on this node at least as new as a lock on the current file.
@@ -209,9 +216,7 @@ struct ReplyRecorder {
     defer { mounts.lease.reach(statement.lock) }
     guard let handle, let session else { return }
     mounts.store.withTable { $0.show(nil, of: handle, to: session.clientid) }
-    var attributes = FileAttributes()
-    attributes.change = statement.lock?.change
-    record([(handle, attributes)])
+    record(CollectionOfOne(ShownFile(handle: handle, change: statement.lock?.change)))
     mounts.operations.recordLock(on: handle, hasWriter: statement.lock?.hasWriter != false)
   }
 
@@ -232,8 +237,8 @@ struct ReplyRecorder {
     let key = MountOpen.Key(clientid: clientid, owner: open.arguments.owner.owner, handle: file)
     let reads = open.arguments.shareAccess & OPEN4.SHARE_ACCESS_BOTH == OPEN4.SHARE_ACCESS_READ
     if reads { mounts.lease.withCache { $0.recordRelayedOpen(of: file) } }
-    stateid = reply.edit(Stateid4.self, at: &open.results) { [mounts, caller] issued in
-      issued = mounts.store.withTable { $0.opened(key, as: issued, reads: reads, by: caller) }
+    stateid = reply.edit(Stateid4.self, at: &open.results) { [mounts, sender] issued in
+      issued = mounts.store.withTable { $0.opened(key, as: issued, reads: reads, by: sender) }
     }
   }
 
@@ -243,7 +248,7 @@ struct ReplyRecorder {
 
   // MARK: Clients and sessions
 
-  private mutating func created(by operation: RelayedCompound.Operation) {
+  private mutating func created(by operation: Operations.Operation) {
     unnamedOpen = nil
     if let arguments = operation.arguments(EXCHANGE_ID.self) {
       // With the MDS's identity, Linux would take the peer for another address of the MDS.
@@ -255,20 +260,21 @@ struct ReplyRecorder {
         $0.serverScope = identity.scope
       }
       guard statement.hasRun, let results else { return }
-      mounts.exchanged(results.clientid, for: arguments.clientowner, by: caller)
+      mounts.exchanged(results.clientid, for: arguments.clientowner, by: sender.caller)
     } else if let arguments = operation.arguments(CREATE_SESSION.self) {
       let results = reply.edit(CREATE_SESSION4resok.self, at: &decoder) {
         $0.foreChanAttrs.maxrequests = max(2, $0.foreChanAttrs.maxrequests) - 1
       }
       guard statement.hasRun, let results else { return }
       let session = MountClient.Session(
-        id: results.sessionid, minorversion: compound.minorversion, channel: results.foreChanAttrs)
-      mounts.adopt(session, of: arguments.clientid, by: caller)
+        id: results.sessionid, minorversion: operations.minorversion,
+        channel: results.foreChanAttrs)
+      mounts.adopt(session, of: arguments.clientid, by: sender.caller)
       boundSession = session.id
     }
   }
 
-  private func ended(by operation: RelayedCompound.Operation) {
+  private func ended(by operation: Operations.Operation) {
     if statement.hasRun {
       if let id = operation.arguments(DESTROY_SESSION.self)?.sessionid { mounts.endSession(id) }
       if let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid { mounts.endClient(id) }
@@ -284,26 +290,46 @@ struct ReplyRecorder {
   }
 }
 
-extension RelayedCompound.Operation {
-  fileprivate var opensOrReads: Bool {
-    opnum == .OP_OPEN || opnum == .OP_READ || opnum == .OP_READ_PLUS
-  }
+/// What a reply shows a client of a file.
+struct ShownFile: Sendable {
+  let handle: NfsFh4
+  var change: Changeid4?
+  /// Nil unless it is shown to be a directory.
+  var directorySize: UInt64?
+}
 
+extension ShownFile {
+  /// Decodes the first few attributes.
+  fileprivate init(_ handle: NfsFh4, _ attributes: Fattr4) throws(XDRError) {
+    self.handle = handle
+    let mask = attributes.attrmask
+    var decoder = XDRDecoder(attributes.attrVals)
+    if mask.contains(bit: FATTR4.SUPPORTED_ATTRS) { _ = try Bitmap4(from: &decoder) }
+    let type = mask.contains(bit: FATTR4.TYPE) ? try NfsFtype4(from: &decoder) : nil
+    if mask.contains(bit: FATTR4.FH_EXPIRE_TYPE) { _ = try decoder.uint32() }
+    if mask.contains(bit: FATTR4.CHANGE) { change = try decoder.uint64() }
+    guard type == .NF4DIR else { return }
+    directorySize = mask.contains(bit: FATTR4.SIZE) ? try decoder.uint64() : 0
+  }
+}
+
+extension Operations.Operation {
   /// Whether it adds a name in one of the ways with which programs lock.
   fileprivate var mayTakeLock: Bool {
+    guard opnum == .OP_CREATE || opnum == .OP_OPEN else { return opnum == .OP_LINK }
     switch arguments(CREATE.self)?.objtype {
     case .dir, .lnk: return true
     default: break
     }
-    guard case .create(let how) = arguments(OPEN.self)?.openhow else { return opnum == .OP_LINK }
+    guard case .create(let how) = arguments(OPEN.self)?.openhow else { return false }
     if case .unchecked = how { return false }
     return true
   }
 
   /// Whether it can add a name to the current directory without removing one.
   fileprivate var addsName: Bool {
-    guard let open = arguments(OPEN.self) else { return [.OP_CREATE, .OP_LINK].contains(opnum) }
-    if case .nocreate = open.openhow { return false }
+    guard opnum == .OP_OPEN else { return opnum == .OP_CREATE || opnum == .OP_LINK }
+    if case .nocreate = arguments(OPEN.self)?.openhow { return false }
     return true
   }
 }

@@ -132,7 +132,7 @@ package final class ListedFile: Sendable {
   /// The directory object that lists the file.
   package let source: ObjectName
   /// The `ObjectName.key` of `source`.
-  let sourceKey: UInt64
+  package let sourceKey: UInt64
   package let name: [UInt8]
   let fingerprint: UInt32
   package let cookie: UInt64
@@ -146,7 +146,7 @@ package final class ListedFile: Sendable {
   package let change: Changeid4
   package let size: UInt64
   package let modified: Nfstime4?
-  private let attributes: Fattr4
+  let attributes: Fattr4
   /// The objects that have the file's contents. They are computed when it is first read.
   private let located = AtomicLazyReference<Locations>()
 
@@ -178,6 +178,7 @@ package final class ListedFile: Sendable {
   package var entry: DirectoryObject.Entry {
     var entry = DirectoryObject.Entry(name: [], cookie: 0, handle: handle, attributes: attributes)
     entry.flags = flags
+    entry.member = member
     return entry
   }
 
@@ -251,9 +252,7 @@ package final class ListedFile: Sendable {
     case FATTR4.TIME_ACCESS, FATTR4.TIME_CREATE, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY: return 12
     case FATTR4.FSID: return 16
     case FATTR4.OWNER, FATTR4.OWNER_GROUP:
-      var rest = attributes.attrVals
-      rest.moveReaderIndex(forwardBy: offset)
-      return 4 + XDRFields.paddedBytes(Int(XDRDecoder(rest).nextUInt32 ?? 0))
+      return 4 + XDRFields.paddedBytes(Int(attributes.attrVals.integer(at: offset) ?? UInt32(0)))
     default: return 8
     }
   }

@@ -188,8 +188,11 @@ package struct DirectoryCache: Sendable {
   ///
   /// A directory can change after the caller has read its head. The MDS refuses a page until the
   /// new head is built, and a refused page would stay unavailable for `retryInterval`.
-  package mutating func directory(_ handle: NfsFh4, part: UInt32 = 0, now: Instant) -> Lookup {
-    let key = PROXY_SYNC.key(of: handle) &+ UInt64(part)
+  /// - Parameter head: the directory's `PROXY_SYNC.key`, if the caller has it.
+  package mutating func directory(
+    _ handle: NfsFh4, key head: UInt64? = nil, part: UInt32 = 0, now: Instant
+  ) -> Lookup {
+    let key = (head ?? PROXY_SYNC.key(of: handle)) &+ UInt64(part)
     if let known = directories.use(Key(key)), known.version == version(of: key, part: part),
       known.handle == handle
     {
@@ -306,15 +309,17 @@ package struct DirectoryCache: Sendable {
 
   /// Returns the directory whose objects probably contain the attributes of `handle`, and the
   /// fingerprint of its name there. If `handle` is a directory, that may be itself.
-  package mutating func parent(of handle: NfsFh4) -> (directory: NfsFh4, fingerprint: UInt32)? {
-    parents.parent(of: FileID(hashing: handle.bytes))
+  package mutating func parent(of handle: NfsFh4) -> ParentHint? {
+    parent(of: FileID(hashing: handle.bytes))
   }
+
+  package mutating func parent(of file: FileID) -> ParentHint? { parents.parent(of: file) }
 
   /// Records where the MDS has found a file for a client.
   package mutating func setParent(of handle: NfsFh4, to directory: NfsFh4, name: [UInt8]) {
     guard handle.exportID == directory.exportID else { return }
-    parents.set(
-      (directory, DirectoryObject.fingerprint(of: name)), of: FileID(hashing: handle.bytes))
+    let hint = ParentHint(directory, fingerprint: DirectoryObject.fingerprint(of: name))
+    parents.set(hint, of: FileID(hashing: handle.bytes))
   }
 
   package mutating func forgetParent(of handle: NfsFh4) {
@@ -324,7 +329,8 @@ package struct DirectoryCache: Sendable {
   /// Records where a client has found a file.
   package mutating func setParent(of file: ListedFile) {
     let head = file.sourceKey &- UInt64(file.source.part)
-    parents.set((file.source.directory, file.fingerprint), of: file.id, directoryKey: head)
+    parents.set(
+      ParentHint(file.source.directory, key: head, fingerprint: file.fingerprint), of: file.id)
     recordClass(of: file)
   }
 
@@ -337,7 +343,7 @@ package struct DirectoryCache: Sendable {
     {
       return
     }
-    parents.set((handle, 0), of: FileID(hashing: handle.bytes))
+    parents.set(ParentHint(handle, fingerprint: 0), of: FileID(hashing: handle.bytes))
   }
 
   private mutating func recordClass(of file: ListedFile) {
@@ -365,7 +371,7 @@ extension NfsFh4 {
   /// Whether a filehandle of the MDS contains that of a filer, or its digest.
   package var isOfFiler: Bool {
     let bodyBytes = bytes.readableBytes - 30
-    let kind = XDRDecoder(bytes).nextUInt32.map { $0 >> 16 & 0xff }
+    let kind: UInt8? = bytes.integer(at: 1)
     return kind == 3 && bodyBytes > 0 || kind == 2 && bodyBytes == 16
   }
 }

@@ -26,9 +26,11 @@ package struct DirectoryFollower: Sendable {
   static let escalationCount = 8
 
   /// The leases that are running or wanted.
-  private var leases: [Region: Lease] = [:]
+  private var leases: [Region: Lease] = [:] { didSet { last = nil } }
   /// If set, no lease counts until a request that is sent after this time has read the whole log.
-  private var behindSince: Instant?
+  private var behindSince: Instant? { didSet { last = nil } }
+  /// The last result of `lease(on:now:)`, and until when a further use changes nothing.
+  private var last: (region: Region, end: Instant, renewal: Instant)?
 
   package init() {}
 
@@ -64,6 +66,15 @@ package struct DirectoryFollower: Sendable {
       return
     }
     behindSince = now
+  }
+
+  /// Combines `use` and `leaseEnd`. Most calls need the same lease as the one before.
+  mutating func lease(on needed: Region, now: Instant) -> (end: Instant, isSyncDue: Bool) {
+    if let last, last.region == needed, now < last.renewal { return (last.end, false) }
+    let isSyncDue = use(needed, now: now)
+    let end = leaseEnd(on: needed)
+    last = (needed, end, (leases[needed.covering] ?? leases[needed])?.renewal ?? end)
+    return (end, isSyncDue)
   }
 
   /// Records that a call needs the lease on a region, in an export that the MDS has listed.

@@ -20,17 +20,21 @@ package struct DirectoryQuery: Sendable {
   }
 
   private let handle: NfsFh4
+  private let key: UInt64?
   private let part: UInt32
   private let use: Revalidation.Use
   private let arrival: Instant
   private let point: Instant?
 
-  /// - Parameter point: when the node was last granted a lock or told that a file is stale.
+  /// - Parameters:
+  ///   - key: the directory's `PROXY_SYNC.key`, if the caller has it.
+  ///   - point: when the node was last granted a lock or told that a file is stale.
   package init(
-    _ handle: NfsFh4, part: UInt32 = 0, for use: Revalidation.Use = .metadata, arrival: Instant,
-    after point: Instant? = nil
+    _ handle: NfsFh4, key: UInt64? = nil, part: UInt32 = 0, for use: Revalidation.Use = .metadata,
+    arrival: Instant, after point: Instant? = nil
   ) {
     self.handle = handle
+    self.key = key
     self.part = part
     self.use = use
     self.arrival = arrival
@@ -46,7 +50,7 @@ package struct DirectoryQuery: Sendable {
   ) -> (decision: Decision, isSyncDue: Bool) {
     let region: PROXY_SYNC.Region
     let decision: Decision
-    switch cache.directory(handle, part: part, now: now) {
+    switch cache.directory(handle, key: key, part: part, now: now) {
     case .unavailable: return (.unavailable, false)
     case .missing(let name):
       // Without a lease, the peer's copy of the log may be too old to name the object.
@@ -63,7 +67,7 @@ package struct DirectoryQuery: Sendable {
       case .relay: decision = .unchecked
       }
     }
-    let isSyncDue = follower.use(region, now: now)
-    return (follower.hasLease(on: region, at: now + margin) ? decision : .noLease, isSyncDue)
+    let (end, isSyncDue) = follower.lease(on: region, now: now)
+    return (now + margin < end ? decision : .noLease, isSyncDue)
   }
 }

@@ -10,18 +10,20 @@ public struct CompoundRun: Sendable {
   /// The session slot that the COMPOUND holds, if it runs in a session.
   public private(set) var ticket: SlotTicket?
   public let caller: Caller
-  public let minorversion: UInt32
+  public private(set) var minorversion: UInt32 = 0
   /// The ID of the connection that carried the request.
   public let connection: ConnectionID
-  let tag: ByteBuffer
-  let operationCount: Int
+  /// The size of the tag with its padding.
+  private var tagBytes = 0
+  private(set) var operationCount = 0
+  private let maxResponseBytes: Int
   private var replySpace: ReplySpace
   /// Positioned at the next operation to run. A copy can be used to look ahead.
-  public internal(set) var decoder: XDRDecoder
+  public var decoder = XDRDecoder(ByteBuffer())
   /// The size of the request's arguments.
-  let requestBytes: Int
+  private(set) var requestBytes = 0
   /// The reply so far. Nil while an operation is encoding its results.
-  private var encoder: XDREncoder?
+  private var encoder: XDREncoder? = XDREncoder()
   /// The number of operations that have a result.
   public internal(set) var resultCount = 0
   public internal(set) var status = Nfsstat4.NFS4_OK
@@ -29,7 +31,7 @@ public struct CompoundRun: Sendable {
   public var meter = CompoundMeter()
 
   /// The number of operations that have not run yet; 0 after a failure.
-  public var remainingOperations: Int {
+  @inline(__always) public var remainingOperations: Int {
     status == .NFS4_OK ? operationCount - resultCount : 0
   }
 
@@ -37,31 +39,46 @@ public struct CompoundRun: Sendable {
   /// small operations.
   private static var initialBytes: Int { 512 }
 
-  /// Decodes the header of a COMPOUND; nil if it is malformed.
-  /// - Parameter spare: a buffer of an earlier reply, which saves its allocation.
-  init?(
-    _ arguments: ByteBuffer, caller: Caller, connection: ConnectionID, maxResponseBytes: Int,
-    spare: consuming ByteBuffer?
-  ) {
-    var decoder = XDRDecoder(arguments)
-    guard let header = try? CompoundArguments(from: &decoder) else { return nil }
+  /// The capacity of the largest reply buffer that is used again.
+  private static var reusedLimitBytes: Int { 4096 }
+
+  init(caller: Caller, connection: ConnectionID, maxResponseBytes: Int) {
     self.caller = caller
-    self.minorversion = header.minorversion
     self.connection = connection
-    self.tag = header.tag
-    self.operationCount = header.operationCount
-    self.decoder = decoder
+    self.maxResponseBytes = maxResponseBytes
+    replySpace = ReplySpace(limitBytes: maxResponseBytes, cachedLimitBytes: nil)
+  }
+
+  /// Decodes the header of a COMPOUND, and forgets any earlier one. `SessionService.start` must
+  /// follow.
+  /// - Returns: false if the header is malformed. Reply with GARBAGE_ARGS then.
+  public mutating func begin(_ arguments: ByteBuffer) -> Bool {
+    decoder = XDRDecoder(arguments)
+    do throws(XDRError) {
+      tagBytes = XDRFields.paddedBytes(try decoder.skipOpaque(limit: NFS4.tagLimitBytes))
+      minorversion = try decoder.uint32()
+      operationCount = try decoder.count(limit: NFS4.compoundOperationLimit, elementBytes: 4)
+    } catch {
+      return false
+    }
+    ticket = nil
     requestBytes = arguments.readableBytes
     replySpace = ReplySpace(limitBytes: maxResponseBytes, cachedLimitBytes: nil)
-    spare?.clear(minimumCapacity: Self.initialBytes)
-    var encoder = XDREncoder(
-      spare.take() ?? ByteBufferAllocator().buffer(capacity: Self.initialBytes))
-    encoder.fields(limitBytes: 12 + XDRFields.paddedBytes(header.tag.readableBytes)) { fields in
+    resultCount = 0
+    status = .NFS4_OK
+    meter.restart()
+    if encoder?.byteCount != 0 { encoder = XDREncoder() }
+    encoder?.fields(limitBytes: Self.initialBytes + tagBytes) { [tagBytes] fields in
       fields.uint32(Nfsstat4.NFS4_OK.rawValue)
-      fields.opaque(header.tag)
+      fields.copy(0..<4 + tagBytes, of: arguments)
       fields.uint32(0)
     }
-    self.encoder = consume encoder
+    return true
+  }
+
+  /// Keeps the memory of a reply that has been sent, for the next one.
+  public mutating func reuse(_ results: consuming [ByteBuffer]) {
+    encoder?.reuse(results, limitBytes: Self.reusedLimitBytes)
   }
 
   /// Records the slot that SEQUENCE assigned. The session's limits apply from now on.
@@ -111,6 +128,7 @@ public struct CompoundRun: Sendable {
   ///
   /// The output of `perform` is discarded if it throws or if the reply would exceed the session's
   /// limit. An operation whose results are known not to fit is not started.
+  @inline(__always)
   public mutating func step(
     _ perform: (NfsOpnum4, inout CompoundRun, inout XDREncoder) throws(OperationFailure) -> Void
   ) {
@@ -169,9 +187,10 @@ public struct CompoundRun: Sendable {
 
   /// Returns the COMPOUND's encoded results, which follow the RPC header. Call it only once.
   public mutating func finish() -> [ByteBuffer] {
-    guard var encoder = encoder.take() else { preconditionFailure("finish() was called twice") }
-    let countOffset = 8 + XDRFields.paddedBytes(tag.readableBytes)
-    return encoder.finish(setting: (status.rawValue, 0), (UInt32(resultCount), countOffset))
+    let count = (UInt32(resultCount), 8 + tagBytes)
+    let results = encoder?.finish(setting: (status.rawValue, 0), count)
+    guard let results else { preconditionFailure("finish() was called during an operation") }
+    return results
   }
 }
 

@@ -123,31 +123,25 @@ public final class SessionService: Sendable {
   public static func isOutsideSession(_ arguments: ByteBuffer) -> Bool {
     var decoder = XDRDecoder(arguments)
     // Skip the tag, the minor version and the operation count.
-    guard (try? decoder.opaque(limit: .max)) != nil, (try? decoder.uint64()) != nil,
+    guard (try? decoder.skipOpaque(limit: .max)) != nil, (try? decoder.uint64()) != nil,
       let number = decoder.nextUInt32
     else { return false }
     return number != NfsOpnum4.OP_SEQUENCE.rawValue
   }
 
-  /// Combines `prepare` and `start`. A retry of a running request gets NFS4ERR_DELAY.
+  /// Combines `makeRun`, `CompoundRun.begin` and `start`. A retry of a running request gets
+  /// NFS4ERR_DELAY.
   public func open(_ arguments: ByteBuffer, caller: Caller, connection: ConnectionID) -> Opening {
-    guard var run = prepare(arguments, caller: caller, connection: connection) else {
-      return .garbage
-    }
+    var run = makeRun(for: caller, on: connection)
+    guard run.begin(arguments) else { return .garbage }
     guard case .reply(let results) = start(&run, now: now()) else { return .run(run) }
     return .reply(results)
   }
 
-  /// Decodes a COMPOUND's header. `start` must follow.
-  /// - Parameter spare: a buffer of an earlier reply, which saves its allocation.
-  /// - Returns: nil if the header is malformed. Reply with GARBAGE_ARGS then.
-  public func prepare(
-    _ arguments: ByteBuffer, caller: Caller, connection: ConnectionID,
-    spare: consuming ByteBuffer? = nil
-  ) -> CompoundRun? {
+  /// Returns a value in which a caller's COMPOUNDs can run, one after the other.
+  public func makeRun(for caller: Caller, on connection: ConnectionID) -> CompoundRun {
     CompoundRun(
-      arguments, caller: caller, connection: connection,
-      maxResponseBytes: Int(limits.maxResponseBytes), spare: spare)
+      caller: caller, connection: connection, maxResponseBytes: Int(limits.maxResponseBytes))
   }
 
   /// Runs a COMPOUND's first operation.
@@ -203,16 +197,16 @@ public final class SessionService: Sendable {
       operationCount: run.operationCount, requestBytes: run.requestBytes,
       principal: run.caller.principal, operations: arguments.cachethis ? run.decoder.remainder : nil
     )
-    try checkPort(of: run.caller, for: .session(arguments.sessionid))
+    if !run.caller.isPrivileged {
+      try checkPort(of: run.caller, for: .session(arguments.sessionid))
+    }
     do throws(Nfsstat4) {
       return try table.withLock { table throws(Nfsstat4) in
-        guard !table.isForeign(session: arguments.sessionid, to: run.caller) else {
-          throw .NFS4ERR_BADSESSION
-        }
         // The RPC header and the COMPOUND header count towards the size (RFC 8881 §18.36.3).
-        return try table.sequence(
+        try table.sequence(
           arguments, fingerprint: fingerprint, operationCount: run.operationCount,
-          requestBytes: run.requestBytes, connection: run.connection, now: now)
+          requestBytes: run.requestBytes, connection: run.connection, from: .init(run.caller),
+          now: now)
       }
     } catch {
       guard error == .NFS4ERR_BADSESSION,
@@ -256,7 +250,7 @@ public final class SessionService: Sendable {
 
   /// Frees the slot of a COMPOUND that this server does not answer itself. In an adopted session,
   /// a retry is then run again.
-  public func release(_ run: CompoundRun) {
+  public func release(_ run: borrowing CompoundRun) {
     if let ticket = run.ticket { table.withLock { $0.completeSequence(ticket, reply: nil) } }
   }
 

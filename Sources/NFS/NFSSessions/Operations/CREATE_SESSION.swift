@@ -101,7 +101,7 @@ extension SessionTable {
     let sessionid = Sessionid4(high: client.clientid, low: random.next())
     sessions[sessionid] = Session(
       sessionid: sessionid, clientid: client.clientid, host: client.host,
-      privilegedCreator: privilegedCreator,
+      provenance: Provenance(client), privilegedCreator: privilegedCreator,
       foreAttrs: fore, backAttrs: back, cbProgram: arguments.cbProgram,
       cbCredential: credential ?? .none,
       wantsBackchannel: wantsBackchannel, minorversion: minorversion,

@@ -1,6 +1,7 @@
 import NFSv4
 import NIOCore
 import Support
+import XDR
 
 /// How SEQUENCE classified a request.
 public enum SequenceVerdict: Sendable {
@@ -24,17 +25,18 @@ extension SessionTable {
   ///   - fingerprint: distinguishes a retry from a different request with the same sequence ID.
   ///   - operationCount: the number of operations in the COMPOUND.
   ///   - requestBytes: the size of the COMPOUND.
+  ///   - provenance: that of the caller, to whom a foreign session appears not to exist.
   /// - Throws: NFS4ERR_BADSESSION, NFS4ERR_BADSLOT, NFS4ERR_BAD_HIGH_SLOT, NFS4ERR_SEQ_MISORDERED,
   ///   NFS4ERR_SEQ_FALSE_RETRY, NFS4ERR_DELAY while the slot's previous request is running, or the
   ///   status for a request that exceeds the session's limits. Under SP4_MACH_CRED, a new
   ///   connection gets NFS4ERR_CONN_NOT_BOUND_TO_SESSION.
   public mutating func sequence(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    connection: ConnectionID, now: Instant
+    connection: ConnectionID, from provenance: Provenance? = nil, now: Instant
   ) throws(Nfsstat4) -> SequenceVerdict {
-    guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }) else {
-      throw .NFS4ERR_BADSESSION
-    }
+    guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }),
+      provenance ?? session.provenance == session.provenance
+    else { throw .NFS4ERR_BADSESSION }
     try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
     if !session.isBound {
       guard clients[session.clientid]?.stateProtection == nil else {
@@ -110,7 +112,7 @@ extension SessionTable {
     let resok = renew(arguments, session, now: now)
     switch slot.state {
     case .running: return .running
-    case .cached(let reply): return .replay(reply)
+    case .cached(let reply): return .replay([reply])
     case .idle: return .uncached(resok)
     }
   }
@@ -118,18 +120,18 @@ extension SessionTable {
   /// Frees the request's slot, and caches its reply if the client asked for that.
   public mutating func completeSequence(_ ticket: SlotTicket, reply: [ByteBuffer]?) {
     let index = Int(ticket.slotid)
-    guard slots[ticket.sessionid]?[index].sequenceid == ticket.sequenceid else { return }
-    guard ticket.cachethis, let reply, let host = sessions[ticket.sessionid]?.host,
+    guard let table = slots.index(forKey: ticket.sessionid),
+      slots.values[table][index].sequenceid == ticket.sequenceid
+    else { return }
+    guard ticket.cachethis, let reply, let host = sessions.change(ticket.sessionid, { $0.host }),
       case let replyBytes = reply.reduce(0, { $0 + $1.readableBytes }),
       cachedReplies.has(replyBytes, for: host)
-    else {
-      slots.change(ticket.sessionid) { $0[index].state = .idle }
-      return
-    }
+    else { return slots.values[table][index].state = .idle }
     cachedReplies.take(replyBytes, for: host)
     // Copy the reply, so that the cache does not pin a pooled buffer or a receive buffer.
-    let kept = reply.map { ByteBuffer(bytes: $0.readableBytesView) }
-    slots.change(ticket.sessionid) { $0[index].state = .cached(kept) }
+    var kept = XDREncoder(capacity: replyBytes)
+    for piece in reply { kept.append(piece) }
+    slots.values[table][index].state = .cached(kept.finishContiguous())
   }
 
   /// Renews the client's lease and returns the SEQUENCE result with its status flags.

@@ -20,11 +20,6 @@ public struct ReclaimKey: Hashable, Sendable {
     self.uid = uid
   }
 
-  public func hash(into hasher: inout Hasher) {
-    hasher.combine(uid)
-    ownerid.withUnsafeBytes { hasher.combine(bytes: $0) }
-  }
-
   /// The key of a client.
   public init(_ client: ClientRecord) { self.init(client.owner, client.principal) }
 

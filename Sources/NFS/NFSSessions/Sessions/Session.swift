@@ -11,6 +11,7 @@ struct Session: Sendable {
   let clientid: Clientid4
   /// The key for the per-host quota of cached replies.
   let host: HostKey
+  let provenance: SessionTable.Provenance
   /// The address of the caller that created the session, if that caller was privileged. Only
   /// privileged callers at this address are told the session's ID.
   let privilegedCreator: HostAddress?
@@ -47,6 +48,7 @@ struct Session: Sendable {
   struct Terms {
     let clientid: Clientid4
     let host: HostKey
+    let provenance: SessionTable.Provenance
     let slotCount: UInt32
     let requestBytes: Int
     let responseBytes: Int
@@ -61,7 +63,7 @@ struct Session: Sendable {
 
   func terms(on connection: ConnectionID) -> Terms {
     Terms(
-      clientid: clientid, host: host, slotCount: foreAttrs.maxrequests,
+      clientid: clientid, host: host, provenance: provenance, slotCount: foreAttrs.maxrequests,
       requestBytes: Int(foreAttrs.maxrequestsize), responseBytes: Int(foreAttrs.maxresponsesize),
       cachedResponseBytes: Int(foreAttrs.maxresponsesizeCached),
       operationCount: Int(foreAttrs.maxoperations), isBound: foreConnections.contains(connection),
@@ -79,7 +81,7 @@ struct Slot: Sendable {
     case idle
     case running(since: Instant)
     /// The last reply, cached for a retry.
-    case cached([ByteBuffer])
+    case cached(ByteBuffer)
   }
 
   var sequenceid: UInt32 = 0
@@ -89,7 +91,7 @@ struct Slot: Sendable {
 
   /// The size of the cached reply in bytes.
   var cachedBytes: Int {
-    if case .cached(let reply) = state { return reply.reduce(0) { $0 + $1.readableBytes } }
+    if case .cached(let reply) = state { return reply.readableBytes }
     return 0
   }
 }

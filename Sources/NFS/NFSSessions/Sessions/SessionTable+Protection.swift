@@ -9,6 +9,25 @@ import VFS
 /// principal. Without these checks it could close the kernel's files, swallow its callbacks, or
 /// discard all its state by pretending that the client has restarted.
 extension SessionTable {
+  /// What must be the same for the creator of a client ID and for all its users.
+  public struct Provenance: Equatable, Sendable {
+    let member: MemberID?
+    let transport: TransportSecurity?
+    let relay: MemberID?
+
+    init(_ caller: borrowing Caller) {
+      member = caller.member
+      transport = caller.transport
+      relay = caller.relay?.member
+    }
+
+    init(_ client: ClientRecord) {
+      member = client.member
+      transport = client.transport
+      relay = client.relay?.member
+    }
+  }
+
   /// The client owner, client ID or session that a request names.
   enum Target {
     case owner(ClientOwner4)
@@ -30,30 +49,16 @@ extension SessionTable {
   /// client IDs or those of NFS clients, and NFS clients cannot use those of members. A client ID
   /// is bound to one transport security mode, so that its cached replies, callbacks and grants
   /// never reach a connection with a different mode. It is bound to its relay in the same way.
-  ///
-  /// Every call is checked, so the records are read in place, which needs `mutating`.
-  mutating func isForeign(_ target: Target, to caller: Caller) -> Bool {
+  func isForeign(_ target: Target, to caller: Caller) -> Bool {
     switch target {
     case .owner(let owner):
       if let named = owner.namedMember, named != caller.member { return true }
       return [confirmedByOwner[owner.ownerid], unconfirmedByOwner[owner.ownerid]].contains {
         $0.map { isForeign(.client($0), to: caller) } ?? false
       }
-    case .client(let clientid): return isForeign(client: clientid, to: caller)
-    case .session(let sessionid): return isForeign(session: sessionid, to: caller)
+    case .client(let id): return clients[id].map { Provenance($0) != Provenance(caller) } ?? false
+    case .session(let id): return sessions[id].map { $0.provenance != Provenance(caller) } ?? false
     }
-  }
-
-  mutating func isForeign(session sessionid: Sessionid4, to caller: Caller) -> Bool {
-    guard let clientid = sessions.change(sessionid, { $0.clientid }) else { return false }
-    return isForeign(client: clientid, to: caller)
-  }
-
-  private mutating func isForeign(client clientid: Clientid4, to caller: Caller) -> Bool {
-    clients.change(clientid) {
-      $0.member != caller.member || $0.transport != caller.transport
-        || $0.relay?.member != caller.relay?.member
-    } ?? false
   }
 
   /// Whether the target belongs to the MDS, so that only the MDS may change or extend it.

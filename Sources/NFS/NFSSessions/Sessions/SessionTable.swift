@@ -197,11 +197,12 @@ public struct SessionTable: Sendable {
       clients[clientid] = record
       count(record)
     }
-    guard let host = clients[clientid]?.host else { return }
+    guard let client = clients[clientid] else { return }
     sessions[sessionid] = Session(
-      sessionid: sessionid, clientid: clientid, host: host, privilegedCreator: nil,
-      foreAttrs: channel, backAttrs: channel, cbProgram: 0, cbCredential: .none,
-      wantsBackchannel: false, minorversion: 1, sharing: .adopted)
+      sessionid: sessionid, clientid: clientid, host: client.host,
+      provenance: Provenance(client), privilegedCreator: nil, foreAttrs: channel,
+      backAttrs: channel, cbProgram: 0, cbCredential: .none, wantsBackchannel: false,
+      minorversion: 1, sharing: .adopted)
     slots[sessionid] = [Slot()]
     clients[clientid]?.sessions.append(sessionid)
   }

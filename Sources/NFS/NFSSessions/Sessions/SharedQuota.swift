@@ -1,4 +1,5 @@
 import ONCRPC
+import Support
 
 /// A quota that all hosts share, divided so that no host can exhaust it.
 ///
@@ -8,23 +9,30 @@ import ONCRPC
 public struct SharedQuota: Sendable {
   static let divisor = 8
 
+  /// A host cannot choose many addresses, so a fast hash is enough.
+  private struct Key: FastHashable, Sendable {
+    let host: HostKey
+    var hashedWords: (UInt64, UInt64) { (host.high, host.low) }
+  }
+
   let limit: Int
   /// The amount that all hosts hold together.
   public private(set) var total = 0
-  private var taken: [HostKey: Int] = [:]
+  private var taken: [Key: Int] = [:]
 
   /// Creates a quota of which nothing is in use.
   public init(limit: Int) { self.limit = limit }
 
   /// The amount that a host is using.
-  public func taken(by host: HostKey) -> Int { taken[host] ?? 0 }
+  public func taken(by host: HostKey) -> Int { taken[Key(host: host)] ?? 0 }
 
   /// Whether a host may take `count` more.
   /// - Parameter times: a factor on the host's usual share, for this check only.
   public func has(_ count: Int, for host: HostKey, times: Int = 1) -> Bool {
-    let hostCount = taken.count + (taken[host] == nil ? 1 : 0)
+    let held = taken(by: host)
+    let hostCount = taken.count + (held == 0 ? 1 : 0)
     let share = max(0, limit - total) / min(hostCount, Self.divisor) * times
-    return count <= share && taken(by: host) <= share - count
+    return count <= share && held <= share - count
   }
 
   /// Charges an amount to a host. A negative count releases it.
@@ -32,7 +40,7 @@ public struct SharedQuota: Sendable {
     guard count != 0 else { return }
     total += count
     let taken = taken(by: host) + count
-    self.taken[host] = taken == 0 ? nil : taken
+    self.taken[Key(host: host)] = taken == 0 ? nil : taken
   }
 
   mutating func release(_ count: Int, of host: HostKey) { take(-count, for: host) }

@@ -10,11 +10,19 @@ public struct CompoundMeter: Sendable {
   public var readBytes = 0
   /// The bytes of file data that it has stored.
   public var writtenBytes = 0
-  let beganNanoseconds = monotonicNanoseconds()
+  private(set) var beganNanoseconds: UInt64 = 0
   /// One word per operation: its end time above a byte with its `OperationIndex`. Eight words hold
   /// the usual COMPOUNDs of a Linux client without an allocation.
-  private var words = SIMD8<UInt64>()
+  private var words = InlineArray<8, UInt64>(repeating: 0)
   private var furtherWords: [UInt64] = []
+
+  /// Starts to measure a COMPOUND.
+  mutating func restart() {
+    exportID = 0
+    readBytes = 0
+    writtenBytes = 0
+    beganNanoseconds = monotonicNanoseconds()
+  }
 
   /// Records the end of the operation at `position`, replacing an earlier attempt.
   mutating func ended(_ operation: OperationIndex, at position: Int, isLast: Bool) {

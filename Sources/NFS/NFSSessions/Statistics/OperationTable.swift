@@ -11,14 +11,28 @@ struct OperationTable: Sendable {
   private var cells: [Int] = []
   private var width: Int { bounds.count + 3 }
 
-  mutating func add(_ row: Int, nanoseconds: Int, hasFailed: Bool = false) {
+  /// Counts a COMPOUND and its operations. Only the last one can have failed.
+  /// - Returns: the nanoseconds that the COMPOUND has taken.
+  mutating func add(_ meter: borrowing CompoundMeter, operationCount: Int, hasFailed: Bool) -> Int {
+    let (width, bounds) = (width, bounds)
     if cells.isEmpty { cells = Array(repeating: 0, count: (Self.compounds + 1) * width) }
-    var bucket = 0
-    while bucket < bounds.count, nanoseconds > bounds[bucket] { bucket += 1 }
-    let start = row * width
-    if hasFailed { cells[start] &+= 1 }
-    cells[start + 1] &+= nanoseconds
-    cells[start + 2 + bucket] &+= 1
+    var counts = cells.mutableSpan
+    var elapsed = 0
+    for position in 0...operationCount {
+      var (row, nanoseconds) = (Self.compounds, elapsed)
+      if position < operationCount {
+        let (operation, end) = meter[position]
+        (row, nanoseconds) = (operation.value, max(0, end - elapsed))
+        elapsed += nanoseconds
+      }
+      var bucket = 0
+      while bucket < bounds.count, nanoseconds > bounds[bucket] { bucket += 1 }
+      let start = row * width
+      if hasFailed, position == operationCount - 1 { counts[start] &+= 1 }
+      counts[start + 1] &+= nanoseconds
+      counts[start + 2 + bucket] &+= 1
+    }
+    return elapsed
   }
 
   mutating func merge(_ other: OperationTable) {

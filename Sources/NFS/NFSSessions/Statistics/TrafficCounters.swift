@@ -21,7 +21,7 @@ public final class TrafficCounters: Sendable {
 
   private struct Shard: Sendable {
     var operations = OperationTable()
-    var failures: [Nfsstat4: Int] = [:]
+    var failures: [FastKey<UInt32>: Int] = [:]
     var exports = BoundedCache<UInt32, Usage>(capacity: 1024)
     var clients = BoundedCache<HostAddress, Client>(capacity: 1024)
 
@@ -38,22 +38,15 @@ public final class TrafficCounters: Sendable {
     shards[Int(connection.rawValue % 16)]
   }
 
-  /// Counts a COMPOUND that has ended. Only its last operation can have failed.
+  /// Counts a COMPOUND that has ended.
   func record(
-    _ meter: CompoundMeter, operationCount: Int, status: Nfsstat4, from client: HostAddress,
-    on connection: ConnectionID
+    _ meter: borrowing CompoundMeter, operationCount: Int, status: Nfsstat4,
+    from client: HostAddress, on connection: ConnectionID
   ) {
     shard(of: connection).withLock { shard in
-      var elapsed = 0
-      for position in 0..<operationCount {
-        let (operation, end) = meter[position]
-        shard.operations.add(
-          operation.value, nanoseconds: max(0, end - elapsed),
-          hasFailed: position == operationCount - 1 && status != .NFS4_OK)
-        elapsed = max(elapsed, end)
-      }
-      shard.operations.add(OperationTable.compounds, nanoseconds: elapsed)
-      if status != .NFS4_OK { shard.failures[status, default: 0] += 1 }
+      let elapsed = shard.operations.add(
+        meter, operationCount: operationCount, hasFailed: status != .NFS4_OK)
+      if status != .NFS4_OK { shard.failures[FastKey(status.rawValue), default: 0] += 1 }
       var usage = Usage()
       usage.requests = 1
       usage.operations = operationCount
@@ -84,7 +77,9 @@ public final class TrafficCounters: Sendable {
     for shard in shards {
       shard.withLock { shard in
         totals.operations.merge(shard.operations)
-        totals.failures.merge(shard.failures) { $0 + $1 }
+        for (key, count) in shard.failures {
+          totals.failures[Nfsstat4(rawValue: key.number) ?? .NFS4_OK, default: 0] += count
+        }
         for (id, usage) in shard.exports { exports[id, default: Usage()].add(usage) }
       }
     }

@@ -377,10 +377,10 @@ import Testing
       bytes?.withUnsafeReadableBytes { Int(bitPattern: $0.baseAddress) + $0.count }
     }
     let received = arguments(seqid: 1)
-    var compound = try #require(RelayedCompound(received))
+    var compound = Forwarding(received)
     try compound.translate { stateid, _ in Stateid4(seqid: 2, other: stateid.other) }
-    #expect(compound.arguments.joined() == arguments(seqid: 2))
-    #expect(end(of: compound.arguments.last) == end(of: received))
+    #expect(compound.pieces.joined() == arguments(seqid: 2))
+    #expect(end(of: compound.pieces.last) == end(of: received))
   }
 
   @Test("a data server's session is replaced by the MDS's when its client mounts the peer")

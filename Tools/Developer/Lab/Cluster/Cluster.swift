@@ -68,7 +68,7 @@ public struct Cluster: Sendable {
     if network.kind == .namespaces { mds.configuration.localities = localities }
   }
 
-  /// Gives each peer a tmpfs for the journal of its mounts, as its systemd unit does.
+  /// Gives each peer a tmpfs for the records of its mounts, as its systemd unit does.
   public func useRuntimeDirectories() {
     let script = #"mkdir -p $0 && mount -t tmpfs tmpfs $0 && RUNTIME_DIRECTORY=$0 exec "$@""#
     for peer in peers {
