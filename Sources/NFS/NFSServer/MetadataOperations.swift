@@ -294,12 +294,22 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     if withState({ $0.index.clients.isShortOfDescriptors }) {
       serverState.scheduler.runOnExportThread(0) { [self] in fileSystem.releaseCachedDescriptors() }
     }
+    extendRecalls()
     recalls.revokeOverdue()
     directories.advanceTime()
     referrer.expire(now: currentTime)
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
     layoutMonitor.checkArrivals()
+  }
+
+  /// A client cannot return a delegation before the filer has taken its opens and locks.
+  private func extendRecalls() {
+    let files = withState { $0.delegations.recalledFiles }.filter {
+      admission.deferred.hasClaims(on: $0) || fileSystem.isFilerUnavailable(for: $0)
+    }
+    let now = now()
+    withState { $0.delegations.extendRecalls(of: files, now: now, in: $0.index) }
   }
 
   /// Releases cache entries that are no longer used. Call it about once a second.

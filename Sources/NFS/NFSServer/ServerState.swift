@@ -24,6 +24,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   private let instance: UInt32
   private let state: TableLock<State>
   private let receiver = Mutex(Receiver())
+  private let filerLeaseEnds = Atomic(0)
 
   init(
     fileSystem: FileSystem, servePolicy: any ServePolicy<FileSystem.Object>,
@@ -126,6 +127,20 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   public func observe(_ change: Changeid4, of file: NfsFh4) {
     let now = now()
     issue(withState { $0.contentChanged(file, change: change, now: now) })
+  }
+
+  /// How often `filerLeaseEnded` has been called.
+  var filerLeaseEndCount: Int { filerLeaseEnds.load(ordering: .sequentiallyConsistent) }
+
+  /// Recalls the delegations that rest on one of a filer.
+  /// - Parameter isLost: if so, they are revoked instead, so that their holders learn that the
+  ///   locks which they have taken under them are lost.
+  func filerLeaseEnded(of file: NfsFh4, isLost: Bool) {
+    filerLeaseEnds.add(1, ordering: .sequentiallyConsistent)
+    let now = now()
+    issue(withState { $0.delegations.endLease(file, isLost: isLost, now: now, in: &$0.index) })
+    // The lease is released with the last delegation, which may be a data server's.
+    observe(.max, of: file)
   }
 
   /// Keeps a reference to an open object that was just delegated.

@@ -503,6 +503,24 @@ extension ExportTree: LocalWriterDetection, DescriptorManagement {
     file.disk.flatMap(disk.takeReadLease).map { ExportedFile($0) }
   }
 
+  public func takeFilerLeases(
+    on objects: [ExportedObject], for caller: Caller,
+    onEnd: @escaping @Sendable (NfsFh4, _ isLost: Bool) -> Void
+  ) -> [ExportedFile?]? {
+    let files = objects.compactMap(\.filer)
+    guard files.count == objects.count, let export = files.first?.export else { return nil }
+    return export.contents.lease(files, for: caller, onEnd: onEnd).map { $0.map(ExportedFile.init) }
+  }
+
+  public func confirmLease(on file: ExportedFile) throws(Nfsstat4) -> Bool {
+    guard case .filer(let file) = file.kind else { return true }
+    return try file.export.locker.confirmLease(on: file.object)
+  }
+
+  public func isFilerUnavailable(for file: NfsFh4) -> Bool {
+    (try? filer(of: file))?.isUnavailable == true
+  }
+
   public func trackLocalWriter(of file: ExportedFile) { file.disk.map(disk.trackLocalWriter) }
 
   public func revalidateTime(of object: ExportedObject) -> Duration? {

@@ -1,6 +1,7 @@
 import NFSv4
 import NIOCore
 import ONCRPC
+import Support
 import VFS
 
 /// The calls of one NFS version to one exported directory of a filer, in the terms of NFSv4.
@@ -146,6 +147,14 @@ package protocol FilerClient: AnyObject, Sendable {
   /// Whether an earlier run has left locks of a user on a file.
   func hasInheritedLocks(on file: NfsFh4, of user: User) -> Bool
 
+  /// Whether the filer still honours the delegation of a file that has a hold, or else all those of
+  /// the earlier runs.
+  /// - Throws: NFS4ERR_DELAY.
+  func hasKeptDelegation(of file: NfsFh4) throws(Nfsstat4) -> Bool
+
+  /// Whether an NFSv4 filer has refused a call with NFS4ERR_GRACE in the last 20 seconds.
+  var isFilerInGrace: Bool { get }
+
   /// Returns a token that keeps the opens of earlier runs until it is released; nil if there are
   /// none.
   func keepInheritedOpens() -> (any Sendable)?
@@ -198,6 +207,16 @@ package protocol FilerDelegation: AnyObject, Sendable {
   /// False before the filer lets a writer proceed, and while the lease may have run out. Never
   /// blocks.
   var isValid: Bool { get }
+
+  /// A time by which the filer had granted it.
+  var grantedAt: Instant { get }
+
+  /// Keeps the delegation from being returned until the result is released, because clients may
+  /// take read locks under it. It then also outlasts a restart of the filer or of the MDS.
+  /// - Parameter onEnd: called once, on any thread, when the filer wants the delegation back or has
+  ///   taken it.
+  /// - Returns: nil if it is not valid.
+  func hold(_ onEnd: @escaping @Sendable (_ isLost: Bool) -> Void) -> (any Sendable)?
 }
 
 /// A filer's reply to a request for a read delegation.

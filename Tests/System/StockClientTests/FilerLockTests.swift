@@ -23,7 +23,7 @@ extension StockClients {
       """
 
     /// The filer drops the state of the MDS, as it does after the end of its lease.
-    private static let revocation = """
+    static let revocation = """
       cd /proc/fs/nfsd/clients
       for info in $(grep -l '^name: "p2pnfs' */info); do echo expire > $(dirname $info)/ctl; done
       """

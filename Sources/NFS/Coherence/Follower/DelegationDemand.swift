@@ -55,10 +55,12 @@ package struct DelegationDemand: Sendable {
   ) -> [ListedFile] {
     let others = neighbours.filter {
       $0 !== file && $0.type == .NF4REG && $0.size <= PROXY_REOPEN.fileLimitBytes
-        && $0.flags.isSuperset(of: [.stable, .cacheable]) && $0.permissions === file.permissions
+        && $0.flags.isSuperset(of: [.stable, .cacheable])
+        && ($0.permissions === file.permissions || file.permissions.isRemote)
     }
     let known = ([file] + others.filter { opened[$0.id] != nil }).prefix(limit)
-    let guessCount = min(limit - known.count, credit / Self.price)
+    // A guess would cost a filer a request that no direct mount makes.
+    let guessCount = file.permissions.isRemote ? 0 : min(limit - known.count, credit / Self.price)
     let guessed = others.filter {
       opened[$0.id] == nil && $0.modified?.seconds ?? date <= date - Self.quietSeconds
     }.prefix(guessCount)

@@ -201,6 +201,19 @@ extension MetadataOperations {
         locks.release([request.span], of: owner, on: file, serverState)
         throw .NFS4ERR_RECLAIM_BAD
       }
+      // The client may have had this lock under its delegation. Linux marks it as lost if it is
+      // denied then (`nfs4_handle_delegation_recall_error`).
+      if conflictingLock == nil, !isReclaim,
+        withState({ $0.delegations.hasDelegation(file, clientid: clientid) })
+      {
+        let isIntact = Result { () throws(Nfsstat4) in
+          try fileSystem.confirmLease(on: state.openFile)
+        }
+        if isIntact != .success(true) {
+          locks.release([request.span], of: owner, on: file, serverState)
+          conflictingLock = try isIntact.map { _ in LOCK4denied.unknown }.get()
+        }
+      }
       guard let conflictingLock else {
         guard mayGrant() else {
           locks.release([request.span], of: owner, on: file, serverState)

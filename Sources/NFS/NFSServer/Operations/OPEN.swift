@@ -430,6 +430,13 @@ extension MetadataOperations {
     }
     // A program keeps its open file even if a local process has changed the mode since.
     if found.isOpenToCaller, request.access == OPEN4.SHARE_ACCESS_READ {
+      do throws(Nfsstat4) {
+        // Only an open at a filer keeps a file there when it is removed.
+        if fileSystem.revalidateTime(of: object) != nil {
+          let file = try fileSystem.open(object, access: .read, ownerOverride: true, for: caller)
+          return opened(file, covers: request.access)
+        }
+      } catch .NFS4ERR_ACCESS {}
       return Opened(file: try fileSystem.openUnchecked(object), covers: request.access)
     }
     let file = try fileSystem.open(

@@ -25,12 +25,33 @@ extension MetadataOperations {
     else { return results }
     defer { dropIfGone(asClient) }
     let export = fileSystem.exportID(of: first.handle)
-    results.stateids = arguments.files.map { file in
-      fileSystem.exportID(of: file.handle) == export ? try? delegate(file, asClient) : nil
+    let wanted = arguments.files.enumerated().compactMap { position, file in
+      guard fileSystem.exportID(of: file.handle) == export,
+        let object = try? object(file.handle, for: asClient.caller, asClient),
+        object.type == .NF4REG
+      else { return (Int, FileSystem.Object)?.none }
+      return (position, object)
+    }
+    guard (try? admission.admitDelegation(asClient)) == true else { return results }
+    let endCount = serverState.filerLeaseEndCount
+    let leases = fileSystem.takeFilerLeases(on: wanted.map(\.1), for: asClient.caller) {
+      [weak serverState] in serverState?.filerLeaseEnded(of: $0, isLost: $1)
+    }
+    for (number, (position, object)) in wanted.enumerated() {
+      let lease = leases?[number]
+      guard leases == nil || lease != nil else { continue }
+      var context = asClient
+      context.set(object)
+      let request = DelegationRequest(proxiedVersion: arguments.files[position].change)
+      guard case .read(let granted)? = try? delegate(object, for: request, under: lease, context)
+      else { continue }
+      results.stateids[position] = granted.stateid
     }
     // The client has no running request, so its record may have been removed while a file was
-    // being opened.
-    guard (try? admission.admitDelegation(asClient)) == true else {
+    // being opened. A filer's recall may have come before there was anything to recall.
+    guard (try? admission.admitDelegation(asClient)) == true,
+      leases == nil || serverState.filerLeaseEndCount == endCount
+    else {
       var undone = PROXY_DELEGATE4args(clientid: client.clientid)
       undone.returned = results.stateids.compactMap { $0?.other }
       issue(withState { [undone] in $0.endProxied(undone, now: now) })
@@ -39,17 +60,5 @@ extension MetadataOperations {
     serverState.events?.logLocalChanges(onThreadOf: export)
     (results.epoch, results.position) = directories.withLog { ($0.epoch, $0.position) }
     return results
-  }
-
-  private func delegate(_ file: PROXY_DELEGATE4args.File, _ context: Context) throws(Nfsstat4)
-    -> Stateid4?
-  {
-    var context = context
-    let object = try object(file.handle, for: context.caller, context)
-    context.set(object)
-    guard object.type == .NF4REG, try admission.admitDelegation(context) else { return nil }
-    let request = DelegationRequest(proxiedVersion: file.change)
-    guard case .read(let granted) = try delegate(object, for: request, context) else { return nil }
-    return granted.stateid
   }
 }

@@ -40,15 +40,19 @@ extension MetadataOperations {
   }
 
   /// Grants a delegation on a regular file without an open, once the grace period has admitted it.
+  /// - Parameter lease: a result of `takeFilerLeases`, which is also the open file.
   func delegate(
-    _ object: FileSystem.Object, for request: DelegationRequest, _ context: Context
+    _ object: FileSystem.Object, for request: DelegationRequest,
+    under lease: FileSystem.OpenFile? = nil, _ context: Context
   ) throws(Nfsstat4) -> OpenDelegation4 {
     let file = object.handle.detached()
     let clientid = context.clientid
     let openFile: FileSystem.OpenFile
     do throws(Nfsstat4) {
-      openFile = try fileSystem.open(
-        object, access: .read, ownerOverride: false, for: context.caller)
+      openFile =
+        if let lease { lease } else {
+          try fileSystem.open(object, access: .read, ownerOverride: false, for: context.caller)
+        }
     } catch {
       // This operation defines no permission errors (RFC 8881 §15.2).
       guard error == .NFS4ERR_ACCESS else { throw error }
@@ -57,7 +61,7 @@ extension MetadataOperations {
     let version = try fileSystem.version(of: openFile)
     serverState.observe(version.change, of: file)
     var request = request
-    let watched = fileSystem.takeReadLease(on: openFile)
+    let watched = lease ?? fileSystem.takeReadLease(on: openFile)
     request.mayHave = sessions.withTable { $0.hasBackchannel(clientid) } && watched != nil
     let others = fileSystem.otherHandles(of: object)
     let wanted = request

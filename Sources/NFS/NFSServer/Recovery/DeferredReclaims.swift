@@ -172,15 +172,16 @@ extension MetadataOperations {
     switch opnum {
     case .OP_OPEN:
       try run.run(OPEN.self, &encoder) { arguments throws(Nfsstat4) in
-        guard case .previous(.OPEN_DELEGATE_NONE) = arguments.claim else { throw .NFS4ERR_DELAY }
+        guard case .previous(let claimed) = arguments.claim else { throw .NFS4ERR_DELAY }
         _ = try admission.admitOpen(arguments, context)
         var kept = arguments
         kept.openhow = .nocreate
+        kept.claim = .previous(.OPEN_DELEGATE_NONE)
         return OPEN4resok(
           stateid: try add(.open(kept), isLock: false),
           cinfo: ChangeInfo4(atomic: false, before: 0, after: 0),
           rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: Bitmap4(),
-          delegation: .none)
+          delegation: try admission.reclaimDelegation(claimed, onFiler: file, in: export, context))
       }
     case .OP_LOCK:
       try run.run(LOCK.self, &encoder) { arguments throws(Nfsstat4) in

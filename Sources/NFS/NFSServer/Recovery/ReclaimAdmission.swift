@@ -17,6 +17,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// GETATTR the lock.
   private let unverifiedUntil = Atomic<Int>(0)
   let deferred = DeferredReclaims()
+  /// The reclaimed delegations on filers' files, by export, until they have been returned.
+  private let filerDelegations = Mutex<[UInt32: Set<StateidOther>]>([:])
 
   init(
     serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery,
@@ -184,6 +186,26 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     return delegation
   }
 
+  /// Grants the delegation that a deferred reclaim asks for, if any, with the recall flag. The
+  /// filer's delegation for the previous run protects its locks, so its export stays in grace.
+  /// - Throws: NFS4ERR_RECLAIM_BAD if it cannot be granted.
+  func reclaimDelegation(
+    _ claimed: OpenDelegationType4, onFiler file: NfsFh4, in export: UInt32, _ context: Context
+  ) throws(Nfsstat4) -> OpenDelegation4 {
+    let clientid = context.clientid
+    let delegation = try withState { state throws(Nfsstat4) in
+      state.index.clients.add(clientid, from: context.caller.address)
+      let change = state.delegations.reclaimableChange(of: file, by: clientid, in: state.index)
+      let unknown = ContentVersion(change: change, size: 0, isSettled: false, changedAt: .max)
+      return try reclaimDelegation(
+        claimed, on: file, version: unknown, clientid: clientid, hasBackchannel: false, &state)
+    }
+    if case .read(let read) = delegation {
+      filerDelegations.withLock { _ = $0[export, default: []].insert(read.stateid.other) }
+    }
+    return delegation
+  }
+
   /// Grants the delegation that a reclaim asks for, if any.
   ///
   /// If the file may have changed or the client cannot be called back, the delegation is granted
@@ -295,7 +317,11 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
 
   /// Whether an export has state of the previous run that has yet to be restored.
   public func isInGrace(_ export: UInt32) -> Bool {
-    !recovery.isGraceOver || deferred.hasClaims(in: export)
+    guard recovery.isGraceOver, !deferred.hasClaims(in: export) else { return true }
+    let reclaimed = filerDelegations.withLock { $0[export] ?? [] }
+    if withState({ reclaimed.contains(where: $0.delegations.contains) }) { return true }
+    filerDelegations.withLock { $0[export] = nil }
+    return false
   }
 
   /// Checks that LOCKT can give a reliable result.

@@ -367,6 +367,50 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     _ = recall(other, now: now, in: &index)
   }
 
+  /// Recalls the clients' delegations on a file, because the filer's delegation of it ends.
+  /// - Parameter isLost: if so, they become overdue instead, and their holders are not called.
+  public mutating func endLease(
+    _ file: NfsFh4, isLost: Bool, now: Instant, in index: inout StateIndex<OpenFile>
+  ) -> [MetadataDirective] {
+    var directives: [MetadataDirective] = []
+    for other in index.files[file]?.delegations.ids ?? [] {
+      guard let holder = delegations[other]?.clientid, index.clients[holder]?.registration.id == nil
+      else { continue }
+      directives += recall(other, now: now, in: &index)
+      if isLost { delegations[other]?.recalled = Self.lossTime }
+    }
+    return isLost ? [] : directives
+  }
+
+  /// The time of the recall of a delegation that has lost its lease.
+  private static var lossTime: Instant { .zero - .seconds(Int32.max) }
+
+  /// The files of the delegations that have been recalled.
+  public var recalledFiles: Set<NfsFh4> {
+    Set(recalledDelegations.compactMap { delegations[$0]?.file })
+  }
+
+  /// Gives the holders of recalled delegations a whole lease from now to return them.
+  public mutating func extendRecalls(
+    of files: Set<NfsFh4>, now: Instant, in index: StateIndex<OpenFile>
+  ) {
+    for other in files.flatMap({ index.files[$0]?.delegations.ids ?? [] }) {
+      guard let recalled = delegations[other]?.recalled, recalled != Self.lossTime else { continue }
+      delegations[other]?.recalled = now
+    }
+  }
+
+  /// Returns the version with which a client can reclaim a delegation that is recalled at once.
+  public func reclaimableChange(
+    of file: NfsFh4, by clientid: Clientid4, in index: StateIndex<OpenFile>
+  ) -> Changeid4 {
+    delegationByKey[ClientFile(clientid: clientid, file: file)].flatMap { delegations[$0]?.change }
+      ?? index.files[file]?.delegations.change ?? 0
+  }
+
+  /// Whether a delegation has not been returned or revoked.
+  public func contains(_ other: StateidOther) -> Bool { delegations[other] != nil }
+
   /// Recalls the delegations of other clients for an idle open. Data servers keep theirs.
   /// - Returns: whether there are none. Otherwise retry as for `beginChange`.
   public mutating func recallClients(

@@ -14,6 +14,24 @@ public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   /// - Returns: nil if the file has a writer, or if writers cannot be blocked.
   func takeReadLease(on file: OpenFile) -> OpenFile?
 
+  /// Like `open` for reading and `takeReadLease`, for files of one filer. The filer's own read
+  /// delegations are the leases, and it is asked for them all at once.
+  /// - Parameter onEnd: called on any thread with a file's handle when the filer wants its
+  ///   delegation back, which it gets once the result is released, or when that is lost.
+  /// - Returns: nil for files of a local disk. An element is nil if the file has no delegation.
+  func takeFilerLeases(
+    on objects: [Object], for caller: Caller,
+    onEnd: @escaping @Sendable (NfsFh4, _ isLost: Bool) -> Void
+  ) -> [OpenFile?]?
+
+  /// Whether the lease under which clients have delegations on a file has kept all writers out
+  /// until now, also across a restart of the MDS. If not, it reports their locks as lost.
+  /// - Throws: NFS4ERR_DELAY if a filer does not say.
+  func confirmLease(on file: OpenFile) throws(Nfsstat4) -> Bool
+
+  /// Whether a file is on a filer that does not reply, or is in its grace period. Never blocks.
+  func isFilerUnavailable(for file: NfsFh4) -> Bool
+
   /// Called when a client reads a file for which `takeReadLease` failed and on which no client
   /// holds locks. If a local process is writing to the file, the file system gives the file a new
   /// change attribute once that process has finished.
@@ -43,6 +61,15 @@ extension LocalWriterDetection {
   public func isBeingWritten(_ file: OpenFile) -> Bool { false }
 
   public func takeReadLease(on file: OpenFile) -> OpenFile? { isBeingWritten(file) ? nil : file }
+
+  public func takeFilerLeases(
+    on objects: [Object], for caller: Caller,
+    onEnd: @escaping @Sendable (NfsFh4, _ isLost: Bool) -> Void
+  ) -> [OpenFile?]? { nil }
+
+  public func confirmLease(on file: OpenFile) throws(Nfsstat4) -> Bool { true }
+
+  public func isFilerUnavailable(for file: NfsFh4) -> Bool { false }
 
   public func trackLocalWriter(of file: OpenFile) {}
 

@@ -156,6 +156,39 @@ package struct FilerContents {
       && (rights.contains(.READ) || !access.contains(.read))
   }
 
+  /// See `LocalWriterDetection.takeFilerLeases`. Files that the filer has delegated already cost
+  /// it at most a check of their attributes in each second, however many nodes ask.
+  package func lease(
+    _ objects: [FilerObject], for caller: Caller,
+    onEnd: @escaping @Sendable (NfsFh4, _ isLost: Bool) -> Void
+  ) -> [FilerFile?] {
+    var files = [FilerFile?](repeating: nil, count: objects.count)
+    let versions = export.versions.delegations
+    guard export.client.facts.version != .v3, export.client.obstacleToLocks() == nil,
+      !export.isOutOfReach, !export.isInGrace, let user = try? export.user(caller)
+    else { return files }
+    var wanted = objects.indices.filter {
+      objects[$0].type == .NF4REG && versions.mayDelegate(objects[$0])
+    }
+    let rights = export.verdicts.rights(
+      of: user, to: wanted.map { objects[$0] }, since: export.recently)
+    wanted = zip(wanted, rights).filter { (try? $1.get())?.contains(.READ) == true }.map(\.0)
+    let replies = export.client.readDelegations(of: wanted.map { objects[$0].remote }, as: user)
+    versions.recordReplies(replies, for: wanted.map { objects[$0] })
+    var since = export.recently
+    for (index, reply) in zip(wanted, replies) {
+      let object = objects[index]
+      guard let delegation = (try? reply.get())?.delegation,
+        let lease = delegation.hold({ [handle = object.handle] in onEnd(handle, $0) })
+      else { continue }
+      since = max(since, delegation.grantedAt)
+      files[index] = FilerFile(object, access: .read, user: user, lease: lease)
+    }
+    // The files may have changed before they were delegated.
+    FilerObject.refresh(files.compactMap { $0?.object }, since: since)
+    return files.map { $0.flatMap { $0.object.cached(since: since) == nil ? nil : $0 } }
+  }
+
   /// - Throws: the errors of `FileReading.openUnchecked`.
   package func openUnchecked(_ object: FilerObject) throws(Nfsstat4) -> FilerFile {
     try object.requireRegular()

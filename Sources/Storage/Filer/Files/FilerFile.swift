@@ -17,16 +17,19 @@ package final class FilerFile: Sendable {
   let hasUnstableData = Atomic(false)
   /// Set if its I/O must fail once these locks are lost.
   let holder: FilerLockHolder?
+  /// A result of `FilerDelegation.hold`.
+  private let lease: (any Sendable)?
 
   init(
     _ object: FilerObject, access: FileAccess, user: AuthsysParms?, open: (any FilerOpen)? = nil,
-    holder: FilerLockHolder? = nil
+    holder: FilerLockHolder? = nil, lease: (any Sendable)? = nil
   ) {
     self.object = object
     self.access = access
     self.user = user
     self.open = open
     self.holder = holder
+    self.lease = lease
     count(1)
   }
 

@@ -140,6 +140,13 @@ package struct FilerLocker {
     return true
   }
 
+  /// - Throws: the errors of `LocalWriterDetection.confirmLease`.
+  package func confirmLease(on object: FilerObject) throws(Nfsstat4) -> Bool {
+    if try export.client.hasKeptDelegation(of: object.remote) { return true }
+    reportLoss(on: object, because: "the filer has revoked the delegation under which it was taken")
+    return false
+  }
+
   package func lockedFile(of holder: any RangeLockHolder, for file: FilerFile) -> FilerFile? {
     guard let holder = holder as? FilerLockHolder else { return file }
     guard !holder.isLost else { return nil }

@@ -18,6 +18,9 @@ package enum Freshness: Sendable {
 extension FilerExport {
   var isOutOfReach: Bool { meter.isOutOfReach }
 
+  /// Whether the filer cannot take a client's opens and locks.
+  package var isUnavailable: Bool { meter.stalledAt != nil || client.isFilerInGrace }
+
   /// Whether `revalidate_seconds` is above its default, so that cached state can outlast a stall.
   var acceptsLateChanges: Bool {
     definition.revalidateTime > FilerMeter.stallTime + FilerObject.cacheTime

@@ -80,6 +80,8 @@ final class ReadDelegations: Sendable {
     var token = UInt64.random(in: 0...(.max))
     /// Is part of the token of a young file without an entry.
     var youngToken = UInt64.random(in: 0...(.max))
+    /// The files for which a node has recently got no delegation, so that others do not ask.
+    var declined = BoundedCache<UInt64, Bool>(capacity: 65_536)
     var grants: Grants
     var areGrantsChanged = false
     /// By `FilerStatus.fileSystem`.
@@ -108,7 +110,7 @@ final class ReadDelegations: Sendable {
     state = Mutex(State(grants: (watcher == nil ? nil : grants) ?? Grants()))
   }
 
-  var count: Int { state.withLock { $0.entries.count } }
+  var count: Int { state.withLock { $0.entries.count + $0.declined.count } }
 
   /// Returns what must be stored; nil if it has not changed since the last call.
   func takeChangedGrants() -> Grants? {
@@ -176,6 +178,25 @@ final class ReadDelegations: Sendable {
     let file = File(object, seen)
     return state.withLock { state in
       (file.isYoung || mayHideOverwrites(of: file, state)) && current(file, &state)?.proof == nil
+    }
+  }
+
+  /// Whether a file's version is sure to last for as long as a new delegation does, and the filer
+  /// has not just declined one.
+  func mayDelegate(_ object: FilerObject) -> Bool {
+    let file = File(object, object.lastSeen)
+    return state.withLock { state in
+      !file.isYoung && state.declined[file.key] == nil
+        && state.grants.lastingTokens[file.fileSystem] == nil
+        && (watcher == nil || current(file, &state)?.proof?.delegation?.isValid == true)
+    }
+  }
+
+  /// Records the filer's replies for files that nodes want to have delegated.
+  func recordReplies(_ replies: [Result<DelegationReply, Nfsstat4>], for objects: [FilerObject]) {
+    for (reply, object) in zip(replies, objects) where (try? reply.get())?.delegation == nil {
+      let key = object.identity(in: object.lastSeen.status)
+      state.withLock { $0.declined[key] = true }
     }
   }
 
@@ -255,6 +276,7 @@ final class ReadDelegations: Sendable {
 
   func expire(now: Instant) {
     state.withLock { state in
+      state.declined.expire(unusedFor: .seconds(120), now: now)
       let count = state.entries.count
       state.entries.expire(unusedFor: Self.idleTime, now: now)
       if state.entries.count != count { state.token = .random(in: 0...(.max)) }

@@ -569,6 +569,10 @@ final class NFSv3Client: FilerClient {
     lockManager.inherited.contains { $0.key.file == file && $0.user.uid == user.uid }
   }
 
+  func hasKeptDelegation(of file: NfsFh4) -> Bool { false }
+
+  var isFilerInGrace: Bool { false }
+
   func keepInheritedOpens() -> (any Sendable)? { nil }
 }
 

@@ -220,6 +220,7 @@ private struct NFSv4Batch {
       let isLost = [.NFS4ERR_STALE_CLIENTID, .NFS4ERR_BADSESSION, .NFS4ERR_DEADSESSION]
         .contains(reply.status)
       if isLost, reply.epoch == session.view.epoch { session.replace() }
+      if reply.status == .NFS4ERR_GRACE { session.recordGrace() }
       mustPause = true
       return pending.insert(index, at: 0)
     case .NFS4ERR_REP_TOO_BIG, .NFS4ERR_REQ_TOO_BIG, .NFS4ERR_TOO_MANY_OPS, .NFS4ERR_RESOURCE,

@@ -465,6 +465,15 @@ final class NFSv4Client: FilerClient {
     locks?.isInherited(file, by: user) ?? false
   }
 
+  func hasKeptDelegation(of file: NfsFh4) throws(Nfsstat4) -> Bool {
+    if let held = table.delegations.heldStateid(of: file) { return try table.confirm(held) }
+    let earlier = locks?.tables.filter(\.isInherited) ?? []
+    for run in earlier where try !run.session.hasKeptEarlierState() { return false }
+    return !earlier.isEmpty
+  }
+
+  var isFilerInGrace: Bool { (locks?.tables ?? [table]).contains { $0.session.isFilerInGrace } }
+
   func keepInheritedOpens() -> (any Sendable)? { locks.map(NFSv4LockTable.Pin.init) }
 }
 

@@ -195,6 +195,7 @@ final class NFSv4LockTable: Sendable {
 
   func releaseInherited() -> [NfsFh4] {
     isInGrace.store(false, ordering: .sequentiallyConsistent)
+    for table in tables { table.delegations.resumeReturns() }
     let unheld = locks.withLock { $0.values.filter { $0.holderCount == 0 }.map(\.lock) }
     let files = unheld.filter { $0.record?.ranges.isEmpty == false }.map(\.file)
     for lock in unheld { remove(lock) { $0 == 0 } }
@@ -270,7 +271,8 @@ final class NFSv4LockTable: Sendable {
   /// - Parameter waits: false to call neither the filer nor the store, and to keep everything.
   func shutDown(keepsLocks: Bool, waits: Bool) {
     for (table, stored) in clients.withLock({ $0 }) {
-      let isKept = keepsLocks && (table.isInherited || table.openCount > 0)
+      let isKept =
+        keepsLocks && (table.isInherited || table.openCount > 0 || table.delegations.hasHolds)
       guard waits, !table.session.isShutDown else {
         table.session.shutDown(keepsState: true)
         continue

@@ -44,6 +44,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     var flags: Seq4Status = []
     var nextAudit = Instant.zero
     var nextBind = Instant.zero
+    var graceSeenAt: Instant?
   }
 
   /// The credential of the operations that manage the session. A filer may squash it.
@@ -119,6 +120,22 @@ final class NFSv4Session: SessionDelegate, RPCService {
       $0.isReady && !Self.endangersDelegations($0.flags)
         && MonotonicClock.now() < $0.renewedAt + $0.lease * 0.9
     }
+  }
+
+  /// Whether the filer has resumed the client ID of an earlier run, and has revoked nothing.
+  /// - Throws: NFS4ERR_DELAY if it does not reply.
+  func hasKeptEarlierState() throws(Nfsstat4) -> Bool {
+    let reply = call(.query) { _ in NFSv4Job([], as: Self.machine) }
+    guard reply.status == .NFS4_OK else { throw .NFS4ERR_DELAY }
+    let flags = slots.statusFlags
+    return reply.epoch == 0 && flags.isDisjoint(with: [Self.revoked, .RECALLABLE_STATE_REVOKED])
+  }
+
+  func recordGrace() { state.withLock { $0.graceSeenAt = MonotonicClock.now() } }
+
+  /// Linux repeats a call that the MDS has delayed within 15 seconds.
+  var isFilerInGrace: Bool {
+    state.withLock { $0.graceSeenAt }.map { MonotonicClock.now() - $0 < .seconds(20) } ?? false
   }
 
   private static func endangersDelegations(_ flags: Seq4Status) -> Bool {

@@ -43,7 +43,7 @@ final class NFSv4StateTable: Sendable {
   init(_ session: NFSv4Session, isInherited: Bool = false) {
     self.session = session
     self.isInherited = isInherited
-    delegations = NFSv4Delegations(session)
+    delegations = NFSv4Delegations(session, isInherited: isInherited)
     session.setTable(self)
   }
 
@@ -155,6 +155,7 @@ final class NFSv4StateTable: Sendable {
         "the filer has refused to reclaim opens; they will be opened again",
         metadata: ["filer": "\(session.options.address)", "errors": "\(refusals.map { "\($0)" })"])
     }
+    try delegations.reclaim(in: self)
     try locks?.reclaim(in: self)
   }
 
