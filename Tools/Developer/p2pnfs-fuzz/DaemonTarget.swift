@@ -37,6 +37,8 @@ final class DaemonTarget {
   private let cluster: FuzzCluster
   private var clients: [FuzzCluster.Route: RawClient] = [:]
   private var fileValues: [ByteBuffer] = []
+  /// The results of `openMountedFile()` for the latest client of the peer.
+  private var mountValues = [ByteBuffer](repeating: ByteBuffer(), count: 3)
   private var inputCount = 0
 
   init(_ kind: Kind, in directory: String) throws {
@@ -70,18 +72,21 @@ final class DaemonTarget {
   }
 
   /// The client ID, the session ID, the fuzzer's member ID, and then the results of
-  /// `openSampleFile()`. The corpus depends on this order.
+  /// `openSampleFile()` and `openMountedFile()`. The corpus depends on this order.
   private func placeholders(for client: RawClient) -> [ByteBuffer] {
     [
       ByteBuffer(integer: client.session.clientid), client.session.id.xdr,
       ByteBuffer(integer: cluster.credentials.local?.id.rawValue ?? 0),
-    ] + fileValues
+    ] + fileValues + mountValues
   }
 
   private func client(_ route: FuzzCluster.Route) throws -> RawClient {
     if let client = clients[route] { return client }
     let client = try cluster.client(route)
     clients[route] = client
+    if route.toPeer, !route.asMember {
+      mountValues = (try? client.openMountedFile()) ?? mountValues
+    }
     return client
   }
 

@@ -63,6 +63,14 @@ extension RawClient {
     return .invalid
   }
 
+  /// Opens the file in the export whose metadata the peer serves.
+  /// - Returns: in XDR, the handles of the export and of the file, and the open stateid.
+  func openMountedFile() throws -> [ByteBuffer] {
+    let directory = try lookup("meta")
+    let file = try open("file", in: directory)
+    return [directory.xdr, file.handle.xdr, file.stateid.xdr]
+  }
+
   /// Opens the file in the read-only export at the MDS and gets its layout.
   /// - Returns: in XDR, the handles of the writable export, the read-only export and the file; the
   ///   open stateid; the file as the block program names it; and the layout's handle and device.
