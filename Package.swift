@@ -136,7 +136,10 @@ let package = Package(
     .program("Tools/Developer/p2pnfs-demo", ["Commands", "Lab"]),
     .program(
       "Tools/Developer/p2pnfs-bench",
-      ["Benchmarks", "BlockStore", "ClusterRPC", "Commands", "ImportBenchmark", "Reports"]),
+      [
+        "Benchmarks", "BlockStore", "ClusterRPC", "Commands", "ImportBenchmark", "RawNFS",
+        "Reports",
+      ]),
     .program(
       "Tools/Developer/p2pnfs-fuzz", ["MetadataServer", "PeerServer", "RawNFS"], exclude: ["Corpus"]
     ),

@@ -28,6 +28,16 @@ extension ProcessTests {
       #expect(zip(measured, budgets).allSatisfy { $0 <= $1 }, "[cost] \(text)")
     }
 
+    /// Runs p2pnfs-bench, and returns what it writes as JSON.
+    private static func bench<Report: Decodable>(_ arguments: String...) throws -> Report {
+      let file = FileManager.default.temporaryDirectory.appending(
+        path: "costs-\(UUID().uuidString)")
+      defer { try? FileManager.default.removeItem(at: file) }
+      let program = URL(filePath: try Daemon.program("p2pnfs-bench"))
+      try Process.run(program, arguments: arguments + ["--json", file.path]).waitUntilExit()
+      return try JSONDecoder().decode(Report.self, from: Data(contentsOf: file))
+    }
+
     @Test("a recorded import stays within its budgets of requests and bytes")
     func recordedImport() throws {
       let folder = FileManager.default.temporaryDirectory.path + "/costs-\(UUID().uuidString)"
@@ -73,52 +83,14 @@ extension ProcessTests {
       return (name, least.map { Double($0) / Double(steps) })
     }
 
-    @Test("a warm peer's calls stay within their budgets of instructions")
-    func instructions() async throws {
-      let cluster = try await Cluster.create()
-      let counts = cluster.directory + "/counts"
-      let valgrind = "valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file=$0"
-      cluster.peer.prefix = ["sh", "-c", "exec \(valgrind) \"$@\" --no-watchdog", counts]
-      try await cluster.mds.start { $0.serveMetadata() }
-      let peer = try await cluster.peer.start()
-      try await Task.sleep(for: Cluster.settlingTime)
-      let (node, pid, steps) = (cluster.peerNode, peer.pid, 100)
-      let rows = try await node.inside {
-        func command(_ words: String...) throws {
-          let vgdb = try Process.run(
-            URL(filePath: "/usr/bin/vgdb"), arguments: ["--pid=\(pid)"] + words)
-          vgdb.waitUntilExit()
+    @Test("the calls of a warm peer and the MDS stay within their budgets of instructions")
+    func instructions() throws {
+      let costs: [String: [String: Double]] = try Self.bench("calls", "--instructions")
+      for server in ["peer", "mds"] {
+        for (kind, value) in try #require(costs[server]) {
+          try #require(value > costs["floor"]?[kind] ?? .infinity, "\(server) is not being counted")
+          try Self.check("\(server), \(kind)", [value / 1000])
         }
-        let client = try RawClient(to: node.address)
-        let directory = try client.lookup("dir", in: client.lookup("env"))
-        let file = try client.lookup("1", in: directory)
-        let mask = [FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.MODE, FATTR4.TIME_MODIFY]
-        let attributes = GETATTR4args(attrRequest: Bitmap4(attributes: mask))
-        let calls: [(String, () throws -> Void)] = [
-          ("LOOKUP", { _ = try client.lookup("1", in: directory) }),
-          ("GETATTR", { try client.perform(GETATTR.self, attributes, on: file) }),
-          ("READ", { try client.read(file, .anonymous) }),
-          ("OPEN and CLOSE", { try client.close(client.open("1", in: directory)) }),
-        ]
-        try command("instrumentation", "on")
-        var dumpCount = 0
-        return try calls.map { name, call in
-          // Timers and cold caches only add instructions, so the cheapest batch counts.
-          let batches = try (0..<5).map { _ in
-            try command("zero")
-            for _ in 0..<steps { try call() }
-            try command("dump")
-            dumpCount += 1
-            let text = try String(contentsOfFile: "\(counts).\(dumpCount)", encoding: .utf8)
-            return text.firstMatch(of: /\ntotals: (\d+)/).flatMap { Double($0.1) } ?? .infinity
-          }
-          return (name, (batches.min() ?? 0) / Double(steps) / 1000)
-        }
-      }
-      await cluster.peer.kill()
-      for (name, value) in rows {
-        try #require((1..<10_000).contains(value), "the peer is not being counted")
-        try Self.check(name, [value])
       }
     }
 

@@ -6,7 +6,7 @@ public struct JobsTestBed: Sendable {
   /// One job in one stage. CPU times, bytes and requests are sums over all nodes.
   public struct Run: Encodable, Sendable {
     public var job: String
-    /// The mode, after the word "other" if another build ran.
+    /// The mode, after the word "other" if another build ran, or the kind of floor after "floor".
     public var server: String
     public var stage: ImportRun.Stage
     /// The time of the job alone, on the slowest node.
@@ -78,10 +78,13 @@ public struct JobsTestBed: Sendable {
   }
 
   /// Runs every job in the stages, on the kernel's server or on a new MDS with empty peers.
-  /// - Parameter program: the `p2pnfsd` of another build, or nil for this build's.
+  /// - Parameters:
+  ///   - program: the `p2pnfsd` of another build, or nil for this build's.
+  ///   - floor: what runs on each node in the mode `plain`. It counts as the node's peer.
   /// - Throws: `LabError` if a daemon or a job fails, or a result is wrong.
   public func measure(
-    _ stages: [ImportRun.Stage], _ mode: ImportMode, program: String?, report: (Run) -> Void
+    _ stages: [ImportRun.Stage], _ mode: ImportMode, program: String?, floor: Floor? = nil,
+    report: (Run) -> Void
   ) async throws {
     let stages = stages.filter { mode.hasCache || $0 == $0.withoutPeers }
     let names = stages.flatMap { stage in clients(in: stage).map { "\(stage)-\($0.guest.name)" } }
@@ -89,15 +92,21 @@ public struct JobsTestBed: Sendable {
     if try await !runOnServer("prepare " + targets.joined(separator: " "), mode).isEmpty {
       try await Task.sleep(for: Cluster.settlingTime)
     }
+    let server = floor.map { "floor \($0)" } ?? (program == nil ? "" : "other ") + mode.rawValue
     func runJobs(at mds: Daemon?, peers: [Daemon]) async throws {
+      var floors: [Daemon] = []
+      let source = floor == .relay ? cluster.origin.address : workload.exported
+      for node in cluster.nodes {
+        if let floor { floors.append(try await floor.start(on: node, from: source)) }
+      }
       for job in jobs {
         for stage in stages {
-          var run = Run(
-            job: job.name, server: (program == nil ? "" : "other ") + mode.rawValue, stage: stage)
-          try await measure(&run, mode, at: mds, peers: peers, expecting: job.output)
+          var run = Run(job: job.name, server: server, stage: stage)
+          try await measure(&run, mode, at: mds, peers: peers + floors, expecting: job.output)
           report(run)
         }
       }
+      for daemon in floors { await daemon.kill() }
     }
     if mode.hasMDS {
       cluster.use(program: program)
@@ -141,7 +150,7 @@ public struct JobsTestBed: Sendable {
         }
       }
     }
-    for (guest, _) in active { try await mount(on: guest, mode) }
+    for (guest, _) in active { try await mount(on: guest, mode, onNode: !peers.isEmpty) }
     try await addRequests(times: -1)
     try await addCounters(times: -1)
     run.seconds = try await time(run, on: active, expecting: output)
@@ -157,10 +166,13 @@ public struct JobsTestBed: Sendable {
     run.operations = run.operations.filter { $0.value != 0 }
   }
 
-  private func mount(on guest: Guest, _ mode: ImportMode) async throws {
+  /// - Parameter onNode: whether a peer or a floor runs on the guest's node.
+  private func mount(on guest: Guest, _ mode: ImportMode, onNode: Bool) async throws {
     let server = (mode.hasMDS ? nil : kernel?.guest.address) ?? cluster.origin.address
     if mode == .metadata {
       try await guest.mountFromPeer(server, path: ImportCluster.exportPath, at: "/mnt/nfs")
+    } else if mode == .plain, onNode {
+      try await guest.mount(guest.node.address, path: ImportCluster.exportPath)
     } else {
       try await guest.mount(server, path: ImportCluster.exportPath)
     }

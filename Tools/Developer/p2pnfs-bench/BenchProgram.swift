@@ -14,6 +14,6 @@ struct BenchProgram: AsyncParsableCommand {
       FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
       ModelCommand.self, DatasetCommand.self, FilerCommand.self, DistanceCommand.self,
       SparseCommand.self, ReaderCommand.self, ReplayCommand.self,
-      CalibrationCommand.self, AssessCommand.self,
+      CalibrationCommand.self, AssessCommand.self, CallsCommand.self,
     ])
 }

@@ -5,6 +5,8 @@ import ImportBenchmark
 import Lab
 import Terminal
 
+extension Floor: ExpressibleByArgument {}
+
 /// Times everyday jobs in stock Linux clients, beside plain NFS.
 struct JobsCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
@@ -25,6 +27,13 @@ struct JobsCommand: AsyncParsableCommand {
 
   @Option(parsing: .upToNextOption, help: "The modes to compare with this build's plain NFS.")
   var modes: [ImportMode] = [.kernel, .layouts, .metadata]
+
+  @Option(
+    help: """
+      Also measure the least that a program on the node can cost: a server that checks nothing, \
+      for jobs that only read, or a relay that reads nothing.
+      """)
+  var floor: Floor?
 
   @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
   var stages: [ImportRun.Stage] = [.first, .cold, .warm, .together]
@@ -81,13 +90,15 @@ struct JobsCommand: AsyncParsableCommand {
     report.pingMilliseconds = testBed.pingMilliseconds
     report.kernelServer = testBed.kernelServer
     report.client = testBed.client
-    var servers = ([.plain] + modes.filter { $0 != .plain }).map { ($0, String?.none) }
-    if let otherDaemon { servers += modes.filter(\.hasMDS).map { ($0, otherDaemon) } }
+    var servers: [(mode: ImportMode, program: String?, floor: Floor?)] =
+      ([.plain] + modes.filter { $0 != .plain }).map { ($0, nil, nil) }
+    if let otherDaemon { servers += modes.filter(\.hasMDS).map { ($0, otherDaemon, nil) } }
+    if let floor { servers.append((.plain, nil, floor)) }
     let inTurn = [.first, .again, .cold, .warm].filter(stages.contains)
     for round in 1...rounds {
       for series in [inTurn, [.together].filter(stages.contains)] where !series.isEmpty {
-        for (mode, program) in servers {
-          try await testBed.measure(series, mode, program: program) { run in
+        for (mode, program, floor) in servers {
+          try await testBed.measure(series, mode, program: program, floor: floor) { run in
             progress.show("Round \(round) of \(rounds): \(run.job), \(run.server), \(run.stage)")
             report.runs.append(run)
           }

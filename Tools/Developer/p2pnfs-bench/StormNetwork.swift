@@ -22,6 +22,12 @@ final class StormNetwork: Sendable {
   struct Limit: Sendable {
     var rate: LinkRate
     var queueMilliseconds: Int
+    /// If set, the link carries single frames with this MTU, instead of offloaded segments.
+    var mtu: Int?
+
+    var burstBytes: Int {
+      mtu.map { max(2 * $0, Int(rate.bytesPerSecond / 400)) } ?? rate.burstBytes
+    }
   }
 
   let network: Network
@@ -104,9 +110,10 @@ final class StormNetwork: Sendable {
       "ip", "link", "add", port, "type", "veth", "peer", "name", interface, "netns",
       node.requireNamespace(),
     ])
-    try await rack.run(["ip", "link", "set", "dev", port, "master", "br0", "up"])
+    let frames = limit.mtu.map { ["mtu", "\($0)", "gso_max_segs", "1"] } ?? []
+    try await rack.run(["ip", "link", "set", "dev", port] + frames + ["master", "br0", "up"])
     let bridge = isBridged ? ["master", "br0"] : []
-    try await node.run(["ip", "link", "set", "dev", interface] + bridge + ["up"])
+    try await node.run(["ip", "link", "set", "dev", interface] + frames + bridge + ["up"])
     try await Self.limit(rack, port, to: limit)
     try await Self.limit(node, interface, to: limit)
   }
@@ -121,7 +128,7 @@ final class StormNetwork: Sendable {
   private static func limit(_ node: Node, _ interface: String, to limit: Limit) async throws {
     try await node.run([
       "tc", "qdisc", "replace", "dev", interface, "root", "tbf", "rate", "\(limit.rate)", "burst",
-      "\(limit.rate.burstBytes)", "latency", "\(limit.queueMilliseconds)ms",
+      "\(limit.burstBytes)", "latency", "\(limit.queueMilliseconds)ms",
     ])
   }
 

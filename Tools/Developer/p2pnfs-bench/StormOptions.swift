@@ -18,6 +18,12 @@ struct StormOptions: ParsableArguments {
   var queue = 25
 
   @Option(
+    help: ArgumentHelp(
+      "Send single frames with this MTU, which costs more CPU time than offloaded segments.",
+      valueName: "bytes"))
+  var mtu: Int?
+
+  @Option(
     name: .long,
     help: ArgumentHelp(
       "The nodes' TCP congestion control. reno is available everywhere and behaves like cubic "
@@ -138,11 +144,16 @@ struct StormOptions: ParsableArguments {
   @Option(help: "Fail if no reader makes progress for this many seconds.")
   var stallTimeout = 60
 
+  func limit(_ rate: LinkRate) -> StormNetwork.Limit {
+    StormNetwork.Limit(rate: rate, queueMilliseconds: queue, mtu: mtu)
+  }
+
   func validate() throws {
     try check("peers", peers, 1...128)
     try check("busy-loops", busyLoops, 0...16)
     try check("idle", idle, 0...3600)
     try check("queue", queue, 1...10_000)
+    try check("mtu", mtu ?? 1500, 1280...9216)
     guard congestionControl.wholeMatch(of: /[a-z0-9_]+/) != nil else {
       throw ValidationError(
         "--congestion-control: invalid value '\(congestionControl)', expected a name such as reno")

@@ -47,10 +47,9 @@ struct StormRun {
     try JSONEncoder().encode(manifest).write(to: URL(filePath: manifestPath))
 
     progress.note("Creating \(options.peers + 1) network nodes")
-    let limit = StormNetwork.Limit(rate: options.rate, queueMilliseconds: options.queue)
+    let limit = options.limit(options.rate)
     let topology = try await StormNetwork.create(
-      on: network, rackCount: options.racks,
-      between: StormNetwork.Limit(rate: options.rackRate, queueMilliseconds: options.queue),
+      on: network, rackCount: options.racks, between: options.limit(options.rackRate),
       congestionControl: options.congestionControl)
     let mdsNode = try await topology.node("mds", rack: 1, limit: limit)
     var nodes: [Node] = []
@@ -229,8 +228,7 @@ struct StormRun {
     for peer in peers where peer.fate == .slow {
       let (up, down) = isFaulty ? options.rates(of: peer.number) : (options.rate, options.rate)
       try await topology.limit(
-        peer.node, rack: peer.rack, up: .init(rate: up, queueMilliseconds: options.queue),
-        down: .init(rate: down, queueMilliseconds: options.queue))
+        peer.node, rack: peer.rack, up: options.limit(up), down: options.limit(down))
     }
     guard !options.lossy.isEmpty else { return }
     // The receivers drop the packets, because a sender's own filter would tell TCP of the loss.

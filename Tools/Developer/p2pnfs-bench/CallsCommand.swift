@@ -1,0 +1,135 @@
+import ArgumentParser
+import Benchmarks
+import Commands
+import Foundation
+import ImportBenchmark
+import Lab
+import Terminal
+
+/// Measures what each kind of call costs a server whose caches are warm.
+struct CallsCommand: AsyncParsableCommand {
+  enum Server: String, CaseIterable, ExpressibleByArgument, Sendable { case floor, peer, mds }
+
+  static let configuration = CommandConfiguration(
+    commandName: "calls",
+    abstract: "Measure the CPU time or the instructions of each kind of call, beside a floor.",
+    discussion: """
+      A userspace client makes one call at a time, for \(CallLoop.fileCount) files of 4 KiB in \
+      turn. Timers and cold caches only add to the cost, so the cheapest round counts.
+      """)
+
+  @Option(parsing: .upToNextOption, help: "The servers to measure.")
+  var servers = Server.allCases
+
+  @Flag(help: "Count instructions with callgrind, instead of measuring nanoseconds of CPU time.")
+  var instructions = false
+
+  @Option(help: "The number of rounds. (default: 5 for instructions, and otherwise 100)")
+  var rounds: Int?
+
+  @Option(help: "The p2pnfsd of another build, to measure instead of this one.")
+  var otherDaemon: String?
+
+  @Option(help: "Write the results as JSON to this file.")
+  var json: String?
+
+  func validate() throws { try check("rounds", rounds ?? 1, 1...10_000) }
+
+  func run() async throws {
+    try OutputFile.check(json)
+    let costs = try await interruptible {
+      try await Network.temporary { try await measure(on: $0) }
+    }
+    let header = [instructions ? "instructions" : "nanoseconds"] + servers.map(\.rawValue)
+    let rows = CallLoop.Kind.allCases.map { kind in
+      [kind.rawValue] + servers.map { "\(costs[$0.rawValue]?[kind.rawValue] ?? 0)" }
+    }
+    print(TextTable.lines([header] + rows).joined(separator: "\n"))
+    try writeJSON(costs, to: json)
+  }
+
+  /// Returns the cost of one call, by server and kind.
+  private func measure(on network: Network) async throws -> [String: [String: Int]] {
+    let cluster = try await Cluster(on: network, nodeCount: 1)
+    for number in 0..<CallLoop.fileCount {
+      try Data((0..<CallLoop.fileBytes).map { _ in .random(in: 0...255) })
+        .write(to: URL(filePath: "\(cluster.exportPath)/\(number)"))
+    }
+    try await Task.sleep(for: Cluster.settlingTime)
+    var costs: [String: [String: Int]] = [:]
+    let progress = ProgressLine()
+    for server in servers {
+      progress.show("Measuring the \(server)")
+      let dumps = "\(network.directory)/counts-\(server)"
+      let daemon = try await start(server, in: cluster, dumps: dumps)
+      costs[server.rawValue] = try await cluster.nodes[0].inside {
+        try measure(daemon, path: server == .mds ? ".direct/env" : "env", dumps: dumps)
+      }
+      await daemon.kill()
+      await cluster.mds.kill()
+      try? FileManager.default.removeItem(atPath: cluster.mds.configuration.stateDirectory)
+    }
+    progress.clear()
+    return costs
+  }
+
+  private func start(_ server: Server, in cluster: Cluster, dumps: String) async throws -> Daemon {
+    let valgrind = "valgrind -q --tool=callgrind --instr-atstart=no --callgrind-out-file=$0"
+    let script = "exec \(valgrind) \"$@\"" + (server == .floor ? "" : " --no-watchdog")
+    let prefix = instructions ? ["sh", "-c", script, dumps] : []
+    guard server != .floor else {
+      return try await Floor.server.start(
+        on: cluster.nodes[0], from: cluster.exportPath, prefix: prefix)
+    }
+    let peer = cluster.peers[0]
+    (cluster.mds.program, peer.program) = (otherDaemon, otherDaemon)
+    cluster.mds.prefix = server == .mds ? prefix : []
+    let mds = try await cluster.mds.start {
+      $0.exports = [Export(path: cluster.exportPath, pseudo: "/env", servesMetadata: true)]
+      $0.exports[0].isWritable = true
+    }
+    guard server == .peer else { return mds }
+    cluster.useRuntimeDirectories()
+    peer.prefix += prefix
+    return try await peer.start()
+  }
+
+  private func measure(_ daemon: Daemon, path: String, dumps: String) throws -> [String: Int] {
+    func control(_ words: String...) throws {
+      let vgdb = Process()
+      vgdb.executableURL = URL(filePath: "/usr/bin/vgdb")
+      vgdb.arguments = ["--pid=\(daemon.pid)"] + words
+      vgdb.standardError = FileHandle.nullDevice
+      try vgdb.run()
+      vgdb.waitUntilExit()
+    }
+    var (dumpCount, seconds) = (0, 0.0)
+    /// Returns the cost since it was last called.
+    func cost() throws -> Double {
+      guard instructions else {
+        let now = try daemon.cpuSeconds()
+        return (now - exchange(&seconds, with: now)) * 1e9
+      }
+      try control("dump")
+      dumpCount += 1
+      let text = try String(contentsOfFile: "\(dumps).\(dumpCount)", encoding: .utf8)
+      guard let total = text.firstMatch(of: /\ntotals: (\d+)/).flatMap({ Double($0.1) }) else {
+        throw LabError("callgrind has counted no instructions", logTail: daemon.logTail)
+      }
+      return total
+    }
+    let loop = try CallLoop(to: daemon.node.address, path: path)
+    for kind in CallLoop.Kind.allCases { try loop.run(kind) }
+    if instructions { try control("instrumentation", "on") }
+    _ = try cost()
+    var least: [String: Int] = [:]
+    for _ in 0..<(rounds ?? (instructions ? 5 : 100)) {
+      for kind in CallLoop.Kind.allCases {
+        try loop.run(kind)
+        let each = Int(try cost()) / CallLoop.fileCount
+        least[kind.rawValue] = min(each, least[kind.rawValue] ?? each)
+      }
+    }
+    return least
+  }
+}
