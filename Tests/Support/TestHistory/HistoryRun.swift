@@ -200,14 +200,14 @@ public final class HistoryRun {
 
   private func run(_ step: MountHistory.Step) async throws {
     switch step {
-    case .warm(let directory, let node, let byteCount):
+    case .warm(let directory, let node, let byteCount, let passes):
       // The twins may otherwise be idle for longer than their leases.
       for client in bed.clients { _ = try await client.twin.perform(.list, in: directory, as: 0) }
       try await distribute(directory)
-      guard byteCount > 0 else { return }
+      guard byteCount > 0 || passes > 1 else { return }
       let heads = MountHistory.names.map { Request.head($0, byteCount: byteCount) }
       let expected = try await view(heads, in: directory, users: [0], by: bed.reference)
-      try await check(node, in: directory, isAmong: [expected])
+      for _ in 0..<passes { try await check(node, in: directory, isAmong: [expected]) }
     case .request(let request, let directory, let client, let user):
       let before = files(in: directory)
       try await compare(request, in: directory, client: client, user: user)

@@ -44,6 +44,8 @@ public struct MountHistory {
   /// A failure that ends by itself. The history goes on meanwhile.
   public enum Fault {
     case restartMDS
+    /// The MDS reloads a configuration in which the exports have changed.
+    case reload
     case restartPeer(Int)
     case pauseMDS(Duration)
     case pausePeer(Int, Duration)
@@ -69,7 +71,8 @@ public struct MountHistory {
 
   enum Step {
     /// Waits until the peers have the directory, and reads the start of each file on one node.
-    case warm(directory: Int, node: Int, byteCount: Int)
+    /// After three passes, a Linux client has delegations on the small ones.
+    case warm(directory: Int, node: Int, byteCount: Int, passes: Int)
     case request(Request, directory: Int, client: Int, user: Int)
     /// With a pause of the MDS, the next request wins the race with the notification of the change.
     case onServer(Change, directory: Int, pausesMDS: Bool)
@@ -79,7 +82,7 @@ public struct MountHistory {
 
     var directory: Int? {
       switch self {
-      case .warm(let number, _, _), .request(_, let number, _, _), .onServer(_, let number, _),
+      case .warm(let number, _, _, _), .request(_, let number, _, _), .onServer(_, let number, _),
         .inspect(let number):
         number
       case .fault: nil
@@ -152,6 +155,7 @@ public struct MountHistory {
       let first = steps.count
       steps += start + endings.removeFirst()
       if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
+      if number % 6 == 3 { steps.insert(.fault(.reload), at: first + 2) }
       if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
       if number % 4 == 1 {
         let fault = Fault.partition(pick([0, 1]), .milliseconds(100))
@@ -248,7 +252,8 @@ public struct MountHistory {
       choices = [[unnoticed, open, reader(.read)]]
       cached = 70_000
     }
-    let warm = Step.warm(directory: directory, node: node, byteCount: cached)
+    let passes = script == .lockedSmall || script == nil && directory % 4 != 2 ? 3 : 1
+    let warm = Step.warm(directory: directory, node: node, byteCount: cached, passes: passes)
     // Another user of the node reads with the opener's stateid.
     let other = [
       Step.request(.readAsAnother, directory: directory, client: node, user: pick([1, 2]))

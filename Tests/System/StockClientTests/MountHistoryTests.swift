@@ -12,12 +12,20 @@ extension StockClients {
       arguments: TestLength.isLong ? MountHistory.Variant.allCases : [.writable])
     func history(variant: MountHistory.Variant) async throws {
       for seed in TestLength.seeds {
+        var delegations = 0
         let failure = try await HistoryRun.failure(
           seed: seed, episodeCount: TestLength.isLong ? 24 : 6, isPrivate: variant.isPrivate
         ) { run in
-          try await Network.temporary { await run(try await TestBed(on: $0, variant: variant)) }
+          try await Network.temporary { network in
+            let bed = try await TestBed(on: network, variant: variant)
+            await run(bed)
+            for peer in bed.cluster.peers {
+              delegations += try await peer.daemon.metric("p2pnfs_mount_delegations_total")
+            }
+          }
         }
         if let failure { Issue.record("\(failure)") }
+        #expect(delegations > 0)
       }
     }
 
@@ -199,6 +207,10 @@ private struct TestBed: HistoryTestBed {
       kill(local.pid, SIGUSR1)
       // An idle client would notice the restart only with its next renewal.
       for guest in guests { try await guest.check("stat -f /mnt/*") }
+    case .reload:
+      let original = cluster.mds.configuration
+      try await cluster.mds.apply { $0.exports[0].clients.append("192.0.2.0/24") }
+      try await cluster.mds.apply { $0 = original }
     case .pauseMDS(let time): pause(try cluster.mds.daemon, for: time)
     case .pausePeer(let node, let time): pause(try cluster.peers[node].daemon, for: time)
     case .partition(let index, let time):

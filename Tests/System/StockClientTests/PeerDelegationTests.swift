@@ -39,20 +39,32 @@ extension StockClients {
       }
     }
 
-    @Test("small files that are read repeatedly need no calls, and hardly involve the MDS")
-    func passes() async throws {
-      let (inside, _) = try await makeFiles("$(seq 300)", in: "passes")
+    /// The patterns of `Tools/bench jobs`, in which `pass` reads each of 300 files.
+    private static let jobs = [
+      "passes": "for n in $(seq 10); do pass; done",
+      "imports": "for n in $(seq 5); do (pass; ls > /dev/null); done",
+      "ranks": "for n in $(seq 8); do pass & done; wait",
+      "make": "for j in 1 2; do (for n in $(seq 15); do [ -e missing ] || pass; done) & done; wait",
+    ]
+
+    @Test(
+      "small files that are read repeatedly need no calls, and hardly involve the MDS",
+      arguments: jobs.keys.sorted())
+    func repeatedReads(job: String) async throws {
+      let (inside, _) = try await makeFiles("$(seq 300)", in: job)
       let (guest, mds) = (try await cluster.client(0), try cluster.mds.daemon)
-      let pass = "for n in $(seq 300); do read line < \(inside)/$n; done"
-      try await guest.check("ls -l \(inside); \(pass)")
+      let start = "cd \(inside); pass() { for f in $(seq 300); do read line < $f; done; }; "
+      try await guest.check(start + "ls -l; pass")
       try await guest.dropCaches()
-      let before = (try await sentCount("OPEN"), try await mds.metric("compounds_total"))
-      try await guest.check("for pass in $(seq 10); do \(pass); done")
-      let opens = try await sentCount("OPEN") - before.0
+      let before = try await (sentCount("OPEN"), sentCount(""), mds.metric("compounds_total"))
+      try await guest.check(start + #require(Self.jobs[job]))
+      let (opens, calls) = try await (sentCount("OPEN") - before.0, sentCount("") - before.1)
       // This makes the client return them.
       try await guest.dropCaches()
-      let requests = try await mds.metric("compounds_total") - before.1
+      let requests = try await mds.metric("compounds_total") - before.2
+      print("cost of \(job): \(opens) OPENs, \(calls) calls, \(requests) at the MDS")
       #expect(opens <= 400, "[cost] \(opens) OPENs")
+      #expect(calls <= 1000, "[cost] \(calls) calls")
       #expect(requests <= 60, "[cost] \(requests) requests at the MDS")
     }
 

@@ -107,6 +107,8 @@ import Testing
     func inject(_ fault: MountHistory.Fault) throws {
       switch fault {
       case .restartPeer(let node): try cluster.peers[node].restart()
+      // Only a daemon's process reloads.
+      case .reload: break
       case .restartMDS:
         try cluster.mds.stop()
         try releaseLocks()

@@ -68,6 +68,8 @@ struct FilerHistory {
   /// The directories in which a host may have a file open.
   private var holds: [Place: Set<String>] = [:]
   private var snapshotCount = 0
+  /// The most delegations that one process of the first peer has granted.
+  private var delegationCount = 0
   private var isQuotaFull = false
   private var log: [String] = []
 
@@ -110,7 +112,12 @@ struct FilerHistory {
         try await replenish()
         // Peers serve only the files that have been quiet for some seconds.
         if pick([true, false, false]) { try await Task.sleep(for: .seconds(4)) }
-        for host in site.nodes { try await survey(on: host) }
+        // A node gets a delegation at its third open of a file.
+        for host in site.nodes + site.nodes.prefix(1) + site.nodes.prefix(1) {
+          try await survey(on: host)
+        }
+        let granted = try await site.bed.cluster.peers[0].daemon.metric("mount_delegations_total")
+        delegationCount = max(delegationCount, granted)
         try await steps()
         log.append("\(event)")
         try await happen(event)
@@ -127,7 +134,9 @@ struct FilerHistory {
     holds = [:]
     for host in site.nodes { try await survey(on: host) }
     for twins in volumes { try await twins.compareTrees() }
-    print("\(site.variant.rawValue): seed \(seed) has had \(log.count) steps")
+    let counts = "\(log.count) steps and \(delegationCount) delegations"
+    print("\(site.variant.rawValue): seed \(seed) has had \(counts)")
+    #expect((delegationCount > 0) == (site.variant == .v4))
   }
 
   private mutating func pick<Element>(_ elements: [Element]) -> Element {
