@@ -213,7 +213,7 @@ package protocol FilerDelegation: AnyObject, Sendable {
 
   /// Keeps the delegation from being returned until the result is released, because clients may
   /// take read locks under it. It then also outlasts a restart of the filer or of the MDS.
-  /// - Parameter onEnd: called once, on any thread, when the filer wants the delegation back or has
+  /// - Parameter onEnd: called on any thread whenever the filer wants the delegation back or has
   ///   taken it.
   /// - Returns: nil if it is not valid.
   func hold(_ onEnd: @escaping @Sendable (_ isLost: Bool) -> Void) -> (any Sendable)?

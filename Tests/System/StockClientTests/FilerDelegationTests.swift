@@ -25,7 +25,7 @@ extension StockClients {
     func otherClients() async throws {
       try await Network.temporary { network in
         let bed = try await FilerTestBed(on: network, shares: [share])
-        let events = ["none", "peer", "stop", "kill", "filer"]
+        let events = ["none", "peer", "filer", "kill", "stop"]
         let names = ["written", "mode", "gone", "replaced", "revoked"] + events
         try await bed.populate(
           files: "for d in \(names.joined(separator: " ")); do mkdir $d; echo old > $d/file; done")

@@ -165,7 +165,8 @@ package struct FilerContents {
     var files = [FilerFile?](repeating: nil, count: objects.count)
     let versions = export.versions.delegations
     guard export.client.facts.version != .v3, export.client.obstacleToLocks() == nil,
-      !export.isOutOfReach, !export.isInGrace, let user = try? export.user(caller)
+      !export.definition.hasLocalLocks, !export.isOutOfReach, !export.isInGrace,
+      let user = try? export.user(caller)
     else { return files }
     var wanted = objects.indices.filter {
       objects[$0].type == .NF4REG && versions.mayDelegate(objects[$0])

@@ -178,9 +178,7 @@ final class NFSv4Delegations: CallbackHandler, Sendable {
   /// Returns a delegation, or tells its holders that it ends.
   private func end(_ key: StateidOther, isLost: Bool = false) {
     let entry = state.withLock { state -> Entry? in
-      guard let entry = state.held[key], entry.standing != .ending || entry.holdCount == 0 else {
-        return nil
-      }
+      guard let entry = state.held[key] else { return nil }
       state.held[key]?.standing = .ending
       if entry.holdCount == 0 { state.remove(key) }
       return entry

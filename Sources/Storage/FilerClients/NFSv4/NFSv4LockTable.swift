@@ -229,7 +229,8 @@ final class NFSv4LockTable: Sendable {
     let locks = all(in: table)
     for lock in locks { try lock.reclaim() }
     // After a failure, the next run finds stale stateids, and so reports the locks as lost.
-    if !locks.isEmpty { table.queue.async { try? self.save(table) } }
+    // Clients can have locks under the delegations of `main`.
+    if !locks.isEmpty || table === main { table.queue.async { try? self.save(table) } }
   }
 
   // MARK: Documents

@@ -10,6 +10,7 @@ enum FilerDifference: String, CaseIterable {
   case changedMode = "changed-mode"
   case refusal
   case sharedLock = "shared-lock"
+  case delegatedLock = "delegated-lock"
   case nodeVersion = "node-version"
   case deviceNumbers = "device-numbers"
 
@@ -17,10 +18,10 @@ enum FilerDifference: String, CaseIterable {
   static let lateness = Duration.seconds(4)
 
   /// Whether this difference explains two words of a result. ``lateChange`` explains none, because
-  /// a test waits for ``lateness`` instead. No test meets the other three that explain none.
+  /// a test waits for ``lateness`` instead. No test meets the others that explain none.
   func explains(control: Substring, tested: Substring) -> Bool {
     switch self {
-    case .lateChange, .changedMode, .refusal, .sharedLock: false
+    case .lateChange, .changedMode, .refusal, .sharedLock, .delegatedLock: false
     case .nodeVersion: control == "ENOLCK" && tested == "done"
     case .prefetchAtime: control.hasPrefix("atime=") && tested == "atime=recent"
     case .silentNode: control == "done" && tested == "EIO"
