@@ -26,7 +26,8 @@ import Testing
           var record = ByteBuffer(integer: step)
           // The sizes lie around those that fill one cell and two cells.
           let sizes = [0, 223, 224, 225, 456, 457, 3000]
-          record.writeRepeatingByte(UInt8(step % 251), count: sizes.randomElement(using: &random)!)
+          record.writeRepeatingByte(
+            UInt8(step % 251), count: sizes.randomElement(using: &random) ?? 0)
           places.append((try file.add(record), record))
         case 2, 3:
           guard let index = places.indices.randomElement(using: &random) else { continue }
@@ -52,7 +53,7 @@ import Testing
         var bytes = whole.prefix(.random(in: 0...whole.count, using: &random))
         // The damage is to the cells' headers, and makes cycles and links beyond the end.
         for index in bytes.indices where index % 256 < 24 && random.next() % 30 == 0 {
-          bytes[index] = [0, 1, 2, 3, 255].randomElement(using: &random)!
+          bytes[index] = [0, 1, 2, 3, 255].randomElement(using: &random) ?? 0
         }
         let found = RecordFile.records(in: ByteBuffer(bytes: bytes))
         #expect(found.map(\.readableBytes).reduce(0, +) <= bytes.count)

@@ -32,6 +32,10 @@ import XDR
   /// The values at the leaves of a message, without the names of fields.
   private func leaves(of value: Any) -> [String] {
     if let buffer = value as? ByteBuffer { return buffer.readableBytesView.map { "\($0)" } }
+    // A key also has a hash of its fields.
+    if let key = value as? PROXY_REOPEN4args.Key {
+      return leaves(of: (key.clientid, key.owner, key.handle))
+    }
     let mirror = Mirror(reflecting: value)
     guard mirror.children.isEmpty else { return mirror.children.flatMap { leaves(of: $0.value) } }
     return [mirror.displayStyle == .collection ? "" : "\(value)"]

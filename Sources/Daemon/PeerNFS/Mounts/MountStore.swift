@@ -60,7 +60,7 @@ final class MountStore: Sendable {
       places = [:]
       failure = nil
       // Remove any leftover file, because another user could own it.
-      unlink(records + ".new")
+      for name in [journal, records] { unlink(name + ".new") }
       do throws(IOError) {
         if table.clients.isEmpty {
           try remove(journal, records)
@@ -162,6 +162,10 @@ final class MountStore: Sendable {
   func handOver() {
     state.withLock { state in
       state.isStopping = true
+      state.rewrite()
+      guard state.failure != nil else { return }
+      // The records are smaller, because they do not contain the files of recent opens.
+      state.isStopping = false
       state.rewrite()
     }
   }

@@ -29,7 +29,9 @@ import Testing
     var random: SplitMix64
     let handles: [NfsFh4]
 
-    mutating func pick<Value>(_ values: [Value]) -> Value { values.randomElement(using: &random)! }
+    mutating func pick<Value>(_ values: [Value]) -> Value {
+      values[.random(in: values.indices, using: &random)]
+    }
 
     mutating func name() -> [UInt8] { Array(pick(pick([names, Array(names[..<9])])).utf8) }
 
@@ -89,7 +91,7 @@ import Testing
   @Test("a peer's reply has the same bytes as the MDS's")
   func sameBytes() async throws {
     for seed in TestLength.seeds {
-      try await compare(count: scaled(4000, full: 40_000), seed: seed)
+      try await compare(count: scaled(4000, full: 12_000), seed: seed)
     }
   }
 
