@@ -6,16 +6,20 @@ import RawNFS
 
 /// Makes one kind of call after another, with the COMPOUNDs and attributes that Linux sends.
 final class CallLoop {
-  /// The kinds in the order in which they run. READ and CLOSE need the opens of OPEN.
   enum Kind: String, CaseIterable, Sendable {
     case lookup = "LOOKUP"
-    case missing = "missing name"
+    case missing = "missing"
     case getattr = "GETATTR"
     case access = "ACCESS"
     case open = "OPEN"
     case read = "READ"
     case close = "CLOSE"
   }
+
+  /// The kinds that take turns. READ and CLOSE need the opens of OPEN.
+  static let cycles: [[Kind]] = [
+    [.lookup], [.missing], [.getattr], [.access], [.open, .read, .close],
+  ]
 
   /// The files are named 0, 1 and so on.
   static let fileCount = 200

@@ -6,6 +6,8 @@ import ImportBenchmark
 import Lab
 import Terminal
 
+extension CallLoop.Kind: ExpressibleByArgument {}
+
 /// Measures what each kind of call costs a server whose caches are warm.
 struct CallsCommand: AsyncParsableCommand {
   enum Server: String, CaseIterable, ExpressibleByArgument, Sendable { case floor, peer, mds }
@@ -20,6 +22,9 @@ struct CallsCommand: AsyncParsableCommand {
 
   @Option(parsing: .upToNextOption, help: "The servers to measure.")
   var servers = Server.allCases
+
+  @Option(parsing: .upToNextOption, help: "The calls to measure. The last three go together.")
+  var kinds = CallLoop.Kind.allCases
 
   @Flag(help: "Count instructions with callgrind, instead of measuring nanoseconds of CPU time.")
   var instructions = false
@@ -41,7 +46,7 @@ struct CallsCommand: AsyncParsableCommand {
       try await Network.temporary { try await measure(on: $0) }
     }
     let header = [instructions ? "instructions" : "nanoseconds"] + servers.map(\.rawValue)
-    let rows = CallLoop.Kind.allCases.map { kind in
+    let rows = kinds.map { kind in
       [kind.rawValue] + servers.map { "\(costs[$0.rawValue]?[kind.rawValue] ?? 0)" }
     }
     print(TextTable.lines([header] + rows).joined(separator: "\n"))
@@ -123,8 +128,8 @@ struct CallsCommand: AsyncParsableCommand {
     if instructions { try control("instrumentation", "on") }
     _ = try cost()
     var least: [String: Int] = [:]
-    for _ in 0..<(rounds ?? (instructions ? 5 : 100)) {
-      for kind in CallLoop.Kind.allCases {
+    for cycle in CallLoop.cycles where cycle.contains(where: kinds.contains) {
+      for kind in repeatElement(cycle, count: rounds ?? (instructions ? 5 : 100)).joined() {
         try loop.run(kind)
         let each = Int(try cost()) / CallLoop.fileCount
         least[kind.rawValue] = min(each, least[kind.rawValue] ?? each)
