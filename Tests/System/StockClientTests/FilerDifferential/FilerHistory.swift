@@ -68,8 +68,6 @@ struct FilerHistory {
   /// The directories in which a host may have a file open.
   private var holds: [Place: Set<String>] = [:]
   private var snapshotCount = 0
-  /// The most delegations that one process of the first peer has granted.
-  private var delegationCount = 0
   private var isQuotaFull = false
   private var log: [String] = []
 
@@ -107,6 +105,7 @@ struct FilerHistory {
         programs[Place(volume: index, host: host)] = all
       }
     }
+    if site.variant == .v4 { try await delegate() }
     for _ in 0..<(TestLength.isLong ? 3 : 1) {
       for event in Event.allCases.shuffled(using: &random) {
         try await replenish()
@@ -115,8 +114,6 @@ struct FilerHistory {
         // A node gets a delegation at its third open of a file.
         let again = repeatElement(site.nodes[0], count: site.variant == .v4 ? 2 : 0)
         for host in site.nodes + again { try await survey(on: host) }
-        let granted = try await site.bed.cluster.peers[0].daemon.metric("mount_delegations_total")
-        delegationCount = max(delegationCount, granted)
         try await steps()
         log.append("\(event)")
         try await happen(event)
@@ -133,9 +130,21 @@ struct FilerHistory {
     holds = [:]
     for host in site.nodes { try await survey(on: host) }
     for twins in volumes { try await twins.compareTrees() }
-    let counts = "\(log.count) steps and \(delegationCount) delegations"
-    print("\(site.variant.rawValue): seed \(seed) has had \(counts)")
-    #expect(delegationCount > 0 || site.variant != .v4)
+    print("\(site.variant.rawValue): seed \(seed) has had \(log.count) steps")
+  }
+
+  /// Reads all files until each node has delegations on the small ones, which must not be young.
+  private func delegate() async throws {
+    for (host, peer) in zip(site.nodes, site.bed.cluster.peers) {
+      let before = try await peer.daemon.metric("mount_delegations_total")
+      try await eventually("the node has delegations", within: .seconds(180)) {
+        for (place, all) in programs where place.host == host {
+          _ = try await all.owner.results(of: "[survey(d) for d in \(Self.directories)]")
+        }
+        try await Task.sleep(for: .seconds(1))
+        return try await peer.daemon.metric("mount_delegations_total") >= before + 8
+      }
+    }
   }
 
   private mutating func pick<Element>(_ elements: [Element]) -> Element {
