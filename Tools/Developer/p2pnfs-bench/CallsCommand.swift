@@ -17,13 +17,14 @@ struct CallsCommand: AsyncParsableCommand {
     abstract: "Measure the CPU time or the instructions of each kind of call, beside a floor.",
     discussion: """
       A userspace client makes one call at a time, for \(CallLoop.fileCount) files of 4 KiB in \
-      turn. Timers and cold caches only add to the cost, so the cheapest round counts.
+      turn. Timers and cold caches only add to the cost, so the cheapest round counts. The \
+      floor is a minimal server that checks nothing.
       """)
 
   @Option(parsing: .upToNextOption, help: "The servers to measure.")
   var servers = Server.allCases
 
-  @Option(parsing: .upToNextOption, help: "The calls to measure. The last three go together.")
+  @Option(parsing: .upToNextOption, help: "The calls. 'missing' looks up a missing name.")
   var kinds = CallLoop.Kind.allCases
 
   @Flag(help: "Count instructions with callgrind, instead of measuring nanoseconds of CPU time.")
@@ -38,14 +39,18 @@ struct CallsCommand: AsyncParsableCommand {
   @Option(help: "Write the results as JSON to this file.")
   var json: String?
 
-  func validate() throws { try check("rounds", rounds ?? 1, 1...10_000) }
+  func validate() throws {
+    try check("rounds", rounds ?? 1, 1...10_000)
+    try checkOtherDaemon(otherDaemon)
+  }
 
   func run() async throws {
     try OutputFile.check(json)
     let costs = try await interruptible {
       try await Network.temporary { try await measure(on: $0) }
     }
-    let header = [instructions ? "instructions" : "nanoseconds"] + servers.map(\.rawValue)
+    let header =
+      [instructions ? "instructions per call" : "CPU ns per call"] + servers.map(\.rawValue)
     let rows = kinds.map { kind in
       [kind.rawValue] + servers.map { "\(costs[$0.rawValue]?[kind.rawValue] ?? 0)" }
     }
@@ -67,6 +72,7 @@ struct CallsCommand: AsyncParsableCommand {
       progress.show("Measuring the \(server)")
       let dumps = "\(network.directory)/counts-\(server)"
       let daemon = try await start(server, in: cluster, dumps: dumps)
+      if server == .peer { try await warm(daemon) }
       costs[server.rawValue] = try await cluster.nodes[0].inside {
         try measure(daemon, path: server == .mds ? ".direct/env" : "env", dumps: dumps)
       }
@@ -97,6 +103,23 @@ struct CallsCommand: AsyncParsableCommand {
     cluster.useRuntimeDirectories()
     peer.prefix += prefix
     return try await peer.start()
+  }
+
+  /// Waits until a peer relays no more than the calls that set up a session.
+  private func warm(_ peer: Daemon) async throws {
+    func relayed() async throws -> Int {
+      try await peer.status().counters["mount_forwarded_calls"] ?? 0
+    }
+    for _ in 0..<60 {
+      let before = try await relayed()
+      try await peer.node.inside {
+        let loop = try CallLoop(to: peer.node.address, path: "env")
+        for kind in CallLoop.Kind.allCases { try loop.run(kind) }
+      }
+      if try await relayed() - before < 20 { return }
+      try await Task.sleep(for: .milliseconds(500))
+    }
+    throw LabError("the peer keeps relaying calls", logTail: peer.logTail)
   }
 
   private func measure(_ daemon: Daemon, path: String, dumps: String) throws -> [String: Int] {

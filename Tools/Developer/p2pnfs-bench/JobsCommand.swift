@@ -61,6 +61,11 @@ struct JobsCommand: AsyncParsableCommand {
     try check("round-trip", roundTrip, 0...50)
     try check("rounds", rounds, 1...100)
     try check("read-ahead", readAhead ?? 0, 0...65_536)
+    try checkOtherDaemon(otherDaemon)
+    let writers = ["write", "extract", "clone", "neighbours", "remove", "append", "readback"]
+    if floor == .server, let job = jobs.first(where: writers.contains) {
+      throw ValidationError("--floor server cannot run \(job), which writes; use --floor relay")
+    }
     guard !modes.contains(where: \.isImage), !modes.contains(.fscache), !stages.contains(.distant)
     else {
       throw ValidationError("only 'import' has images, fscache and the stage distant")

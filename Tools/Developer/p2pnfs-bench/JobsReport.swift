@@ -16,8 +16,8 @@ struct JobsReport: Encodable {
   /// Tables of median times and requests.
   var lines: [String] {
     let header = [
-      "", "seconds", "range", "over plain", "MDS CPU s", "peers' CPU s", "over floor", "MDS MiB",
-      "clients' MiB",
+      "", "seconds", "range", "over plain", "MDS CPU s", "peers' CPU s", "CPU over floor",
+      "MDS MiB", "clients' MiB",
     ]
     let requestHeader = [
       "NFS requests", "of clients", "over kernel", "at the server", "over kernel", "other RPCs",
@@ -60,7 +60,7 @@ struct JobsReport: Encodable {
       let run = rounds[0]
       let plain = runs.filter { $0.server == "plain" && $0.stage == run.stage.withoutPeers }
       let floor = runs.filter { $0.server.hasPrefix("floor") && $0.stage == run.stage.withoutPeers }
-      let floorSeconds = Spread(floor.map(\.peerCPUSeconds))?.median
+      let floorSeconds = run.server == "plain" ? nil : Spread(floor.map(\.peerCPUSeconds))?.median
       let times = rounds.map(\.seconds).sorted().map { Text.fixed($0, digits: 2) }
       return [
         "\(run.job), \(run.server), \(run.stage)", median(\.seconds),

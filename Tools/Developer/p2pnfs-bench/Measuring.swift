@@ -35,6 +35,12 @@ extension AsyncParsableCommand {
     }
   }
 
+  /// - Throws: `ValidationError` unless the value of `--other-daemon` is nil or a program.
+  func checkOtherDaemon(_ path: String?) throws {
+    guard let path, !FileManager.default.isExecutableFile(atPath: path) else { return }
+    throw ValidationError("--other-daemon: \(path) is not a program")
+  }
+
   /// Writes results to a file as one line of JSON. Does nothing if `path` is nil.
   func writeJSON(_ results: some Encodable, to path: String?) throws {
     guard let path else { return }
