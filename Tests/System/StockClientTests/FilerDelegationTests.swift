@@ -8,8 +8,7 @@ extension StockClients {
     private let share = FilerTestBed.Share(.v4, mountsPeers: true)
 
     private func sentCount(_ operation: String, _ bed: FilerTestBed) async throws -> Int {
-      try await bed.clients[0].operationCounts(at: share.path)
-        .filter { $0.key.hasPrefix(operation) }.values.reduce(0, +)
+      try await bed.clients[0].sentCount(operation, at: share.path)
     }
 
     /// Reads a file on the node until it opens that without a call.

@@ -104,3 +104,10 @@ extension Cluster {
         [program, "tls", "tlshd", "--client", "client1", "--directory", copy]))
   }
 }
+
+extension Guest {
+  /// Returns how many calls on a mount have had a name that begins with `prefix`.
+  func sentCount(_ prefix: String, at directory: String) async throws -> Int {
+    try await operationCounts(at: directory).filter { $0.key.hasPrefix(prefix) }.values.reduce(0, +)
+  }
+}

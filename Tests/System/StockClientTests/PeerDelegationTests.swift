@@ -25,8 +25,7 @@ extension StockClients {
     }
 
     private func sentCount(_ operation: String) async throws -> Int {
-      try await cluster.client(0).operationCounts(at: mountPoint)
-        .filter { $0.key.hasPrefix(operation) }.values.reduce(0, +)
+      try await cluster.client(0).sentCount(operation, at: mountPoint)
     }
 
     /// Reads files on the first client until it opens them without a call.

@@ -25,14 +25,6 @@ final class CallLoop {
   static let fileCount = 200
   static let fileBytes = 4096
 
-  private static let attributes = GETATTR4args(
-    attrRequest: Bitmap4(attributes: [
-      FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.FSID, FATTR4.FILEID, FATTR4.MODE,
-      FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.RAWDEV, FATTR4.SPACE_USED,
-      FATTR4.TIME_ACCESS, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY, FATTR4.MOUNTED_ON_FILEID,
-    ]))
-  private static let access = ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE])
-
   private let client: RawClient
   private let directory: NfsFh4
   private var files: [RawClient.File] = []
@@ -73,13 +65,13 @@ final class CallLoop {
       let wanted = OPEN4.SHARE_ACCESS_READ | OPEN4.SHARE_ACCESS_WANT_NO_DELEG
       let owner = StateOwner4(clientid: client.clientid, owner: [UInt8](repeating: 1, count: 24))
       compound.append(OPEN.self, OPEN4args(.fh, access: wanted, owner: owner))
-      compound.append(ACCESS.self, Self.access)
-    case .access: compound.append(ACCESS.self, Self.access)
+      compound.append(ACCESS.self, .ofLinux)
+    case .access: compound.append(ACCESS.self, .ofLinux)
     case .read:
       let count = UInt32(Self.fileBytes)
       return compound.append(READ.self, READ4args(stateid: stateid, offset: 0, count: count))
     }
-    compound.append(GETATTR.self, Self.attributes)
+    compound.append(GETATTR.self, .ofLinux)
     guard kind == .close else { return }
     compound.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: stateid))
   }

@@ -80,7 +80,7 @@ import Testing
       steps.append { [mask = mask()] in
         $0.append(OPEN.self, open)
         $0.append(GETFH.self, Void4())
-        $0.append(ACCESS.self, ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE]))
+        $0.append(ACCESS.self, .ofLinux)
         $0.append(GETATTR.self, GETATTR4args(attrRequest: mask))
         $0.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: .current))
       }

@@ -32,14 +32,6 @@ final class RawMount: BlockingClient, HistoryClient {
     let previous: Stateid4, next: Stateid4
   }
 
-  private static let getattr = GETATTR4args(
-    attrRequest: Bitmap4(attributes: [
-      FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.FSID, FATTR4.FILEID, FATTR4.MODE,
-      FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.RAWDEV, FATTR4.SPACE_USED,
-      FATTR4.TIME_ACCESS, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY, FATTR4.MOUNTED_ON_FILEID,
-    ]))
-  private static let access = ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE])
-
   private let cluster: InProcessCluster
   private let server: InProcessNode
   private let export: String
@@ -82,9 +74,10 @@ final class RawMount: BlockingClient, HistoryClient {
     switch (request, files[directory]) {
     case (.list, _):
       // Linux revalidates a directory when it is opened.
-      try perform(GETATTR.self, Self.getattr, on: parent)
+      try perform(GETATTR.self, .ofLinux, on: parent)
       var arguments = READDIR4args(
-        cookie: 0, cookieverf: 0, dircount: 0, maxcount: 8192, attrRequest: Self.getattr.attrRequest
+        cookie: 0, cookieverf: 0, dircount: 0, maxcount: 8192,
+        attrRequest: GETATTR4args.ofLinux.attrRequest
       )
       var names: [String] = []
       while true {
@@ -119,7 +112,7 @@ final class RawMount: BlockingClient, HistoryClient {
     case (_, let state?) where state.isLost: return "lost"
     case (.read, let state?), (.readAsAnother, let state?): return try read(state, byteCount: .max)
     case (.fstat, let state?):
-      let reply = try perform(GETATTR.self, Self.getattr, on: state.handle)
+      let reply = try perform(GETATTR.self, .ofLinux, on: state.handle)
       let found = try FileAttributes(decoding: reply.objAttributes)
       return describe(found) + ", links \(found.numlinks ?? 0)"
     case (.toggleLock, let state?): try state.lock == nil ? lock(state) : unlock(state)
@@ -229,7 +222,7 @@ final class RawMount: BlockingClient, HistoryClient {
   ) {
     let (handle, found) = try walk(path.split(separator: "/"), from: directory) {
       $0.append(GETFH.self, Void4())
-      $0.append(GETATTR.self, Self.getattr)
+      $0.append(GETATTR.self, .ofLinux)
     } read: { results throws(CompoundError) in
       (try results.next(GETFH.self).object.detached(), try results.next(GETATTR.self))
     }
@@ -253,8 +246,8 @@ final class RawMount: BlockingClient, HistoryClient {
       results = try send(on: known ?? directory, changesState: true) {
         $0.append(OPEN.self, arguments)
         if known == nil { $0.append(GETFH.self, Void4()) }
-        $0.append(ACCESS.self, Self.access)
-        $0.append(GETATTR.self, Self.getattr)
+        $0.append(ACCESS.self, .ofLinux)
+        $0.append(GETATTR.self, .ofLinux)
       }
       stateid = try results.next(OPEN.self).stateid
     } catch CompoundError.status(.NFS4ERR_STALE, _) where isCached {
@@ -272,8 +265,8 @@ final class RawMount: BlockingClient, HistoryClient {
     // The MDS withholds a new version's attributes while a peer may still serve the old one.
     if results.status == .NFS4ERR_DELAY {
       results = try send(on: handle) {
-        $0.append(ACCESS.self, Self.access)
-        $0.append(GETATTR.self, Self.getattr)
+        $0.append(ACCESS.self, .ofLinux)
+        $0.append(GETATTR.self, .ofLinux)
       }
     }
     let access = try results.next(ACCESS.self).access
@@ -287,7 +280,7 @@ final class RawMount: BlockingClient, HistoryClient {
     user = state.user
     try unlock(state)
     var results = try send(on: state.handle, changesState: true) {
-      $0.append(GETATTR.self, Self.getattr)
+      $0.append(GETATTR.self, .ofLinux)
       $0.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: state.stateid))
     }
     _ = try (results.next(GETATTR.self), results.next(CLOSE.self))
