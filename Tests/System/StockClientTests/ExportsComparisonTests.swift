@@ -74,11 +74,11 @@ extension StockClients {
         let (server, clients) = try await start(try await Cluster(on: network, nodeCount: 1))
         let program = "python3 -S /run/lab/file-histories"
         let changes = try server.start("\(program) server \(seed) \(count)")
-        let limit = Duration.seconds(300 + 14 * count)
-        async let output = clients[0].check(
-          "\(program) client \(server.address) \(clients[0].address)", within: limit)
-        _ = try await changes.check(within: limit)
-        let lines = try await output.split(separator: "\n")
+        // The client limits the time of each change.
+        let lines = try await clients[0].check(
+          "\(program) client \(server.address) \(clients[0].address)", within: .seconds(30 * 60)
+        ).split(separator: "\n")
+        _ = try await changes.check(within: .seconds(60))
         for line in lines.dropLast() { Issue.record("seed \(seed), \(line)") }
         #expect(lines.last?.split(separator: " ").last.flatMap { Int($0) } ?? 0 > 10 * count)
       }

@@ -5,6 +5,7 @@ holds mounts and open files across each change, and prints what only p2pnfs allo
 """
 
 import ctypes
+import faulthandler
 import itertools
 import os
 import random
@@ -17,6 +18,8 @@ from pathlib import Path
 
 ROOT = "/mnt/root"
 KERNEL_PORT, CONTROL_PORT = 2052, 2053
+# A change takes about six seconds on an idle machine. After this long, the client says where it hangs.
+CHANGE_SECONDS = 180
 EXPORTS = ["a", "a/plain", "a/disk", "a/plain/late", "b", "fat", "fat/archive"]
 MOUNTS = ["a/disk", "a/plain/late"]
 PATHS = EXPORTS + ["fat/Archive"]
@@ -246,6 +249,7 @@ def client(server, own):
     stream, old, common = connection.makefile("rw"), {}, 0
     os.setgroups([])
     for number in itertools.count():
+        faulthandler.dump_traceback_later(CHANGE_SECONDS, exit=True)
         print(file=stream, flush=True)
         if not (change := stream.readline().strip()):
             break
