@@ -279,8 +279,12 @@ public struct ChangeInfo4: XDRCodable, Hashable, Sendable {
   }
 
   public func encode(to encoder: inout XDREncoder) {
-    encoder.bool(atomic)
-    encoder.uint64(before)
-    encoder.uint64(after)
+    encoder.fields(limitBytes: 20) { encode(to: &$0) }
+  }
+
+  func encode(to fields: inout XDRFields) {
+    fields.bool(atomic)
+    fields.uint64(before)
+    fields.uint64(after)
   }
 }

@@ -90,9 +90,7 @@ public struct OPEN4resok: XDRCodable, Hashable, Sendable {
   public func encode(to encoder: inout XDREncoder) {
     encoder.fields(limitBytes: 40 + Bitmap4.encodedLimitBytes) { fields in
       stateid.encode(to: &fields)
-      fields.bool(cinfo.atomic)
-      fields.uint64(cinfo.before)
-      fields.uint64(cinfo.after)
+      cinfo.encode(to: &fields)
       fields.uint32(rflags)
       attrset.encode(to: &fields)
     }
