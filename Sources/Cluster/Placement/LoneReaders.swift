@@ -46,7 +46,10 @@ public struct LoneReaders: Sendable {
     var verdict: Verdict
     var client: UInt64 = 0
     var byteCount = 0
-    var readCount = 0
+    /// The READs that began near the end of the previous one, and the others.
+    var sequentialCount = 0
+    var seekCount = 0
+    var end: UInt64 = 0
     var since = Instant.zero
   }
 
@@ -62,15 +65,21 @@ public struct LoneReaders: Sendable {
   /// The rate in bytes per second below which a reader gains nothing. It is half of what a cold
   /// peer delivers on a slow processor.
   private static let leastRate = 50e6
-  /// How far a reader may fall behind that rate. A longer time tolerates longer pauses, and leaves
-  /// more of a slow reader's file uncached.
+  /// The time that a cold peer adds to a READ which it could not prefetch. A reader that takes
+  /// longer than this for each seek loses little by going to its peer.
+  private static let seekTime = Duration.milliseconds(2)
+  /// A READ is a seek if it begins further than this from the end of the previous one. The
+  /// concurrent READs of a sequential reader arrive in any order.
+  private static let seekBytes: UInt64 = 4 << 20
+  /// How far a reader may fall behind those rates. A longer time tolerates longer pauses, and
+  /// leaves more of a slow reader's file uncached.
   private static let tolerance = Duration.milliseconds(250)
   /// The rate is measured after this many bytes, because programs pause after a file's header.
   private static let headerBytes = 1 << 20
   /// After this time, a client that has read only a header no longer counts as a reader.
   private static let headerMemory = Duration.seconds(60)
-  /// Beyond `smallReadLimit` READs, their mean size must reach this, because a client with layouts
-  /// asks for one before each.
+  /// Beyond `smallReadLimit` sequential READs, their mean size must reach this, because a peer
+  /// would prefetch for them, and a client with layouts asks for one before each.
   private static let leastReadBytes = 64 << 10
   private static let smallReadLimit = 16
   /// The load is measured over one to two such periods.
@@ -122,9 +131,11 @@ public struct LoneReaders: Sendable {
       let hasLeft = stream.byteCount <= Self.headerBytes && now - stream.since > Self.headerMemory
       guard stream.client == client || hasLeft else { return .shared }
       guard stream.byteCount < file.size else { return .repeated }
-      let allowed = Self.tolerance + .seconds(Double(stream.byteCount) / Self.leastRate)
+      let allowed =
+        Self.tolerance + .seconds(Double(stream.byteCount) / Self.leastRate)
+        + Self.seekTime * stream.seekCount
       if stream.byteCount > Self.headerBytes, now - stream.since > allowed { return .slow }
-      if stream.readCount > Self.smallReadLimit + stream.byteCount / Self.leastReadBytes {
+      if stream.sequentialCount > Self.smallReadLimit + stream.byteCount / Self.leastReadBytes {
         return .slow
       }
     } else if isCached() {
@@ -136,13 +147,16 @@ public struct LoneReaders: Sendable {
   }
 
   /// Records a READ that the MDS has served.
-  public mutating func recordRead(_ byteCount: Int, of file: File, host: HostAddress, now: Instant)
-  {
+  public mutating func recordRead(
+    _ byteCount: Int, at offset: UInt64, of file: File, host: HostAddress, now: Instant
+  ) {
     count(byteCount, to: host, now: now)
     streams.update(file) { stream in
       if stream.byteCount <= Self.headerBytes { stream.since = now }
       stream.byteCount += byteCount
-      stream.readCount += 1
+      let isSeek = max(offset, stream.end) - min(offset, stream.end) > Self.seekBytes
+      if isSeek { stream.seekCount += 1 } else { stream.sequentialCount += 1 }
+      stream.end = offset + UInt64(byteCount)
     }
   }
 

@@ -26,7 +26,19 @@ private struct Origin {
   ) -> Int {
     for done in 0..<count {
       guard ask(number, by: client) == .direct else { return done }
-      readers.recordRead(1 << 20, of: file(number), host: [10, 0, 0, client], now: now)
+      readers.recordRead(
+        1 << 20, at: UInt64(done << 20), of: file(number), host: [10, 0, 0, client], now: now)
+      now += each
+    }
+    return count
+  }
+
+  /// Reads 16 KiB at distant places, and returns how many of the READs were direct.
+  mutating func scatter(_ count: Int, of number: UInt64 = 0, each: Duration) -> Int {
+    for done in 0..<count {
+      guard ask(number) == .direct else { return done }
+      let offset = UInt64(done * 23 % 64) << 20
+      readers.recordRead(16 << 10, at: offset, of: file(number), host: [10, 0, 0, 1], now: now)
       now += each
     }
     return count
@@ -68,10 +80,18 @@ private struct Origin {
   @Test("a reader of small pieces goes to its peer")
   mutating func smallReads() {
     #expect(origin.ask() == .direct)
-    for _ in 0..<20 {
-      origin.readers.recordRead(4096, of: origin.file(0), host: [10, 0, 0, 1], now: .zero)
+    for page: UInt64 in 0..<20 {
+      origin.readers.recordRead(
+        4096, at: 4096 * page, of: origin.file(0), host: [10, 0, 0, 1], now: .zero)
     }
     #expect(origin.ask() == .slow)
+  }
+
+  @Test("a reader that seeks stays direct while it is fast, for at most the file's size")
+  mutating func seeks() {
+    #expect(origin.scatter(5000, each: .milliseconds(1)) == 4096)
+    #expect(origin.scatter(5000, of: 1, each: .milliseconds(10)) < 200)
+    #expect([origin.ask(), origin.ask(1)] == [.repeated, .slow])
   }
 
   @Test("an open with O_DIRECT leaves a file to the peers, also after its header was read")

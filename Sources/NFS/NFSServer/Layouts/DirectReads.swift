@@ -20,7 +20,8 @@ extension MetadataOperations {
 
   /// Accounts for a READ or READ_PLUS that the MDS has served.
   func recordRead(
-    _ byteCount: Int, of handle: NfsFh4, _ version: ContentVersion, _ context: inout Context
+    _ byteCount: Int, at offset: UInt64, of handle: NfsFh4, _ version: ContentVersion,
+    _ context: inout Context
   ) {
     context.readBytes += byteCount
     layoutMonitor.recordRead(UInt64(byteCount), of: handle, size: version.size, context)
@@ -28,7 +29,7 @@ extension MetadataOperations {
     context.isDirect = readsDirectly(handle, version, context)
     let now = now()
     loneReaders.withLock { [node = context.node] in
-      $0.recordRead(byteCount, of: .init(handle, version), host: node, now: now)
+      $0.recordRead(byteCount, at: offset, of: .init(handle, version), host: node, now: now)
     }
   }
 }

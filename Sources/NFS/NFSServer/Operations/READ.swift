@@ -67,7 +67,7 @@ extension MetadataOperations {
     let end = read < wanted ? try fileSystem.version(of: file).size : size
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
-    recordRead(read, of: object.handle, version, &context)
+    recordRead(read, at: arguments.offset, of: object.handle, version, &context)
   }
 
   /// Updates the atime of a file that a client reads, if the file system asks for that.

@@ -36,7 +36,7 @@ extension MetadataOperations {
     while try appendSegment(of: file, size: size, &segments, &encoder) {}
     encoder.setUInt32(segments.position >= size ? 1 : 0, at: eofIndex)
     encoder.setUInt32(segments.count, at: countIndex)
-    recordRead(Int(segments.dataBytes), of: object.handle, version, &context)
+    recordRead(Int(segments.dataBytes), at: arguments.offset, of: object.handle, version, &context)
   }
 
   /// The progress of a reply.

@@ -199,7 +199,8 @@ public struct ExchangeNode: SimulatedNode {
         false
       }
       let byteCount = verdict == .direct ? exchanged(key).uncompressedBytes(of: key.index) : 0
-      loneReaders.recordRead(byteCount, of: file, host: host, now: context.now)
+      let offset = UInt64(key.index) * UInt64(exchanged(key).blockBytes)
+      loneReaders.recordRead(byteCount, at: offset, of: file, host: host, now: context.now)
       egressBytes += byteCount
       context.send(.data(key, byteCount: byteCount), to: sender)
     default: return
