@@ -193,6 +193,19 @@ private struct ReadingClient {
     #expect(client.fetchedOverAsked == 1)
   }
 
+  @Test("a head that fills most of a block is loaded at once, until the heads get shorter")
+  func usualHeads() {
+    var client = ReadingClient()
+    client.size = 4 * mib
+    // Linux doubles its READs for a program that reads 64 KiB.
+    let reads = [(0, 16), (16, 32), (48, 64), (112, 128)]
+    for file in 0..<20 {
+      for (start, count) in reads { client.read(start << 10, count << 10, file: file) }
+    }
+    #expect(client.misses <= reads.count + 19)
+    #expect((20..<23).map { client.read(0, 4096, file: $0).pageBytes } == [nil, 4096, 4096])
+  }
+
   @Test(
     "scattered small READs trigger no read-ahead and fetch at most twice their size",
     arguments: [256 << 10, 1 << 20])

@@ -64,12 +64,22 @@ public struct ReadAhead: Sendable {
     var hashedWords: (UInt64, UInt64) { (owner, item) }
   }
 
+  /// How one client has read its latest large files.
+  private struct Habits: Sendable {
+    /// The number of files that it has begun since it last read one whole.
+    var unfinishedFiles = 0
+    /// The length of its latest run from the start of a file.
+    var headBytes = 0
+  }
+
   /// One client's use of one file version.
   private struct Reader: Sendable {
     let id: UInt64
     /// The number of files that the client had left unfinished when it began this one, counted from
     /// the last file that it read whole. Nil if this is its first file.
     let unfinishedFiles: Int?
+    /// How much the client had read from the start of its previous file.
+    let usualHeadBytes: Int
     var runs = SequentialRuns()
     var claim = WindowBudget.Claim()
     var askedBytes = 0
@@ -128,8 +138,7 @@ public struct ReadAhead: Sendable {
 
   private let baseBytes: Int
   private var readers = BoundedCache<Key, Reader>(capacity: 4096)
-  /// For each client, the number of large files that it has begun since it last read one whole.
-  private var clients = BoundedCache<UInt64, Int>(capacity: 4096)
+  private var clients = BoundedCache<UInt64, Habits>(capacity: 4096)
   private var ledger = Ledger()
   private var budget = WindowBudget()
   /// The limit for the sum of all windows. Each run may have one block beyond it.
@@ -170,8 +179,11 @@ public struct ReadAhead: Sendable {
     let key = Key(owner: client, item: file)
     if readers.use(key) == nil {
       nextReader += 1
-      readers[key] = Reader(id: nextReader, unfinishedFiles: clients[client])
-      if !access.isSmallFile { clients[client, default: 0] += 1 }
+      let habits = clients[client]
+      readers[key] = Reader(
+        id: nextReader, unfinishedFiles: habits?.unfinishedFiles,
+        usualHeadBytes: habits?.headBytes ?? 0)
+      if !access.isSmallFile { clients[client, default: Habits()].unfinishedFiles += 1 }
     }
     var advice = Advice()
     readers.update(key) { reader in
@@ -189,7 +201,9 @@ public struct ReadAhead: Sendable {
       if advice.pageBytes == nil { advice.prefetch += access.around(&reader, &ledger) }
       reader.runs.add(run)
       budget.renew(&reader.claim, for: reader.runs.ahead)
-      if run.start == 0, run.end == size, !access.isSmallFile { clients[client] = 0 }
+      guard run.start == 0, !access.isSmallFile else { return }
+      clients[client, default: Habits()].headBytes = run.end
+      if run.end == size { clients[client]?.unfinishedFiles = 0 }
     }
     return advice
   }
@@ -257,7 +271,9 @@ public struct ReadAhead: Sendable {
       for index in bytes.lowerBound / blockBytes..<blocks(covering: bytes.upperBound) {
         let count = bytes.clamped(to: extent(of: index)).count
         if ledger.read(index, bytes: count, by: &reader) { continue }
-        if isExact(run, reader) ? count == extent(of: index).count : needsBlocks {
+        // A client that reads the heads of many files reads about as much of each.
+        let isInHead = run.start == 0 && index * blockBytes + blockBytes / 2 < reader.usualHeadBytes
+        if isExact(run, reader) ? count == extent(of: index).count : needsBlocks || isInHead {
           ledger.load(
             index, bytes: extent(of: index).count - count, isPrefetch: false, for: &reader)
         } else {
