@@ -135,13 +135,19 @@ package final class BlockRequester: Sendable {
     let isNew =
       !isBorrowed
       && !block.manifest.pieces(of: block.index).contains(where: store.contains(digest:))
-    guard file.blockCount > Self.newBlockLimit else {
+    guard isCountedAlone(file) else {
       let export = file.version.file.export
       return newSmallBlocks.withLock { $0[export] = isNew ? ($0[export] ?? 0) + 1 : 0 }
     }
     let isWindow = file.blockBytes >= baseBytes || file.blockBytes == Pages.windowPageBytes
     let weight = isWindow ? 1 : Self.shortReadWeight
     newBlocks.withLock { $0[counted(file)] = isNew ? ($0[counted(file)] ?? 0) + weight : 0 }
+  }
+
+  /// Whether a file can reach `newBlockLimit` by itself. Its many pages do not make a small file
+  /// large, because a sparse reader gets only a few of them.
+  private func isCountedAlone(_ file: ExchangedFile) -> Bool {
+    file.size > Self.newBlockLimit * max(baseBytes, file.blockBytes)
   }
 
   /// Returns the key in `newBlocks`, which is the same for pages of all sizes.
@@ -169,11 +175,11 @@ package final class BlockRequester: Sendable {
     guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
     // A far MDS is asked twice only if the last block was a duplicate.
     if member == BlockLinks.originLink, links.isOriginFar.load(ordering: .relaxed) {
-      return file.blockCount > Self.newBlockLimit
+      return isCountedAlone(file)
         ? newBlocks.withLock { $0[counted(file)] } == 0
         : newSmallBlocks.withLock { $0[file.version.file.export] } == 0
     }
-    guard file.blockCount <= Self.newBlockLimit else {
+    guard !isCountedAlone(file) else {
       return newBlocks.withLock { $0[counted(file)] ?? 0 } < Self.newBlockLimit
     }
     let count = newSmallBlocks.withLock { $0[file.version.file.export] ?? 0 }
