@@ -86,7 +86,6 @@ let package = Package(
     .target(name: "CSocketCloser", path: "Sources/Daemon/CSocketCloser"),
     .target(name: "CResources", path: "Sources/Daemon/CResources"),
     .library("Sources/Daemon/HTTPClient", [.nioCore, .nioHTTP1, .nioPosix, .nioSSL]),
-    .library("Sources/Daemon/Etcd", ["HTTPClient"]),
     .library("Sources/Daemon/Settings", ["CResources", "Placement", .yams]),
     .library("Sources/Daemon/AdminAPI", ["HTTPClient", "Placement", "Telemetry"]),
     .library("Sources/Daemon/Supervision", ["CMemoryLock", "NFSv4", "RPC", "Settings"]),
@@ -96,22 +95,25 @@ let package = Package(
         "AdminAPI", "Settings", "Swarm", .hummingbird, .hummingbirdCore, .lifecycle, .nioHTTPTypes,
         .nioTLS,
       ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
-    .library(
-      "Sources/Daemon/Origin", ["AdminAPI", "Backends", "BlockStore", "ClusterNode", "NFSServer"]),
-    .library(
-      "Sources/Daemon/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
-    .library(
-      "Sources/Daemon/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "Coherence"],
-      .eachCall + .testable),
-    .library(
-      "Sources/Daemon/PeerNFS", ["NFSClient", "NFSSessions", "PeerCache", "Supervision"],
-      .eachCall + .testable),
-    .library("Sources/Daemon/PeerServer", ["PeerNFS"]),
-    .library("Sources/Daemon/ClusterControl", ["AdminServer", "Origin"]),
-    .library(
-      "Sources/Daemon/MetadataServer", ["ClusterControl", "StateStorage"], .eachCall + .testable),
     .shippedProgram(
       "Sources/Daemon/p2pnfsd", ["CSocketCloser", "MetadataServer", "PeerServer", .arguments]),
+
+    .library("Sources/MDS/Etcd", ["HTTPClient"]),
+    .library(
+      "Sources/MDS/Origin", ["AdminAPI", "Backends", "BlockStore", "ClusterNode", "NFSServer"]),
+    .library(
+      "Sources/MDS/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
+    .library("Sources/MDS/ClusterControl", ["AdminServer", "Origin"]),
+    .library(
+      "Sources/MDS/MetadataServer", ["ClusterControl", "StateStorage"], .eachCall + .testable),
+
+    .library(
+      "Sources/Peer/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "Coherence"],
+      .eachCall + .testable),
+    .library(
+      "Sources/Peer/PeerNFS", ["NFSClient", "NFSSessions", "PeerCache", "Supervision"],
+      .eachCall + .testable),
+    .library("Sources/Peer/PeerServer", ["PeerNFS"]),
 
     .library("Tools/Operator/Terminal", ["Support"]),
     .library("Tools/Operator/Reports", ["AdminAPI", "Terminal"]),
@@ -211,22 +213,22 @@ let package = Package(
     .tests("Tests/Cluster/SwarmTests", ["Swarm", "TestSupport"]),
     .tests("Tests/Daemon/AdminAPITests", ["AdminAPI", "TestReports"]),
     .tests("Tests/Daemon/AdminServerTests", ["AdminServer", "ClusterControl", .nioEmbedded]),
-    .tests("Tests/Daemon/ClusterControlTests", ["ClusterControl", "TestReports", "TestSupport"]),
-    .tests("Tests/Daemon/EtcdTests", ["Etcd"]),
     .tests("Tests/Daemon/HTTPClientTests", ["HTTPClient"]),
-    .tests("Tests/Daemon/MetadataServerTests", ["MetadataServer", "TestTree"]),
-    .tests("Tests/Daemon/OriginTests", ["Origin", "TestMember", "TestTree"]),
-    .tests("Tests/Daemon/PeerCacheTests", ["PeerCache", "PeerNFS"]),
-    .tests("Tests/Daemon/PeerNFSTests", ["PeerNFS", "TestSupport"]),
+    .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
+    .tests("Tests/Daemon/SupervisionTests", ["Supervision", "TestSupport"]),
+    .tests("Tests/MDS/ClusterControlTests", ["ClusterControl", "TestReports", "TestSupport"]),
+    .tests("Tests/MDS/EtcdTests", ["Etcd"]),
+    .tests("Tests/MDS/MetadataServerTests", ["MetadataServer", "TestTree"]),
+    .tests("Tests/MDS/OriginTests", ["Origin", "TestMember", "TestTree"]),
+    .tests("Tests/MDS/StateStorageTests", ["MetadataServer", "StateStorage", "TestSupport"]),
+    .tests("Tests/Peer/PeerCacheTests", ["PeerCache", "PeerNFS"]),
+    .tests("Tests/Peer/PeerNFSTests", ["PeerNFS", "TestSupport"]),
     .tests(
-      "Tests/Daemon/PeerServerTests",
+      "Tests/Peer/PeerServerTests",
       [
         "InProcessCluster", "PeerServer", "RawNFS", "ScriptedFilers", "ScriptedNFS", "TestBlocks",
         "TestHistory", "TestMember",
       ]),
-    .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
-    .tests("Tests/Daemon/StateStorageTests", ["MetadataServer", "StateStorage", "TestSupport"]),
-    .tests("Tests/Daemon/SupervisionTests", ["Supervision", "TestSupport"]),
     .tests("Tests/Tools/AssessmentTests", ["Assessment"]),
     .tests("Tests/Tools/BenchmarksTests", ["Benchmarks", "ScriptedPNFS"]),
     .tests("Tests/Tools/DoctorTests", ["Doctor", "TestSupport"]),

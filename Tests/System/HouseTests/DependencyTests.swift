@@ -55,10 +55,16 @@ import Testing
     // Daemon
     "Settings": ["CResources", "Placement"],
     "HTTPClient": [],
-    "Etcd": ["HTTPClient"],
     "AdminAPI": ["HTTPClient", "Placement"],
     "AdminServer": ["AdminAPI", "CResources", "Placement", "Settings", "Swarm"],
     "Supervision": ["CMemoryLock", "RPC", "Settings"],
+    "p2pnfsd": [
+      "AdminServer", "CMemoryLock", "CSocketCloser", "CStaticRuntime", "MetadataServer",
+      "NodeIdentity", "PeerCache", "PeerServer",
+      "Settings", "StateStorage", "Supervision",
+    ],
+    // MDS
+    "Etcd": ["HTTPClient"],
     "Origin": [
       "AdminAPI", "Availability", "Backends", "BlockCache", "BlockStore", "ClusterNode",
       "ClusterRPC", "ClusterWire",
@@ -75,6 +81,7 @@ import Testing
       "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSSessions", "NFSState",
       "NodeIdentity", "Origin", "Placement", "RPC", "Settings", "Swarm", "VFS",
     ],
+    // Peer
     "PeerCache": [
       "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "ClusterNode",
       "ClusterRPC", "ClusterWire", "Coherence", "Membership", "Placement", "RPC",
@@ -83,11 +90,6 @@ import Testing
     "PeerNFS": [
       "ClusterNode", "ClusterRPC", "ClusterWire", "Coherence", "NFSClient", "NFSSessions",
       "NodeIdentity", "PeerCache", "RPC", "Settings", "Supervision", "VFS",
-    ],
-    "p2pnfsd": [
-      "AdminServer", "CMemoryLock", "CSocketCloser", "CStaticRuntime", "MetadataServer",
-      "NodeIdentity", "PeerCache", "PeerServer",
-      "Settings", "StateStorage", "Supervision",
     ],
   ]
 
@@ -157,7 +159,7 @@ import Testing
 
   @Test(
     "the tests of a layer of Sources need no library of Tools",
-    arguments: ["Base", "Wire", "NFS", "Storage", "Cluster", "Daemon", "Support"])
+    arguments: ["Base", "Wire", "NFS", "Storage", "Cluster", "Daemon", "MDS", "Peer", "Support"])
   func testsWithoutTools(layer: String) throws {
     let tools = try imports(in: "Tests/" + layer)
       .filter { libraries[$0]?.hasPrefix("Tools/") == true }

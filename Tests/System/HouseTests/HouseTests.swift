@@ -91,7 +91,7 @@ enum Repository {
   func unsafeCode() throws {
     let files = try Repository.files(
       "Sources/Wire/NFSv4", "Sources/NFS/NFSSessions", "Sources/NFS/Coherence",
-      "Sources/Daemon/PeerNFS", "Sources/Daemon/PeerCache")
+      "Sources/Peer/PeerNFS", "Sources/Peer/PeerCache")
     let violations = Repository.violations(in: files) {
       $0.contains("Unsafe") || $0.contains("unsafe") || $0.contains("Unmanaged")
     }
