@@ -132,7 +132,7 @@ let package = Package(
     .shippedProgram(
       "Tools/Operator/p2pnfs-tune", ["Assessment", "Benchmarks", "Commands", "Reports"]),
 
-    .library("Tools/Developer/Lab", ["AdminAPI", "RPC", .subprocess, .yams]),
+    .library("Tests/Lab", ["AdminAPI", "RPC", .subprocess, .yams]),
     .library("Tools/Developer/ImportBenchmark", ["ClusterWire", "Lab", "Terminal"]),
     .program("Tools/Developer/p2pnfs-exercise", ["CLinux", .arguments]),
     .program("Tools/Developer/p2pnfs-demo", ["Commands", "Lab"]),

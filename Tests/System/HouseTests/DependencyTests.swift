@@ -158,11 +158,11 @@ import Testing
   }
 
   @Test(
-    "the tests of a layer of Sources need no library of Tools",
+    "the tests of a layer of Sources need no library of Tools, and no lab",
     arguments: ["Base", "Wire", "NFS", "Storage", "Cluster", "Daemon", "MDS", "Peer", "Support"])
   func testsWithoutTools(layer: String) throws {
     let tools = try imports(in: "Tests/" + layer)
-      .filter { libraries[$0]?.hasPrefix("Tools/") == true }
+      .filter { libraries[$0]?.hasPrefix("Sources/") == false }
     #expect(tools.isEmpty, "\(tools.sorted())")
   }
 

@@ -36,7 +36,7 @@ enum Repository {
     func entries(_ folder: String) throws -> [String] {
       try FileManager.default.contentsOfDirectory(atPath: root.path + "/" + folder)
     }
-    var libraries: [String: String] = [:]
+    var libraries = ["Lab": "Tests/Lab"]
     for layer in try entries("Sources").map({ "Sources/" + $0 }) + [
       "Tools/Operator", "Tools/Developer",
     ] {
@@ -83,7 +83,7 @@ enum Repository {
     "no program uses the ICU data that CStaticRuntime leaves out",
     arguments: ["DateFormatter", "NumberFormatter", "Locale(", "TimeZone", ".formatted("])
   func localeData(construct: String) throws {
-    let users = try Repository.files("Sources", "Tools").filter { $0.contains(construct) }
+    let users = try Repository.files("Sources", "Tools", "Tests/Lab").filter { $0.contains(construct) }
     #expect(users.map(\.path) == [])
   }
 
@@ -109,7 +109,7 @@ enum Repository {
   /// the converted function back. Each access therefore adds stack frames to every later call.
   @Test("a lock or box holds closures only as fields of a named type")
   func closuresInLocks() throws {
-    let code = try Repository.files("Sources", "Tools")
+    let code = try Repository.files("Sources", "Tools", "Tests/Lab")
     let alias = try NSRegularExpression(
       pattern: #"typealias (\w+)(?:<.*>)? =\s+(?:@Sendable|.*->)"#)
     let aliases = Set(code.flatMap { Self.matches(of: alias, in: $0.text, group: 1) })
@@ -188,7 +188,7 @@ enum Repository {
   func pathCase() throws {
     let files = FileManager.default
     var paths = try files.contentsOfDirectory(atPath: repositoryRoot)
-    for folder in [".github", "Configs", "Sources", "Tests", "Tools", "docs", "findings"] {
+    for folder in [".github", "Configs", "Sources", "Tests", "Tools", "docs"] {
       paths += try files.subpathsOfDirectory(atPath: repositoryRoot + "/" + folder)
         .map { folder + "/" + $0 }
     }

@@ -58,7 +58,7 @@ import Testing
 
   @Test("every public declaration that throws has a Throws line")
   func documented() throws {
-    let places = try Repository.files("Sources", "Tools")
+    let places = try Repository.files("Sources", "Tools", "Tests/Lab")
       .filter { $0.contains("throws") }
       .flatMap { file in undocumented(file.lines).map { "\(file.path):\($0)" } }
     #expect(places.isEmpty, "\(places.joined(separator: "\n"))")

@@ -3,14 +3,12 @@
 The messages have the form that Swift Testing 6.3 writes.
 """
 
-import sys
 import tempfile
 import unittest
 from pathlib import Path
 from unittest.mock import Mock
 from xml.sax.saxutils import quoteattr
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "Tools/Developer/TestRunner"))
 import jobs
 
 COST = "Expectation failed: (sent → 9) <= 5 (error): [cost] 9 bytes\n--- mds on 10.77.0.1:"

@@ -49,7 +49,7 @@ public final class Keepalived: Sendable {
   /// Finds the files in the source tree or in the installed package.
   private static func examplesDirectory() throws -> String {
     var root = URL(filePath: #filePath)
-    for _ in 0..<4 { root.deleteLastPathComponent() }
+    for _ in 0..<3 { root.deleteLastPathComponent() }
     let paths = [root.path + "/Configs/keepalived", "/usr/share/doc/p2pnfs/examples/keepalived"]
     guard let path = paths.first(where: { FileManager.default.fileExists(atPath: $0) }) else {
       throw LabError("no keepalived configuration in \(paths.joined(separator: " or "))")

@@ -126,7 +126,7 @@ class Plan:
             ("Fuzz corpus", self._options.no_daemons,
              ["env", f"P2PNFS_PROGRAMS={programs}", "Tools/fuzz", "--replay"], None),
             ("Script checks", self._options.no_packages, ["Tools/lib/lint-scripts"], None),
-            ("Test runner", None, ["python3", "-B", "Tests/Tools/TestRunner/test_jobs.py"], None),
+            ("Test runner", None, ["python3", "-B", "Tests/Runner/test_jobs.py"], None),
         ]:
             if obstacle:
                 self.skipped_stages[stage] = obstacle
