@@ -35,11 +35,11 @@ final class NFSv3Client: FilerClient {
   /// The result of the last call to the lock services. It is locked during the next one.
   private let lockProbe: Mutex<(obstacle: LockObstacle?, endedAt: Instant)>
   private let hasReaddirPlus = Atomic<Bool>(true)
-  private let writeVerifier = Mutex<(latest: Verifier4?, changes: UInt32)>((nil, 0))
+  private let writeVerifier: WriteVerifier = WriteVerifier()
 
   var facts: FilerFacts { mount.facts }
   var extensions: (any FilerExtensions)? { nil }
-  var dataLossCount: UInt32 { writeVerifier.withLock { $0.changes } }
+  var dataLossCount: UInt32 { writeVerifier.changeCount }
 
   /// Connects, and finds the exported directory and its limits. It blocks for about ten seconds
   /// at most.
@@ -527,13 +527,7 @@ final class NFSv3Client: FilerClient {
   }
 
   private func note(_ verifier: Verifier4) {
-    let hasChanged = writeVerifier.withLock { known in
-      defer { known.latest = verifier }
-      guard let latest = known.latest, latest != verifier else { return false }
-      known.changes &+= 1
-      return true
-    }
-    if hasChanged { lockManager.suspect(hasNewVerifier: true) }
+    if writeVerifier.record(verifier) { lockManager.suspect(hasNewVerifier: true) }
   }
 
   // MARK: Locks

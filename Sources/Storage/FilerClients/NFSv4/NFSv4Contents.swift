@@ -15,7 +15,7 @@ final class NFSv4Contents: FilerExtensions {
   private let maxread: UInt64?
   private let maxwrite: UInt64?
   private let refusesAnonymous = Atomic(false)
-  private let writes = Mutex<(verifier: Verifier4?, lossCount: UInt32)>((nil, 0))
+  private let writeVerifier: WriteVerifier = WriteVerifier()
 
   private var session: NFSv4Session { table.session }
 
@@ -25,7 +25,7 @@ final class NFSv4Contents: FilerExtensions {
     maxwrite = limits.maxwrite
   }
 
-  var dataLossCount: UInt32 { writes.withLock { $0.lossCount } }
+  var dataLossCount: UInt32 { writeVerifier.changeCount }
 
   /// Returns the open itself, or the one through which locks were taken.
   static func plain(_ open: any FilerOpen) throws(Nfsstat4) -> NFSv4Open {
@@ -225,7 +225,7 @@ final class NFSv4Contents: FilerExtensions {
           unfinished.append(piece)
           continue
         }
-        note(result.writeverf)
+        writeVerifier.record(result.writeverf)
         let count = Int(result.count)
         guard count <= piece.count, count > 0 || piece.isEmpty else {
           failure = session.invalid("WRITE has taken \(count) of \(piece.count) bytes")
@@ -255,14 +255,7 @@ final class NFSv4Contents: FilerExtensions {
       [.put(open.file), .init(COMMIT.self, .init(offset: 0, count: 0))], as: open.user)
     let session = open is AnonymousOpen ? session : try Self.state(of: open).table.session
     let reply = session.call(.state) { _ in job }
-    note(try reply.result(COMMIT.self, at: 1).writeverf)
-  }
-
-  private func note(_ verifier: Verifier4) {
-    writes.withLock { writes in
-      if let old = writes.verifier, old != verifier { writes.lossCount &+= 1 }
-      writes.verifier = verifier
-    }
+    writeVerifier.record(try reply.result(COMMIT.self, at: 1).writeverf)
   }
 
   // MARK: NFSv4.2
