@@ -12,9 +12,7 @@ package struct LockedRange: Hashable, Sendable {
   package var bytes: Range<UInt64>
   package var isExclusive: Bool
 
-  package var range: LockRange {
-    LockRange(offset: bytes.lowerBound, count: length == 0 ? .max : length)
-  }
+  package var range: LockRange { LockRange(first: bytes.lowerBound, last: last) }
 
   /// The length in the form of NLM.
   var length: UInt64 { bytes.upperBound == Self.limit ? 0 : bytes.upperBound - bytes.lowerBound }

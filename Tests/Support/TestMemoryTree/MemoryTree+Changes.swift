@@ -13,11 +13,6 @@ package struct MemoryLock: Sendable {
   }
 }
 
-extension LockRange {
-  /// The offset of the last byte.
-  package var last: UInt64 { count == .max ? .max : offset + count - 1 }
-}
-
 extension MemoryTree {
   package final class RangeLocks: Sendable {
     let file: UInt64

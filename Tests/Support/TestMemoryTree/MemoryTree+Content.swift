@@ -204,15 +204,13 @@ extension MemoryTree.RangeLocks: RangeLockHolder {
           rest.append(
             MemoryLock(
               owner: held.owner,
-              range: LockRange(
-                offset: held.range.offset, count: range.offset - held.range.offset),
+              range: LockRange(first: held.range.offset, last: range.offset - 1),
               isExclusive: held.isExclusive))
         }
         if held.range.last > range.last {
-          let count = held.range.last == .max ? .max : held.range.last - range.last
           rest.append(
             MemoryLock(
-              owner: held.owner, range: LockRange(offset: range.last + 1, count: count),
+              owner: held.owner, range: LockRange(first: range.last + 1, last: held.range.last),
               isExclusive: held.isExclusive))
         }
         return rest

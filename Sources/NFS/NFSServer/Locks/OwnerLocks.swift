@@ -71,12 +71,12 @@ struct OwnerLocks: Sendable {
     var next = span.first
     for range in kept.filter(span.overlaps).sorted(by: { $0.first < $1.first }) {
       if range.first > next {
-        try holder.unlock(FileLocks.Span(first: next, last: range.first - 1).range)
+        try holder.unlock(LockRange(first: next, last: range.first - 1))
       }
       guard range.last < span.last else { return }
       next = max(next, range.last + 1)
     }
-    try holder.unlock(FileLocks.Span(first: next, last: span.last).range)
+    try holder.unlock(LockRange(first: next, last: span.last))
   }
 }
 

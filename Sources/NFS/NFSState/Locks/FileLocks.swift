@@ -17,14 +17,10 @@ public struct FileLocks: Sendable {
 
     /// - Throws: NFS4ERR_INVAL for a length of 0 or a range beyond 2^64 - 1 (RFC 8881 §18.10.3).
     public init(offset: UInt64, length: UInt64) throws(Nfsstat4) {
-      guard length > 0 else { throw .NFS4ERR_INVAL }
+      let range: LockRange = LockRange(offset: offset, count: length)
+      try range.requireValid()
       first = offset
-      guard length != NFS4.UINT64_MAX else {
-        last = .max
-        return
-      }
-      guard length <= .max - offset else { throw .NFS4ERR_INVAL }
-      last = offset + (length - 1)
+      last = range.last
     }
 
     /// Creates a span that includes both ends.
@@ -48,10 +44,10 @@ public struct FileLocks: Sendable {
     }
 
     /// The length in bytes. All ones means up to the end of the file.
-    public var length: UInt64 { last == .max ? .max : last - first + 1 }
+    public var length: UInt64 { range.count }
 
     /// The span as an offset and a length.
-    public var range: LockRange { LockRange(offset: first, count: length) }
+    public var range: LockRange { LockRange(first: first, last: last) }
   }
 
   struct Held: Hashable, Sendable {

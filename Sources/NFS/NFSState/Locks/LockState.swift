@@ -36,12 +36,9 @@ public struct LockRequest: Sendable {
   public init(
     type: NfsLockType4, offset: UInt64, length: UInt64
   ) throws(Nfsstat4) {
-    span = try FileLocks.Span(offset: offset, length: length)
-    let end = UInt64(Int64.max)
-    guard span.first <= end, span.last < end || span.last == .max else {
-      throw .NFS4ERR_BAD_RANGE
-    }
-    range = LockRange(offset: offset, count: span.length)
+    range = LockRange(offset: offset, count: length)
+    try range.requireLockable()
+    span = FileLocks.Span(first: offset, last: range.last)
     isExclusive = type == .WRITE_LT || type == .WRITEW_LT
     isBlocking = type == .READW_LT || type == .WRITEW_LT
   }

@@ -70,6 +70,29 @@ public struct LockRange: Hashable, Sendable {
     self.offset = offset
     self.count = count
   }
+
+  /// Creates a range that includes both ends. A `last` of `.max` extends to the end of the file.
+  public init(first: UInt64, last: UInt64) {
+    self.init(offset: first, count: last == .max ? .max : last - first + 1)
+  }
+
+  /// The offset of the last byte of a valid range; `.max` if it extends to the end of the file.
+  public var last: UInt64 { count == .max ? .max : offset + (count - 1) }
+
+  /// Checks that the protocol allows this range (RFC 8881 §18.10.3).
+  /// - Throws: NFS4ERR_INVAL for a length of 0 or a range beyond 2^64 - 1.
+  public func requireValid() throws(Nfsstat4) {
+    guard count > 0, count == .max || count <= .max - offset else { throw .NFS4ERR_INVAL }
+  }
+
+  /// Checks that the range is valid and that a file can have its bytes.
+  /// - Throws: the error of `requireValid`; NFS4ERR_BAD_RANGE for bytes beyond 2^63 - 1, the
+  ///   maximum file size.
+  public func requireLockable() throws(Nfsstat4) {
+    try requireValid()
+    let end: UInt64 = UInt64(Int64.max)
+    guard offset <= end, last < end || last == .max else { throw .NFS4ERR_BAD_RANGE }
+  }
 }
 
 /// A lock that conflicts with a requested one.

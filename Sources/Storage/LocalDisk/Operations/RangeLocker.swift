@@ -221,20 +221,13 @@ final class PosixRangeLocks: RangeLockHolder {
     }
   }
 
-  /// - Throws: NFS4ERR_INVAL for 0 bytes and for a range that ends beyond 2^64 bytes,
-  ///   NFS4ERR_BAD_RANGE for one that ends beyond 2^63.
+  /// - Throws: the error of `LockRange.requireLockable`.
   fileprivate static func lock(_ range: LockRange, _ type: Int32) throws(Nfsstat4) -> clinux_lock {
-    guard range.count > 0, range.count == .max || range.count <= .max - range.offset else {
-      throw .NFS4ERR_INVAL
-    }
-    guard let start = Int64(exactly: range.offset) else { throw .NFS4ERR_BAD_RANGE }
+    try range.requireLockable()
     var lock = clinux_lock()
-    lock.start = start
+    lock.start = Int64(range.offset)
     lock.type = Int16(type)
-    if range.count != .max {
-      guard range.count <= UInt64(Int64.max - start) else { throw .NFS4ERR_BAD_RANGE }
-      lock.bytes = Int64(range.count)
-    }
+    if range.count != .max { lock.bytes = Int64(range.count) }
     return lock
   }
 }
