@@ -52,7 +52,7 @@ extension MetadataCluster {
     guard file.isMetadataServedByPeers, let name = names.last,
       let parent = try? object("/" + names.dropLast().joined(separator: "/"))
     else { return [] }
-    return service.blocks.directories?.bundles(of: Array(name.utf8), in: parent.handle) ?? []
+    return service.blocks.directories?.packs.bundles(of: Array(name.utf8), in: parent.handle) ?? []
   }
 
   package func refresh(_ path: String) async throws(AdminRefusal) {

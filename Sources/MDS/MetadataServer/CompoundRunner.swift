@@ -260,7 +260,7 @@ final class CompoundRunner: Sendable {
     if work.run.caller.relay != nil, !work.isChange, let object = work.object,
       object.type == .NF4DIR
     {
-      directories?.checkRelayed(object.handle)
+      directories?.watcher.checkRelayed(object.handle)
     }
     if call.proc == RelayStatement1.procedure { results.insert(statement(on: work).xdr, at: 0) }
     guard let server = work.registeredServer else {

@@ -113,7 +113,7 @@ final class MetadataService: RPCService, ServerParts {
       }
     }
     blocks.directories = directories
-    directories.startNotifications()
+    directories.watcher.startNotifications()
     origin.access = BlockAccess(
       operations: operations, serveRules: serveRules, directories: blocks.directories,
       logger: logger)
@@ -351,7 +351,8 @@ final class MetadataService: RPCService, ServerParts {
         return connection.reply(xid: xid, .success, results: [REVALIDATE1res.outdated.xdr])
       }
       connection.reply(
-        xid: xid, .success, results: [directories.revalidate(arguments, arrival: arrival).xdr])
+        xid: xid, .success,
+        results: [directories.remoteChecks.revalidate(arguments, arrival: arrival).xdr])
     }
   }
 
@@ -441,7 +442,9 @@ extension MetadataService: MetadataEvents {
 
   func filesCleared(_ files: [NfsFh4]) { runner.resume(files) }
 
-  func logLocalChanges(onThreadOf export: UInt32) { blocks.directories?.logReported(on: export) }
+  func logLocalChanges(onThreadOf export: UInt32) {
+    blocks.directories?.watcher.logReported(on: export)
+  }
 
   func clientsDropped(_ clients: [ClientRecord]) {
     for client in clients { diagnostics.dropped(client) { connections[$0] } }

@@ -44,7 +44,7 @@ package final class Revalidator: Sendable {
   ///   misses one.
   package func begin(onAll: @escaping Check) {
     start(.delegations) { delegationChecks(except: $0, onAll: onAll) }
-    start(.directories, directories.dueChecks)
+    start(.directories, directories.sweeper.dueChecks)
     start(.cachedFiles, fileChecks)
   }
 
@@ -80,7 +80,7 @@ package final class Revalidator: Sendable {
     for check in DistributionCheck.due(under: serveRules, except: busy, now: operations.currentTime)
     {
       checks[check.export] = { [operations, directories] in
-        guard check.run(hasPack: directories.hasPack) else { return }
+        guard check.run(hasPack: directories.packs.hasPack) else { return }
         operations.revoker.rulesChanged(in: [], stalled: tree.unresponsiveIDs)
       }
     }

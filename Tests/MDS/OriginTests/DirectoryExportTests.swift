@@ -154,7 +154,7 @@ import VFS
   /// Returns whether the export's root has been logged once this much time has passed.
   private func isLogged(after duration: Duration = .zero) throws -> Bool {
     host.clock.withLock { $0 += duration }
-    for check in directories.dueChecks().values { check() }
+    for check in directories.sweeper.dueChecks().values { check() }
     return try name().low > 0
   }
 
@@ -266,7 +266,7 @@ import VFS
     tree.disk.events.permissionsChanged(of: nil)
     _ = try isLogged()
     for check in DistributionCheck.due(under: serveRules, now: .zero) {
-      check.run(hasPack: directories.hasPack)
+      check.run(hasPack: directories.packs.hasPack)
     }
     let id = FileID(hashing: ObjectID.named(bundle).wire)
     let isKept = serveRules.distributed.mayKeep(id.high, 7)
@@ -284,7 +284,7 @@ import VFS
     tree.disk.events.permissionsChanged(of: nil)
     _ = try isLogged()
     for check in DistributionCheck.due(under: serveRules, now: .zero) {
-      check.run(hasPack: directories.hasPack)
+      check.run(hasPack: directories.packs.hasPack)
     }
     #expect(serveRules.distributed.mayKeep(FileID(hashing: ObjectID.named(bundle).wire).high, 7))
   }
@@ -310,7 +310,7 @@ import VFS
     #expect(try served() == Array(0..<19))
     #expect(try served() == Array(3..<19))
     #expect(logged == 3)
-    host.clock.withLock { $0 += DirectoryExport.evictionInterval }
+    host.clock.withLock { $0 += DirectoryTable.evictionInterval }
     #expect(try served() == [0, 1, 2] + Array(6..<19))
     #expect(logged == 6)
     #expect(directories.tableSizes.contains(TableSize("directory_objects", 16)))
@@ -356,10 +356,10 @@ import VFS
     _ = try fetch(before)
     // This event changes nothing, and uses up the immediate comparison of the entries.
     close(open(fixture.path("export/b"), O_WRONLY))
-    directories.logReported(on: before.directory.exportID)
+    directories.watcher.logReported(on: before.directory.exportID)
     #expect(try name() == before)
     try change("b") { try fixture.file("export/b", "new") }
-    directories.logReported(on: before.directory.exportID &+ exportOffset)
+    directories.watcher.logReported(on: before.directory.exportID &+ exportOffset)
     #expect(try name() != before)
   }
 
@@ -422,14 +422,14 @@ import VFS
     for part in parts { _ = try object("sub", part: part) }
     let changed = try page(of: "200")
     try change("sub/200") { try fixture.file("export/sub/200", "other") }
-    for check in directories.dueChecks().values { check() }
+    for check in directories.sweeper.dueChecks().values { check() }
     #expect(try parts.filter { try name("sub", part: $0).low > 0 } == [changed])
   }
 
   /// Makes `sub` a directory in which a client has just created a name.
   private func makeBusy() throws {
     _ = try object("sub")
-    let id = try #require(try directories.snapshot(of: name("sub").directory)).fileid
+    let id = try #require(try directories.objects.snapshot(of: name("sub").directory)).fileid
     operations.directories.withLog { [now = operations.currentTime] log in
       _ = log.beginChange(of: [], in: [id], now: now)
       log.endChange(of: [id])
@@ -444,7 +444,7 @@ import VFS
     let before = try name("sub")
     #expect(try object("sub").directory.flags == [])
     for number in 0..<600 { try fixture.file("export/sub/log\(number)") }
-    for check in directories.dueChecks().values { check() }
+    for check in directories.sweeper.dueChecks().values { check() }
     let parts = try 0...UInt32(object("sub").pages.count)
     #expect(try parts.flatMap { try object("sub", part: $0).entries }.count == count)
     #expect(try name("sub") == before)
@@ -465,7 +465,7 @@ import VFS
     try Process.run(URL(filePath: "/bin/sh"), arguments: ["-c", script]).waitUntilExit()
     let shown = try tree.change(of: tree.walk("env/sub"))
     if hasEnded { operations.directories.withLog { $0.log(before.key, now: .zero) } }
-    for check in directories.dueChecks().values { check() }
+    for check in directories.sweeper.dueChecks().values { check() }
     #expect(try name("sub") != before)
     let hasAdvanced = try tree.change(of: tree.walk("env/sub")) != shown
     #expect(hasAdvanced == ["mv", "rm"].contains(command.prefix(2)))
@@ -514,7 +514,7 @@ import VFS
     "a new name is logged without a tick, also next to a file that keeps being written",
     .timeLimit(.minutes(1)))
   func notified() async throws {
-    directories.startNotifications()
+    directories.watcher.startNotifications()
     try fixture.file("export/sub/log")
     _ = try entries()
     for line in 0..<100 { try fixture.file("export/sub/log", "\(line)") }
@@ -534,7 +534,7 @@ import VFS
         _ = tree.disk.monitor.takeExportsWithChangedMounts()
         host.clock.withLock { $0 += .seconds(30) }
       }
-      for check in directories.dueChecks().values { check() }
+      for check in directories.sweeper.dueChecks().values { check() }
       return try name().low > previous.low
     }
     var mount: TestMount?
@@ -556,13 +556,13 @@ import VFS
   func relayed() throws {
     let directory = try name().directory
     _ = try entries()
-    directories.checkRelayed(directory)
+    directories.watcher.checkRelayed(directory)
     #expect(try !isLogged())
     let omit = (1 << 30) - 2
     let times = [timespec(tv_sec: 1, tv_nsec: 0), timespec(tv_sec: 0, tv_nsec: omit)]
     try change("") { try #require(utimensat(AT_FDCWD, fixture.export, times, 0) == 0) }
     #expect(try !isLogged())
-    directories.checkRelayed(directory)
+    directories.watcher.checkRelayed(directory)
     #expect(try name().low != 0)
   }
 

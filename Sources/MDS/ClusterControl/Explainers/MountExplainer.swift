@@ -109,7 +109,7 @@ struct MountExplainer {
     guard !service.serveRules.isExcluded(directory: directory) else {
       return (false, "peers relay calls on the directory to the MDS: 'serve.exclude' covers it")
     }
-    if let snapshot = service.blocks.directories?.snapshot(of: directory.handle) {
+    if let snapshot = service.blocks.directories?.objects.snapshot(of: directory.handle) {
       let limit = "; its names keep changing, so they relay listings and calls on new files"
       return (true, "the directory is distributed to peers" + (snapshot.listed == nil ? "" : limit))
     }

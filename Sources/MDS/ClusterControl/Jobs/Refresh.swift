@@ -41,7 +41,7 @@ struct Refresh {
     try await threads.run { () throws(AdminRefusal) in
       for path in paths { operations.fileSystem.shared.invalidate(path, seenBefore: arrival) }
     }.get()
-    let entries = paths.flatMap { service.blocks.directories?.refresh($0) ?? [] }
+    let entries = paths.flatMap { service.blocks.directories?.remoteChecks.refresh($0) ?? [] }
     // This outlasts a short lease, and ends before the command gives up.
     for _ in 0..<70 {
       let now = operations.currentTime

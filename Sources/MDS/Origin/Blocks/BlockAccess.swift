@@ -86,13 +86,13 @@ package final class BlockAccess: Sendable {
       let rights = try? tree.shared.rights(
         to: object, with: pack?.files ?? [], in: directory, for: caller)
     else {
-      if pack != nil { directories?.suspect(file: arguments.object) }
+      if pack != nil { directories?.objects.suspect(file: arguments.object) }
       return ADMIT1res(.undecided)
     }
     let id = rights.class.id
     var result = ADMIT1res(.granted, permissionClass: id, access: rights.access)
     if ![0, id].contains(arguments.permissionClass) {
-      directories?.suspect(file: arguments.object)
+      directories?.objects.suspect(file: arguments.object)
     }
     if rights.class.isPublic { return result }
     guard rights.isReadable, object.servesPrivateFiles else {
@@ -118,7 +118,7 @@ package final class BlockAccess: Sendable {
     -> [(permissionClass: UInt64, files: [NfsFh4])]
   {
     guard file.filerTraffic != nil, let fileid = file.inode, let directories else { return [] }
-    return directories.snapshots(describing: fileid).flatMap(\.packs).compactMap { pack in
+    return directories.objects.snapshots(describing: fileid).flatMap(\.packs).compactMap { pack in
       guard let members = pack.members,
         members.contains(where: { $0.handle == file.handle && $0.change == change ?? $0.change })
       else { return nil }
@@ -154,7 +154,7 @@ package final class BlockAccess: Sendable {
       do throws(Nfsstat4) {
         return try admit(object.handle, as: file.version, member, caller)
       } catch {
-        directories?.suspect(file: object.handle)
+        directories?.objects.suspect(file: object.handle)
         throw OriginFailure(error)
       }
     }
@@ -219,16 +219,16 @@ package final class BlockAccess: Sendable {
   ) throws(OriginFailure) -> Audience {
     guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
     else { throw .refused }
-    try directories.preload(name)
+    try directories.builder.preload(name)
     let (directory, current): (ExportedObject, PermissionClass?)
     do throws(Nfsstat4) {
       directory = try tree.object(name.directory, for: caller)
       current = try serveRules.classes(of: directory).first
     } catch {
-      directories.suspect(name.directory, part: name.part)
+      directories.objects.suspect(name.directory, part: name.part)
       throw OriginFailure(error)
     }
-    let pack = name.kind == .bundle ? try directories.pack(of: name) : nil
+    let pack = name.kind == .bundle ? try directories.packs.pack(of: name) : nil
     guard let needed = pack?.0.permissionClass ?? current,
       needed.isPublic
         || directory.servesPrivateFiles
@@ -241,7 +241,7 @@ package final class BlockAccess: Sendable {
       }
     // The permissions of a directory above it have changed since the object was built.
     guard stated == current else {
-      directories.suspect(name.directory, part: 0)
+      directories.objects.suspect(name.directory, part: 0)
       throw .gone
     }
     // All versions of a directory's part, and all bundles of a pack, share one entry.
@@ -254,7 +254,7 @@ package final class BlockAccess: Sendable {
     do throws(Nfsstat4) {
       try serveRules.recordDistributed(
         version, of: directory, to: audience,
-        pack: pack.map { DirectoryExport.locator(of: $0.0, part: name.part, in: $0.1) } ?? [])
+        pack: pack.map { DirectoryPacks.locator(of: $0.0, part: name.part, in: $0.1) } ?? [])
     } catch {
       throw OriginFailure(error) == .busy ? OriginFailure.busy : OriginFailure.gone
     }

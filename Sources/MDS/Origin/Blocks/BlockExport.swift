@@ -155,7 +155,7 @@ package final class BlockExport: Sendable {
           object.handle, key, blockBytes: file.blockBytes, following: following,
           needsData: needsData, for: caller)
       } catch {
-        if error == .gone { directories?.suspect(file: object.handle) }
+        if error == .gone { directories?.objects.suspect(file: object.handle) }
         throw error
       }
     }
@@ -183,11 +183,11 @@ package final class BlockExport: Sendable {
     var isPublic = false
     switch name.kind {
     case .directory: directory = try directories.object(name).0
-    case .bundle: isPublic = try directories.pack(of: name).0.permissionClass.isPublic
+    case .bundle: isPublic = try directories.packs.pack(of: name).0.permissionClass.isPublic
     }
     if !needsData, let known = described(key) { return known }
     return try prepared.block(key, through: key.index) { _ throws(Failure) in
-      let members = directory == nil ? try directories.members(of: name) : []
+      let members = directory == nil ? try directories.packs.members(of: name) : []
       let object =
         if let directory { directory } else { try read(members, isPublic: isPublic, for: caller) }
       let offset = Int(key.index) * blockBytes
@@ -209,7 +209,7 @@ package final class BlockExport: Sendable {
     var parts: [SharedFiles.Part] = []
     func refuse(_ member: DirectoryScanner.Member, _ failure: Failure) -> Failure {
       guard failure != .busy else { return failure }
-      directories?.suspect(file: member.handle)
+      directories?.objects.suspect(file: member.handle)
       return .gone
     }
     tree.shared.refresh(members.map(\.handle))
@@ -319,7 +319,7 @@ package final class BlockExport: Sendable {
       mismatches.add(1)
       for file in files {
         _ = try? tree.shared.endVersion(of: tree.objectUnchecked(file))
-        directories?.suspect(file: file)
+        directories?.objects.suspect(file: file)
       }
       throw .gone
     }

@@ -3,7 +3,7 @@ import Coherence
 import NFSServer
 import NFSv4
 
-/// Builds the directory objects of one run of the MDS, with the steps of `DirectoryExport`.
+/// Builds the directory objects of one run of the MDS, with the steps of `DirectoryBuilder`.
 final class DirectoryOrigin {
   let server: CoherenceServer
   private let world: CoherenceWorld
