@@ -1,3 +1,4 @@
+import Exports
 import Glibc
 import Settings
 
@@ -20,13 +21,11 @@ public struct ServerConfiguration: Sendable {
     /// The lines that say where the files are, without indentation.
     fileprivate var location: [String] {
       guard let filer else { return ["path: \(path.yamlScalar)"] }
-      let lines: [String?] = [
-        "filer: \(filer.source.yamlScalar)", filer.version.map { "filer_version: \($0.rawValue)" },
-        filer.port.map { "filer_port: \($0)" },
-        // The root of the namespace cannot have serve.metadata.
-        filer.path == "/" ? "pseudo: /filer" : nil,
-      ]
-      return lines.compactMap { $0 }
+      let lines: [String] = FilerKeys.lines(
+        source: filer.source.yamlScalar, version: filer.version?.rawValue,
+        port: filer.port.map { "\($0)" })
+      // The root of the namespace cannot have serve.metadata.
+      return filer.path == "/" ? lines + ["pseudo: /filer"] : lines
     }
   }
 

@@ -1,10 +1,11 @@
+import Exports
 import Linux
 
 /// The lines of an entry in `exports` that serve a directory of an NFS mount from its server.
 ///
 /// The MDS never exports through its host's NFS client, whose caches would make it serve old data.
 struct FilerEntry: CustomStringConvertible {
-  private var lines: [String] = []
+  private var lines: [String]
   /// Whether the mount uses Kerberos or TLS.
   private let isProtected: Bool
 
@@ -26,16 +27,13 @@ struct FilerEntry: CustomStringConvertible {
       let path = names(mount.source.dropFirst(host.count).utf8) + names(mount.root) + below
       source = host + "/" + path.joined(separator: "/")
     }
-    lines.append("filer: " + Self.scalar(source))
     // Without the key, the MDS uses the newest version that works.
-    if let version = option("vers"), ["3", "4.1", "4.2"].contains(version) {
-      lines.append("filer_version: " + version)
-    }
-    if let port = option("port"), port != "0", port != "2049",
-      option("proto")?.hasPrefix("rdma") != true
-    {
-      lines.append("filer_port: " + port)
-    }
+    let version: String? = option("vers").flatMap { ["3", "4.1", "4.2"].contains($0) ? $0 : nil }
+    let port: String? = option("port")
+    let usesDefaultPort: Bool =
+      port == "0" || port == "2049" || option("proto")?.hasPrefix("rdma") == true
+    lines = FilerKeys.lines(
+      source: Self.scalar(source), version: version, port: usesDefaultPort ? nil : port)
     if hasLocalLocks || option("local_lock") == "all" || option("local_lock") == "posix" {
       lines.append("local_locks: true")
     }
