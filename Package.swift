@@ -126,7 +126,8 @@ let package = Package(
       "Tools/Operator/Simulation",
       ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm"]),
     .library(
-      "Tools/Operator/Assessment", ["BlockCache", "NFSv4", "Settings", "Terminal", .subprocess]),
+      "Tools/Operator/Assessment",
+      ["BlockCache", "ClusterWire", "Linux", "Settings", "Terminal", .subprocess]),
     .library("Tools/Operator/Benchmarks", ["Simulation"]),
     .shippedProgram("Tools/Operator/p2pnfs", ["Commands", "Doctor", "Reports", "Setup"]),
     .shippedProgram(

@@ -7,6 +7,10 @@ public struct PeerSettings: Hashable, Sendable {
   public struct Cache: Hashable, Sendable {
     /// The default of `memoryBytes`. A small machine uses less, and reports no problem.
     public static let defaultMemoryBytes = NodeSize.local.cacheMemoryBytes
+    /// The default of `blockBytes`.
+    public static let defaultBlockBytes: Int = 256 << 10
+    /// The lowest value of `bytes`.
+    public static let minimumBytes: Int = 16 << 20
 
     /// A directory that is used only by the cache.
     public var path: String
@@ -130,7 +134,7 @@ public struct PeerSettings: Hashable, Sendable {
 }
 
 extension PeerSettings.Cache {
-  static var quota: Kind<Int> { .bytes(16 << 20...Int.max, such: "100GiB") }
+  static var quota: Kind<Int> { .bytes(minimumBytes...Int.max, such: "100GiB") }
   static var blockSize: Kind<Int> { .powerOfTwoBytes(64 << 10...1 << 20) }
   static let keys = ["path", "bytes", "block_bytes", "memory_bytes", "free_space_floor"]
 
@@ -140,7 +144,7 @@ extension PeerSettings.Cache {
         "path",
         .absolutePath("the absolute path of a directory, such as /var/cache/p2pnfs")) ?? "/"
     bytes = section.required("bytes", Self.quota) ?? 0
-    blockBytes = section.optional("block_bytes", Self.blockSize) ?? 256 << 10
+    blockBytes = section.optional("block_bytes", Self.blockSize) ?? Self.defaultBlockBytes
     memoryBytes =
       section.optional("memory_bytes", .bytes(0...Int.max, such: "512MiB"))
       ?? Self.defaultMemoryBytes

@@ -62,6 +62,8 @@ extension PolicyFile {
     guard case .peer(let peer) = settings else { return }
     blockBytes = peer.cache.blockBytes
     cacheBytes = peer.cache.bytes
-    if blockBytes != 256 << 10 { startupKeys.append("cache.block_bytes") }
+    if blockBytes != PeerSettings.Cache.defaultBlockBytes {
+      startupKeys.append("cache.block_bytes")
+    }
   }
 }

@@ -1,3 +1,4 @@
+import Settings
 import Terminal
 
 /// What peers would have saved the server during a capture.
@@ -58,7 +59,6 @@ public struct Prediction: Encodable, Sendable {
   private static let leastRequests = 200.0
   /// The share of a cache that holds data which the cluster keeps only once.
   private static let usableCacheShare = 0.8
-  private static let leastCacheBytes = 16 << 20
   /// A place is listed if it has this share of the bytes or of the requests.
   private static let leastPlaceShare = 0.04
   private static let placeLimit = 8
@@ -163,7 +163,7 @@ public struct Prediction: Encodable, Sendable {
     isConfident = doubts.isEmpty
 
     func quota(_ bytes: Double) -> Int {
-      max(Self.leastCacheBytes, Int(min(bytes / Self.usableCacheShare, 1e18)))
+      max(PeerSettings.Cache.minimumBytes, Int(min(bytes / Self.usableCacheShare, 1e18)))
     }
     let cache = Cache(
       nodeBytes: quota(model.cache.largestNodeBytes),

@@ -1,3 +1,4 @@
+import Settings
 import Support
 
 /// The blocks and directory objects that peers hold. The model assumes that caches start empty and
@@ -36,7 +37,7 @@ struct ClusterCache {
     var isReadAgain = false
   }
 
-  static let blockBytes: UInt64 = 256 << 10
+  static let blockBytes: UInt64 = UInt64(PeerSettings.Cache.defaultBlockBytes)
   static let pageBytes = blockBytes / 64
 
   /// The cost of all fetches, of those of blocks with several readers, and of those of blocks that

@@ -1,3 +1,7 @@
+import ClusterWire
+import Linux
+import NFSv4
+import Placement
 import Settings
 import Support
 
@@ -52,15 +56,17 @@ struct LoadModel {
   }
 
   /// A larger file is opened at the MDS, and a smaller one is loaded whole.
-  private static let smallFileBytes: UInt64 = 1 << 20
+  private static let smallFileBytes: UInt64 = PROXY_REOPEN.fileLimitBytes
   /// Files up to this size travel in bundles.
-  private static let bundledFileBytes: UInt64 = 96 << 10
+  private static let bundledFileBytes: UInt64 = UInt64(DirectoryObject.Pack.fileLimitBytes)
   /// The size of a directory over its number of entries, on common file systems.
   private static let directoryBytesPerEntry = 32.0
   /// With layouts, the MDS itself serves a file up to this size.
-  private static let firstReadBytes: UInt64 = 16 << 10
-  /// For how long after a change peers serve no data of a file, and none of its attributes.
-  private static let settlingSeconds = 2.0
+  private static let firstReadBytes: UInt64 = UInt64(Policy().effective(\.firstReadBytes))
+  /// For how long after a change peers serve no data of a file.
+  private static let settlingSeconds: Double = Double(SettlingClock.settlingNanoseconds) / 1e9
+  /// For how long they serve none of its attributes. This is an estimate, because the MDS waits
+  /// longer each time that the file changes again.
   private static let busySeconds = 60.0
   /// After this time without calls on files, a peer is idle. Its renewals are then left out, so
   /// that the result does not depend on how long the capture goes on after the job.
@@ -292,7 +298,7 @@ struct LoadModel {
     let file = files[key]
     let directory = files[file.parent]
     files.update(file.parent) { $0.fetched = ($0.fetched.count + 1, key) }
-    let bundleBytes = Double(ClusterCache.blockBytes)
+    let bundleBytes = Double(DirectoryObject.Pack.bundleLimitBytes)
     let isInOrder = files[directory.fetched.latest].name ?? "" < file.name ?? ""
     let entryCount = Double(directory.size ?? 0) / directoryBytesPerEntry
     let bundleCount = isInOrder ? 1 : max(1, entryCount * bytes / bundleBytes)
