@@ -1,3 +1,4 @@
+import Assessment
 import ClusterWire
 import Lab
 import NFSv4
@@ -87,64 +88,42 @@ final class RPCLog: Sendable {
     /// The number of UDP datagrams, which carry gossip.
     var datagramCount = 0
     var segmentCount = 0
-    /// The number of records that were not RPC messages.
+    /// The number of records that were not RPC messages, or were lost in a gap.
     var malformedCount = 0
   }
 
-  /// One direction of a connection. Each end is an address followed by a port.
+  /// One direction of a connection.
   private struct Flow: Hashable {
-    var source: [UInt8]
-    var target: [UInt8]
+    var source: Segment.Endpoint
+    var target: Segment.Endpoint
     var reversed: Flow { Flow(source: target, target: source) }
   }
 
-  /// Splits one direction of a connection into records, and keeps the beginning of each.
   private struct Stream {
-    private static let keptBytes = 4096
-    var next: UInt32
-    var isEncrypted = false
+    var messages: RecordStream = RecordStream()
     var unanswered: [UInt32: Int] = [:]
-    /// Segments by sequence number that have not been consumed, because an earlier one is missing.
-    var segments: [UInt32: ArraySlice<UInt8>] = [:]
-    var mark: [UInt8] = []
-    var missingBytes = 0
-    var record: [UInt8] = []
-
-    /// Adds a segment, which may be early or repeated, and returns the records that it completes.
-    mutating func add(_ payload: ArraySlice<UInt8>, at sequence: UInt32) -> [[UInt8]] {
-      guard !isEncrypted else { return [] }
-      if payload.count > segments[sequence]?.count ?? 0 { segments[sequence] = payload }
-      var records: [[UInt8]] = []
-      while let (start, bytes) = segments.first(where: { Int32(bitPattern: next &- $0.key) >= 0 }) {
-        segments[start] = nil
-        var rest = bytes.dropFirst(Int(next &- start))
-        next &+= UInt32(rest.count)
-        while !rest.isEmpty {
-          if mark.count < 4 {
-            mark.append(rest.removeFirst())
-            // These bytes begin a TLS handshake. As a record mark they would announce 369 MB.
-            isEncrypted = mark == [0x16, 0x03]
-            guard !isEncrypted else { return records }
-            if mark.count == 4 { missingBytes = Int(RPCLog.integer(mark[...]) & 0x7fff_ffff) }
-          } else {
-            let part = rest.prefix(missingBytes)
-            record += part.prefix(Self.keptBytes - record.count)
-            rest = rest.dropFirst(part.count)
-            missingBytes -= part.count
-          }
-          guard mark.count == 4, missingBytes == 0 else { continue }
-          if mark[0] >= 0x80 { records.append(exchange(&record, with: [])) }
-          mark = []
-        }
-      }
-      return records
-    }
   }
 
   private struct State {
     var streams: [Flow: Stream] = [:]
     var traffic = Traffic()
+
+    /// Adds a segment, which may be early or repeated, to its stream if the SYN has been seen.
+    mutating func records(completedBy segment: Segment, on flow: Flow) -> [Record] {
+      guard var stream = streams.removeValue(forKey: flow) else { return [] }
+      defer { streams[flow] = stream }
+      guard !stream.messages.isEncrypted else { return [] }
+      let skippedBytes: Int = stream.messages.skippedBytes
+      stream.messages.add(segment) { _ in RPCLog.keptBytes }
+      if stream.messages.gapCount > 0, stream.messages.skippedBytes > skippedBytes {
+        traffic.malformedCount += 1
+      }
+      return exchange(&stream.messages.records, with: [])
+    }
   }
+
+  /// How much of the beginning of each record is kept.
+  private static let keptBytes: Int = 4096
 
   private let state = Mutex(State())
 
@@ -165,41 +144,23 @@ final class RPCLog: Sendable {
     return traffic
   }
 
-  private static func integer(_ bytes: ArraySlice<UInt8>) -> UInt32 {
-    bytes.reduce(0) { $0 << 8 | UInt32($1) }
-  }
-
   /// Accounts for one Ethernet frame, which left at a logical time.
   func observe(_ frame: ArraySlice<UInt8>, at clock: Int) {
-    func field(_ offset: Int, _ count: Int) -> ArraySlice<UInt8> {
-      frame.dropFirst(offset).prefix(count)
-    }
-    func number(_ offset: Int, _ count: Int) -> Int { Int(Self.integer(field(offset, count))) }
-    let ipv4 = 0x0800
-    let tcp = 6
-    let udp = 17
-    let syn = 2
-    guard number(12, 2) == ipv4 else { return }
-    if number(23, 1) == udp { state.withLock { $0.traffic.datagramCount += 1 } }
-    guard number(23, 1) == tcp else { return }
-    let header = 14 + 4 * (number(14, 1) & 15)
-    let flow = Flow(
-      source: Array(field(26, 4) + field(header, 2)),
-      target: Array(field(30, 4) + field(header + 2, 2)))
-    let sequence = Self.integer(field(header + 4, 4))
-    let payload = frame.prefix(14 + number(16, 2))
-      .dropFirst(header + 4 * (number(header + 12, 1) >> 4))
+    guard let segment = Segment(ethernetFrame: ByteBuffer(bytes: frame)),
+      segment.source.address.isIPv4
+    else { return }
+    guard segment.isTCP else { return state.withLock { $0.traffic.datagramCount += 1 } }
+    let flow = Flow(source: segment.source, target: segment.destination)
     state.withLock { state in
-      if number(header + 13, 1) & syn != 0 { state.streams[flow] = Stream(next: sequence &+ 1) }
-      if !payload.isEmpty { state.traffic.segmentCount += 1 }
-      for record in state.streams[flow]?.add(payload, at: sequence) ?? [] {
-        switch try? RPCMessage(record: ByteBuffer(bytes: record)) {
+      if segment.flags.contains(.syn) { state.streams[flow] = Stream() }
+      if segment.byteCount > 0 { state.traffic.segmentCount += 1 }
+      for record in state.records(completedBy: segment, on: flow) {
+        switch try? RPCMessage(record: record.head) {
         case .call(let call):
           let index = state.traffic.calls.count
           state.streams[flow]?.unanswered[call.xid] = index
           let observed = ObservedCall(
-            source: flow.source.prefix(4).map { "\($0)" }.joined(separator: "."),
-            call: call, sent: .now, sentClock: clock)
+            source: flow.source.address.description, call: call, sent: .now, sentClock: clock)
           state.traffic.calls.append(observed)
         case .reply(let reply):
           if let index = state.streams[flow.reversed]?.unanswered.removeValue(forKey: reply.xid) {

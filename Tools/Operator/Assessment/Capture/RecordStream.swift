@@ -1,9 +1,9 @@
 import NIOCore
 
 /// The beginning of an RPC message.
-struct Record {
+package struct Record: Sendable {
   /// The first bytes, without record marks. They end at the first byte that the capture lacks.
-  var head = ByteBuffer()
+  package var head = ByteBuffer()
   /// The length on the wire.
   var byteCount = 0
 
@@ -19,9 +19,9 @@ struct Record {
 /// tshark could do that, but keeps every reassembled byte in memory until it exits. This type keeps
 /// only the beginning of the current message. After a gap that hides a record mark, it searches for
 /// the next RPC header.
-struct RecordStream {
+package struct RecordStream: Sendable {
   /// Given a message's XID, returns how many of its bytes to keep.
-  typealias Keep = (UInt32) -> Int
+  package typealias Keep = (UInt32) -> Int
 
   private enum Position {
     case searching
@@ -43,13 +43,13 @@ struct RecordStream {
   private static let windowLimitBytes = 64 << 20
 
   /// The complete messages that have not been taken.
-  var records: [Record] = []
+  package var records: [Record] = []
   /// The gaps in the sequence numbers.
-  private(set) var gapCount = 0
+  package private(set) var gapCount = 0
   /// The bytes, captured or not, that belong to no message in `records`.
-  private(set) var skippedBytes = 0
+  package private(set) var skippedBytes = 0
   /// Whether the skipped bytes are TLS records (RFC 9289).
-  private(set) var isEncrypted = false
+  package private(set) var isEncrypted = false
   /// The sequence number of the SYN, if that was captured.
   private(set) var initialSequence: UInt32?
 
@@ -62,11 +62,13 @@ struct RecordStream {
   private var record = Record()
   private var hasHole = false
 
+  package init() {}
+
   /// The memory that the stream holds.
   var heldBytes: Int { earlyBytes + early.count * Self.earlyOverheadBytes + record.head.capacity }
 
   /// Adds a segment, which may be early or repeated.
-  mutating func add(_ segment: Segment, keeping keep: Keep) {
+  package mutating func add(_ segment: Segment, keeping keep: Keep) {
     if segment.flags.contains(.syn), next == nil {
       initialSequence = segment.sequence
       next = segment.sequence &+ 1

@@ -2,33 +2,35 @@ import NIOCore
 import Settings
 
 /// A TCP segment, or the beginning of a UDP datagram.
-struct Segment {
+package struct Segment: Sendable {
   /// One end of a connection.
-  struct Endpoint: Hashable {
-    var address: IPAddress
+  package struct Endpoint: Hashable, Sendable {
+    package var address: IPAddress
     var port: UInt16
   }
 
   /// The flags of TCP (RFC 9293 §3.1).
-  struct Flags: OptionSet {
-    let rawValue: UInt8
+  package struct Flags: OptionSet, Sendable {
+    package let rawValue: UInt8
+
+    package init(rawValue: UInt8) { self.rawValue = rawValue }
 
     static let fin = Flags(rawValue: 0x01)
-    static let syn = Flags(rawValue: 0x02)
+    package static let syn = Flags(rawValue: 0x02)
     static let reset = Flags(rawValue: 0x04)
     static let ack = Flags(rawValue: 0x10)
   }
 
-  var source: Endpoint
-  var destination: Endpoint
-  var isTCP: Bool
-  var flags: Flags = []
+  package var source: Endpoint
+  package var destination: Endpoint
+  package var isTCP: Bool
+  package var flags: Flags = []
   var sequence: UInt32 = 0
   var acknowledged: UInt32 = 0
   /// The captured part of the data.
   var payload: ByteBuffer
   /// The length of the data on the wire.
-  var byteCount: Int
+  package var byteCount: Int
 
   private static let tcp: UInt8 = 6
   private static let udp: UInt8 = 17
@@ -65,6 +67,12 @@ struct Segment {
     }
     guard byteCount >= rest.readableBytes else { return nil }
     payload = rest.slice()
+  }
+
+  /// Decodes a whole Ethernet frame. Returns nil in the same cases as for a captured packet.
+  package init?(ethernetFrame frame: ByteBuffer) {
+    self.init(
+      PacketReader.Packet(seconds: 0, linkType: 1, frame: frame, wireBytes: frame.readableBytes))
   }
 
   /// The position of the EtherType, if any, and the length of the header for each known LINKTYPE
