@@ -115,13 +115,15 @@ let package = Package(
       .eachCall + .testable),
     .library("Sources/Peer/PeerServer", ["PeerNFS"]),
 
+    .systemLibrary(name: "CMount", path: "Tools/Operator/CMount"),
     .library("Tools/Operator/Terminal", ["Support"]),
     .library("Tools/Operator/Reports", ["AdminAPI", "Terminal"]),
     .library("Tools/Operator/LoadGenerator", ["NFSClient", "Terminal", .histogram]),
     .library("Tools/Operator/Commands", ["AdminAPI", "LoadGenerator", "Settings", .arguments]),
     .library("Tools/Operator/Doctor", ["ClusterRPC", "Etcd", "Settings", .subprocess]),
     .library(
-      "Tools/Operator/Setup", ["AdminAPI", "ClusterRPC", "FilerClients", "Settings", .subprocess]),
+      "Tools/Operator/Setup",
+      ["AdminAPI", "CMount", "ClusterRPC", "FilerClients", "Settings", .subprocess]),
     .library(
       "Tools/Operator/Simulation",
       ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm"]),

@@ -305,7 +305,7 @@ def test_the_rpm_works_with_the_library_versions_of_rhel_9(dist, scratch):
         "sysroot_linux-64=2.34": "*/sysroot/lib64/{ld-linux*,lib{c,m,dl,rt,pthread,resolv}.so.?}",
         "libstdcxx-ng=11.4.0": "lib/libstdc++.so.6", "libgcc-ng=11.4.0": "lib/libgcc_s.so.1",
         "sqlite=3.34.0": "lib/lib{sqlite3.so.0,z.so.1}", "lz4-c=1.9.3": "lib/liblz4.so.1",
-        "xxhash=0.8.0": "lib/libxxhash.so.0",
+        "xxhash=0.8.0": "lib/libxxhash.so.0", "util-linux=2.36": "lib/lib{mount,blkid}.so.1",
         "krb5=1.19.2": "lib/lib{gssapi_krb5,krb5,krb5support,k5crypto,com_err,keyutils,crypto}.so.?",
     }.items():
         run(f"install {pattern} {root}/lib64", cwd=conda(package))

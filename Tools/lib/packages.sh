@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Installs the distribution's packages. Part of common.sh.
 
-build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev pkg-config)
+build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev libmount-dev
+  pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 mount nftables util-linux procps)
 file_system_packages=(attr bindfs btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools
   squashfuse xfsprogs)
@@ -77,10 +78,10 @@ need_packages() {
 need_headers() {
   local header
   ! has_apt || return 0
-  for header in lz4.h xxhash.h sqlite3.h krb5.h nfsidmap.h; do
+  for header in lz4.h xxhash.h sqlite3.h krb5.h nfsidmap.h libmount/libmount.h; do
     [ -e "/usr/include/$header" ] || [ -e "/usr/local/include/$header" ] ||
-      die "$header is missing. Install the development files of LZ4, xxHash, SQLite, MIT Kerberos
-and libnfsidmap, for example with:
-  sudo dnf install lz4-devel xxhash-devel sqlite-devel krb5-devel libnfsidmap-devel"
+      die "$header is missing. Install the development files of LZ4, xxHash, SQLite, MIT Kerberos,
+libnfsidmap and libmount, for example with:
+  sudo dnf install lz4-devel xxhash-devel sqlite-devel krb5-devel libnfsidmap-devel libmount-devel"
   done
 }

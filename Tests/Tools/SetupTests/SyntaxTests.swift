@@ -50,4 +50,13 @@ import Testing
     .joined()
     #expect(bytes(MountEntry.parse(text).map(\.directory)) == bytes(paths))
   }
+
+  @Test(
+    "a line of fstab counts whatever follows its options",
+    arguments: ["", " 0 0", " # note", " 0 # note", "\t0 0 # note"])
+  func fstabEnding(ending: String) {
+    let entries: [MountEntry] = MountEntry.parse(
+      " # a:/ /old nfs4 ro\n\na:/\t/m/  nfs4 ro" + ending)
+    #expect(entries == [MountEntry(source: "a:/", directory: "/m", options: "ro")])
+  }
 }

@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2154 # Tools/package sets the variables.
 
 library_packages='libc6 liblz4-1 libsqlite3-0 libstdc++6 libxxhash0'
-library_packages+=' libgssapi-krb5-2 libkrb5-3 libnfsidmap1'
+library_packages+=' libgssapi-krb5-2 libkrb5-3 libmount1 libnfsidmap1'
 
 # archive TAR-ARGUMENT...: writes a tar stream that depends only on names, modes and contents.
 archive() {

@@ -20,17 +20,15 @@ public struct ClusterMounts: Sendable {
     let entry: MountEntry
 
     static func all(of process: String) -> [Mount] {
-      rows("/proc/\(process)/mountinfo").compactMap { fields in
-        guard let end = fields.firstIndex(of: "-"), end >= 6, fields.count > end + 3 else {
-          return nil
-        }
+      let table: String = (try? PrivateFile.read("/proc/\(process)/mountinfo")) ?? ""
+      return MountTableRow.parse(table).map { row in
         // The file system's options begin with "ro" or "rw", which the mount's own override.
         let entry = MountEntry(
-          source: fields[end + 2], directory: fields[4],
-          options: fields[5] + fields[end + 3].dropFirst(2), type: fields[end + 1])
+          source: row.source, directory: row.target,
+          options: row.mountOptions + row.fileSystemOptions.dropFirst(2), type: row.type)
         return Mount(
-          id: fields[0], parent: fields[1], device: fields[2],
-          isPropagated: fields[6..<end].contains { $0.contains(":") }, entry: entry)
+          id: "\(row.id)", parent: "\(row.parentID)", device: row.device,
+          isPropagated: row.optionalFields.contains(":"), entry: entry)
       }
     }
   }

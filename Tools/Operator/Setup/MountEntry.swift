@@ -12,15 +12,16 @@ struct MountEntry: Equatable {
   var type = "nfs4"
 
   static func parse(_ table: String) -> [MountEntry] {
-    table.lines.compactMap { line in
+    // libmount skips a line if anything but numbers follows the options, such as a comment. systemd
+    // mounts such a line, so libmount gets only the first four fields.
+    let lines: [String] = table.lines.map { line in
       let fields = line.utf8.split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "\t") }
-        .map { String(decoding: $0.octalUnescaped, as: UTF8.self) }
-      guard fields.count >= 3, line.utf8.first(where: { $0 > 32 }) != UInt8(ascii: "#") else {
-        return nil
-      }
-      return MountEntry(
-        source: fields[0], directory: fields[1].normalizedPath,
-        options: fields.count > 3 ? fields[3] : "defaults", type: fields[2])
+      return fields.prefix(4).map { String(Substring($0)) }.joined(separator: " ") + "\n"
+    }
+    return MountTableRow.parse(lines.joined()).map { row in
+      MountEntry(
+        source: row.source, directory: row.target.normalizedPath,
+        options: row.options ?? "defaults", type: row.type)
     }
   }
 }

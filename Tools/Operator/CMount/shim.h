@@ -1,0 +1,2 @@
+#include <libmount/libmount.h>
+#include <sys/sysmacros.h>
