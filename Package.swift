@@ -126,7 +126,7 @@ let package = Package(
       ["AdminAPI", "CMount", "ClusterRPC", "FilerClients", "Settings", .subprocess]),
     .library(
       "Tools/Operator/Simulation",
-      ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm"]),
+      ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm", .heap]),
     .library(
       "Tools/Operator/Assessment",
       ["BlockCache", "ClusterWire", "Linux", "Settings", "Terminal", .subprocess]),
@@ -421,4 +421,5 @@ extension Target.Dependency {
   static let histogram = product(name: "Histogram", package: "hdrhistogram-swift")
   static let subprocess = product(name: "Subprocess", package: "swift-subprocess")
   static let deque = product(name: "DequeModule", package: "swift-collections")
+  static let heap = product(name: "HeapModule", package: "swift-collections")
 }
