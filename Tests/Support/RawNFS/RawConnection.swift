@@ -1,14 +1,13 @@
 import ClusterWire
 import Glibc
-import NFSv4
+import NFSClient
 import NIOCore
 import ONCRPC
 import RPC
-import XDR
 
 /// A TCP connection on which a test can send arbitrary bytes, valid or not. Use it from a single
 /// thread, inside the network namespace from which it connects.
-public final class RawConnection {
+public final class RawConnection: BlockingConnection {
   /// The connection failed, or the server sent something other than the expected reply.
   public struct Failure: Error, CustomStringConvertible {
     public let description: String
@@ -21,14 +20,12 @@ public final class RawConnection {
     }
   }
 
-  /// The socket.
   public let descriptor: Int32
   private let address: String
   private var received = ByteBuffer()
-  private var lastXid: UInt32 = 0
+  public var lastXid: UInt32 = 0
   /// Called after a call is sent, before waiting for its reply.
   public var onSent: (() -> Void)?
-  /// Protects the calls of ``results(of:)``, in place of their own credentials.
   public var kerberos: GSSClient?
 
   /// Takes ownership of a connected, blocking socket.
@@ -73,30 +70,6 @@ public final class RawConnection {
   /// Sets how long each later send and receive may block.
   public func setTimeout(_ limit: Duration) { Self.setTimeout(limit, of: descriptor) }
 
-  private static func setTimeout(_ limit: Duration, of descriptor: Int32) {
-    let (seconds, microseconds) = Int(limit / .microseconds(1)).quotientAndRemainder(
-      dividingBy: 1_000_000)
-    var time = timeval(tv_sec: seconds, tv_usec: microseconds)
-    for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-      setsockopt(descriptor, SOL_SOCKET, option, &time, socklen_t(MemoryLayout<timeval>.size))
-    }
-  }
-
-  /// Sends all of the bytes.
-  /// - Returns: false if the connection no longer accepts data.
-  @discardableResult
-  public func send(_ bytes: ByteBuffer) -> Bool {
-    var rest = bytes
-    while rest.readableBytes > 0 {
-      let sent = rest.withUnsafeReadableBytes {
-        Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
-      }
-      guard sent > 0 else { return false }
-      rest.moveReaderIndex(forwardBy: sent)
-    }
-    return true
-  }
-
   /// Sends as many bytes as fit in the socket buffer, without blocking.
   /// - Returns: the number of bytes sent.
   public func sendWithoutWaiting(_ bytes: ByteBuffer) -> Int {
@@ -105,17 +78,6 @@ public final class RawConnection {
         descriptor, $0.baseAddress, $0.count,
         Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT))
     }
-  }
-
-  /// Sends a record as a single fragment.
-  @discardableResult
-  public func sendRecord(_ record: ByteBuffer) -> Bool { send(Self.marked(record)) }
-
-  /// Returns the record with its record mark in front.
-  public static func marked(_ record: ByteBuffer) -> ByteBuffer {
-    var bytes = ByteBuffer(integer: recordMark(recordBytes: record.readableBytes))
-    bytes.writeImmutableBuffer(record)
-    return bytes
   }
 
   /// Returns the next record, or nil if the server has closed the connection.
@@ -176,49 +138,10 @@ public final class RawConnection {
     throw Failure("the server closed the connection without a reply")
   }
 
-  /// Sends a call and returns its results.
-  /// - Throws: `Failure` unless the server accepts the call.
-  public func results(of call: RPCCall) throws -> ByteBuffer {
-    var call = call
-    let unwrap = try kerberos?.protect(&call) ?? { $0 }
+  public func exchange(_ call: RPCCall) throws -> ByteBuffer {
     let reply = try self.call(call)
     guard reply.status == .success else { throw Failure("\(reply.status)") }
-    return try unwrap(reply.results)
-  }
-
-  /// Creates a context and sets ``kerberos``. The parameters are those of `GSSClient`.
-  @discardableResult
-  public func authenticate(to server: String, cache: String, _ service: RpcGssSvc) throws
-    -> GSSClient
-  {
-    kerberos = nil
-    let client = try GSSClient(server: server, cache: cache, service: service) {
-      try results(of: nullCall($1, as: $0))
-    }
-    kerberos = client
-    return client
-  }
-
-  /// Returns a call of the NULL procedure, with a new transaction ID.
-  public func nullCall(_ arguments: ByteBuffer = ByteBuffer(), as credential: OpaqueAuth = .none)
-    -> RPCCall
-  {
-    var call = compoundCall(arguments, as: credential)
-    call.proc = NFS4.PROC_NULL
-    return call
-  }
-
-  /// Returns a transaction ID that this connection has not used yet.
-  public func nextXid() -> UInt32 {
-    lastXid += 1
-    return lastXid
-  }
-
-  /// Returns the call for a COMPOUND, with a new transaction ID.
-  public func compoundCall(_ compound: ByteBuffer, as credential: OpaqueAuth) -> RPCCall {
-    RPCCall(
-      xid: nextXid(), prog: NFS4.program, vers: NFS4.version, proc: NFS4.PROC_COMPOUND,
-      cred: credential, arguments: compound)
+    return reply.results
   }
 
   /// Returns a call of the block program, with a new transaction ID.
@@ -235,14 +158,5 @@ public final class RawConnection {
     _ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer = ByteBuffer()
   ) throws -> RPCReply {
     try call(blockCall(procedure, arguments))
-  }
-}
-
-extension RPCCall {
-  /// The encoded call, without a record mark.
-  public var record: ByteBuffer {
-    var encoder = XDREncoder()
-    encode(to: &encoder)
-    return encoder.finishContiguous()
   }
 }

@@ -21,7 +21,7 @@ public final class Load {
     _ plan: LoadPlan, over sessions: [PlainSession], copy: FileCopy? = nil,
     opener: PlainSession? = nil
   ) {
-    self.init(plan, sockets: sessions.map { ($0, [$0.channel.socket]) }, copy: copy, opener: opener)
+    self.init(plan, sockets: sessions.map { ($0, [$0.socket]) }, copy: copy, opener: opener)
   }
 
   /// - Parameter sockets: the connections of each session, which get equal shares of its slots.
@@ -42,7 +42,7 @@ public final class Load {
           socket: socket, sessionid: session.raw.id,
           slotids: index * slotCount..<(index + 1) * slotCount, sequenceid: session.raw.slots[0],
           firstTurn: firstTurn, recordBytes: Self.longestRecord(of: plan),
-          kerberos: session.channel.kerberos)
+          kerberos: session.socket.kerberos)
       }
     }
   }

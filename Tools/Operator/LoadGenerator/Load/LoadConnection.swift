@@ -118,9 +118,10 @@ final class LoadConnection {
     let plain = UnsafeRawBufferPointer(start: record + 4, count: step.record.count - 4)
     guard case .call(var call) = try RPCMessage(record: ByteBuffer(bytes: plain)) else { return }
     slots[index].unwrap = try kerberos.protect(&call)
-    let wrapped = LoadStep.record(of: call)
-    record.copyMemory(from: wrapped, byteCount: wrapped.count)
-    outputEnd += wrapped.count - step.record.count
+    let wrapped = PlainSocket.marked(call.record)
+    let target = UnsafeMutableRawBufferPointer(start: record, count: wrapped.readableBytes)
+    wrapped.withUnsafeReadableBytes { target.copyMemory(from: $0) }
+    outputEnd += wrapped.readableBytes - step.record.count
   }
 
   /// Sends as much as the socket accepts without blocking.

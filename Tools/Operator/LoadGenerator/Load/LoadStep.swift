@@ -1,7 +1,7 @@
+import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
-import XDR
 
 /// One request of a load, encoded once as an RPC record, with the offsets of the fields that the
 /// loop fills in each time.
@@ -38,23 +38,12 @@ public struct LoadStep: Sendable {
         cachethis: false))
     build(&builder)
     let arguments = builder.finish()
-    record = Self.record(
-      of: RPCCall(
-        xid: 0, prog: NFS4.program, vers: NFS4.version, proc: NFS4.PROC_COMPOUND,
-        cred: identity.user, arguments: arguments))
+    let call = RPCCall(
+      xid: 0, prog: NFS4.program, vers: NFS4.version, proc: NFS4.PROC_COMPOUND,
+      cred: identity.user, arguments: arguments)
+    record = Array(buffer: PlainSocket.marked(call.record))
     // The tag, minor version, operation count and SEQUENCE opcode precede the session ID.
     sessionOffset = record.count - arguments.readableBytes + 16
-  }
-
-  /// Encodes a call as an RPC record, including its record mark.
-  static func record(of call: RPCCall) -> [UInt8] {
-    var encoder = XDREncoder()
-    encoder.uint32(0)
-    call.encode(to: &encoder)
-    var record = encoder.finishContiguous()
-    record.setInteger(
-      recordMark(recordBytes: record.readableBytes - 4), at: record.readerIndex)
-    return Array(record.readableBytesView)
   }
 }
 

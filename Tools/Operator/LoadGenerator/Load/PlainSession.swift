@@ -12,15 +12,15 @@ public final class PlainSession: BlockingClient {
     public let size: UInt64
   }
 
-  let channel: PlainChannel
+  let socket: PlainSocket
   let identity: ClientIdentity
   private(set) var raw: RawSession
   /// The number of slots that a load may use.
   var slotCount: Int { raw.slots.count }
 
-  init(_ raw: RawSession, channel: PlainChannel, identity: ClientIdentity) {
+  init(_ raw: RawSession, socket: PlainSocket, identity: ClientIdentity) {
     self.raw = raw
-    self.channel = channel
+    self.socket = socket
     self.identity = identity
   }
 
@@ -31,7 +31,7 @@ public final class PlainSession: BlockingClient {
     -> Value
   {
     try withClientErrors {
-      var results = try CompoundResults(channel.send(raw.request(build), as: identity.user))
+      var results = try CompoundResults(socket.compound(raw.request(build), as: identity.user))
       _ = try results.next(SEQUENCE.self)
       return try read(&results)
     }
@@ -71,14 +71,12 @@ public final class PlainSession: BlockingClient {
   /// Opens a file for reading.
   /// - Throws: `ClientError` if the server refuses the open, or a socket error.
   public func open(_ name: String, in directory: NfsFh4) throws -> OpenFile {
-    try call { builder in
-      builder.append(PUTFH.self, PUTFH4args(object: directory))
+    try walk([], from: directory) { builder in
       builder.append(OPEN.self, Self.open(name, owner: "load"))
       builder.append(GETFH.self, Void4())
       builder.append(
         GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.SIZE])))
     } read: { results throws(CompoundError) in
-      _ = try results.next(PUTFH.self)
       let stateid = try results.next(OPEN.self).stateid
       let handle = try results.next(GETFH.self).object.detached()
       let size = try results.attributes().size ?? 0

@@ -1,13 +1,15 @@
 import Glibc
 import NFSClient
+import NFSv4
 import NIOCore
+import ONCRPC
 import RPC
 
-/// A blocking TCP connection. All unsafe socket calls are here and in the load loop.
+/// A blocking TCP connection. It carries one call at a time until a load takes it over.
 ///
 /// Loads avoid an event loop, because on a shared machine any CPU time that the client uses is
 /// taken from the server under test.
-final class PlainSocket {
+final class PlainSocket: BlockingConnection {
   /// A failed system call.
   struct Failure: Error, CustomStringConvertible {
     let description: String
@@ -20,6 +22,8 @@ final class PlainSocket {
   }
 
   let descriptor: Int32
+  var lastXid: UInt32 = 1
+  var kerberos: GSSClient?
 
   /// Connects to the first of the server's addresses that accepts.
   /// - Throws: `ClientError.disconnected` if none does.
@@ -53,10 +57,7 @@ final class PlainSocket {
       }
     do {
       return try ReservedPort.connect(to: destination) { descriptor in
-        var limit = timeval(tv_sec: 20, tv_usec: 0)
-        for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-          setsockopt(descriptor, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
-        }
+        setTimeout(.seconds(20), of: descriptor)
         var one: Int32 = 1
         setsockopt(
           descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
@@ -69,22 +70,37 @@ final class PlainSocket {
 
   deinit { close(descriptor) }
 
-  func send(_ bytes: [UInt8]) throws(Failure) {
-    var sent = 0
-    while sent < bytes.count {
-      let count = bytes.withUnsafeBytes { raw in
-        Glibc.send(
-          descriptor, raw.baseAddress.map { $0 + sent }, raw.count - sent,
-          Int32(MSG_NOSIGNAL))
-      }
-      if count < 0, errno == EINTR { continue }
-      guard count > 0 else { throw Failure("send") }
-      sent += count
+  /// Sends one COMPOUND. After NFS4ERR_DELAY or NFS4ERR_GRACE, it is encoded and sent again.
+  func compound(_ arguments: @autoclosure () -> ByteBuffer, as credential: OpaqueAuth) throws
+    -> ByteBuffer
+  {
+    for _ in 0..<600 {
+      let reply = try results(of: compoundCall(arguments(), as: credential))
+      let status = try CompoundResults(reply).status
+      guard status == .NFS4ERR_DELAY || status == .NFS4ERR_GRACE else { return reply }
+      usleep(100_000)
     }
+    throw ClientError.status(.NFS4ERR_DELAY, operation: "COMPOUND")
+  }
+
+  func exchange(_ call: RPCCall) throws -> ByteBuffer {
+    guard sendRecord(call.record) else { throw Failure("send") }
+    // Reads no further than the end of the record, because a load takes over the socket.
+    var assembler = RecordAssembler(recordLimitBytes: 2 << 20)
+    var record: ByteBuffer?
+    while record == nil {
+      let missing = assembler.missingBytes
+      assembler.append(ByteBuffer(bytes: try receive(missing == 0 ? 4 : missing)))
+      do { record = try assembler.next() } catch { throw ClientError.malformed("\(error)") }
+    }
+    guard let record, case .reply(let reply) = try RPCMessage(record: record), reply.xid == call.xid
+    else { throw ClientError.malformed("the reply does not match the call") }
+    guard reply.status == .success else { throw ClientError.malformed("\(reply.status)") }
+    return reply.results
   }
 
   /// Receives exactly `byteCount` bytes.
-  func receive(_ byteCount: Int) throws(Failure) -> [UInt8] {
+  private func receive(_ byteCount: Int) throws(Failure) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: byteCount)
     var received = 0
     while received < byteCount {

@@ -76,6 +76,6 @@ public struct TransferLoad: Sendable {
     let session = try client.session(slotCount: 64)
     let others = try (1..<connectionCount).map { _ in try PlainSocket(to: client.server) }
     return Load(
-      plan, sockets: [(session, [session.channel.socket] + others)], copy: copy, opener: opener)
+      plan, sockets: [(session, [session.socket] + others)], copy: copy, opener: opener)
   }
 }
