@@ -2,6 +2,7 @@ import Glibc
 import NFSv4
 import NIOCore
 import ONCRPC
+import TestSupport
 
 /// The file system of a scripted filer, in memory. The exported directory is /a/b/c.
 ///
@@ -178,8 +179,7 @@ struct ScriptedTree {
     data: ArraySlice<UInt8>, isEnd: Bool
   ) {
     try require(4, to: index, ownerOverride: true)
-    let rest = nodes[index].data.dropFirst(Int(clamping: offset))
-    return (rest.prefix(count), rest.count <= count)
+    return nodes[index].data.read(at: offset, count: count)
   }
 
   // MARK: Changes by callers

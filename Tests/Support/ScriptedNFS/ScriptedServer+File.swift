@@ -3,6 +3,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import Synchronization
+import TestSupport
 import XDR
 
 // The operations with which a pNFS client opens and reads the file.
@@ -107,12 +108,11 @@ extension ScriptedServer {
       (script.readStatuses.isEmpty ? .NFS4_OK : script.readStatuses.removeFirst(), script)
     }
     guard status == .NFS4_OK else { throw status }
-    let start = min(Int(arguments.offset), script.content.count)
-    let count = min(Int(arguments.count), script.readLimit, script.content.count - start)
-    var bytes = Array(script.content[start..<start + count])
+    let count = min(Int(arguments.count), script.readLimit)
+    let (data, isEnd) = script.content.read(at: arguments.offset, count: count)
+    var bytes = Array(data)
     if script.corrupts, !bytes.isEmpty { bytes[0] ^= 1 }
-    return READ4resok(
-      eof: start + count == script.content.count, data: [ByteBuffer(bytes: bytes)])
+    return READ4resok(eof: isEnd, data: [ByteBuffer(bytes: bytes)])
   }
 
   /// Sends CB_LAYOUTRECALL for the file's layout.

@@ -16,6 +16,9 @@ import VFS
 import XDR
 
 /// A scriptable server of one file. It acts as an MDS, a data server or another peer.
+///
+/// It uses the product's sessions, and its replies are fixed. `ScriptedNFSv4Filer` instead has a
+/// file system and sessions of its own, so that it can misbehave as other servers do.
 final class ScriptedServer: RPCService {
   /// The part of a block to corrupt.
   enum Corruption: CaseIterable, Sendable {
