@@ -151,7 +151,7 @@ let package = Package(
 
     .library(
       "Tests/Tools/Support/CoherenceSimulation", ["NFSServer", "Simulation", "TestMemoryTree"]),
-    .library("Tests/Support/TestMemoryTree", ["VFS"]),
+    .library("Tests/Support/TestMemoryTree", ["TestSupport", "VFS"]),
     .library("Tests/Support/TestSupport", [.logging], .testable + .unoptimized),
     .library("Tests/Support/TestHistory", ["Support"], .testable + .unoptimized),
     .library("Tests/Support/TestWire", ["NFSv4"], .testable + .unoptimized),

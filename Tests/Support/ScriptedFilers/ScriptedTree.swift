@@ -186,10 +186,7 @@ struct ScriptedTree {
 
   mutating func write(_ bytes: [UInt8], to index: Int, at offset: Int) throws(Nfsstat4) {
     try require(2, to: index, ownerOverride: true)
-    change(index) {
-      $0.data += repeatElement(0, count: max(0, offset + bytes.count - $0.data.count))
-      $0.data.replaceSubrange(offset..<offset + bytes.count, with: bytes)
-    }
+    change(index) { $0.data.write(bytes, at: offset) }
   }
 
   /// - Parameter new: has numeric owners.
@@ -202,8 +199,7 @@ struct ScriptedTree {
       node.mode = new.mode ?? node.mode
       if case .id(let id)? = new.owner { node.uid = id }
       if case .id(let id)? = new.ownerGroup { node.gid = id }
-      guard let size = new.size.map(Int.init) else { return }
-      node.data = Array((node.data + repeatElement(0, count: size)).prefix(size))
+      if let size = new.size { node.data.resize(to: Int(size)) }
     }
     if case .clientTime(let time)? = new.timeAccessSet { nodes[index].accessed = time }
     if case .clientTime(let time)? = new.timeModifySet { nodes[index].modified = time }

@@ -1,5 +1,6 @@
 import NFSv4
 import NIOCore
+import TestSupport
 import VFS
 
 /// A byte-range lock and its owner.
@@ -98,9 +99,7 @@ extension MemoryTree {
       node.uid = uid
       node.gid = gid
     }
-    if let size = attributes.size {
-      node.content = Array(repeating: 0, count: Int(size))
-    }
+    if let size = attributes.size { node.content.resize(to: Int(size)) }
     return node
   }
 
@@ -283,9 +282,7 @@ extension MemoryTree {
     if let size = attributes.size {
       let isAllowed = file?.access.contains(.write) ?? may(.write, node, caller)
       guard isAllowed else { return SetAttributesResult(status: .NFS4ERR_ACCESS, set: done) }
-      let size = Int(clamping: size)
-      node.content = Array(node.content.prefix(size))
-      node.content += Array(repeating: 0, count: size - node.content.count)
+      node.content.resize(to: Int(clamping: size))
       done.insert(bit: FATTR4.SIZE)
       change(object) { $0.content = node.content }
     }
@@ -316,11 +313,7 @@ extension MemoryTree {
     guard offset < 1 << 40 else { throw .NFS4ERR_FBIG }
     let bytes = simulation?.nextBlock() ?? Array(data)
     change(try object(file.id)) { node in
-      let end = Int(offset) + bytes.count
-      if node.content.count < end {
-        node.content += Array(repeating: 0, count: end - node.content.count)
-      }
-      node.content.replaceSubrange(Int(offset)..<end, with: bytes)
+      node.content.write(bytes, at: Int(offset))
       node.advanceChange(simulation)
       node.isDirty = stability == .UNSTABLE4
     }

@@ -1,5 +1,6 @@
 import NFSv4
 import NIOCore
+import TestSupport
 import VFS
 
 /// Space allocation, byte-range locks and extended attributes. Bytes with value zero count as
@@ -22,8 +23,7 @@ extension MemoryTree {
     guard file.access.contains(.write) else { throw .NFS4ERR_OPENMODE }
     guard count > 0, count < 1 << 30, offset < 1 << 30 else { throw .NFS4ERR_INVAL }
     change(try object(file.id)) { node in
-      let missing = Int(offset + count) - node.content.count
-      if missing > 0 { node.content += Array(repeating: 0, count: missing) }
+      node.content.resize(to: max(node.content.count, Int(offset + count)))
       node.advanceChange(simulation)
     }
   }

@@ -2,6 +2,7 @@ import NFSv4
 import NIOCore
 import Support
 import Synchronization
+import TestSupport
 import VFS
 
 /// An exported tree in memory.
@@ -392,7 +393,7 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     _ file: OpenFile, at offset: UInt64, into room: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int {
     simulation?.interleave()
-    let content = try node(file.id).content.dropFirst(Int(offset)).prefix(room.count)
+    let content = try node(file.id).content.read(at: offset, count: room.count).data
     room.copyBytes(from: content)
     return content.count
   }

@@ -5,4 +5,16 @@ extension [UInt8] {
     let rest = dropFirst(Int(clamping: offset))
     return (rest.prefix(count), rest.count <= count)
   }
+
+  /// Truncates the file, or extends it with zeros.
+  public mutating func resize(to size: Int) {
+    self = size < count ? Array(prefix(size)) : self + Array(repeating: 0, count: size - count)
+  }
+
+  /// Replaces the bytes at an offset. A gap after the previous end of the file reads as zeros.
+  public mutating func write(_ bytes: [UInt8], at offset: Int) {
+    let end = offset + bytes.count
+    if count < end { resize(to: end) }
+    replaceSubrange(offset..<end, with: bytes)
+  }
 }

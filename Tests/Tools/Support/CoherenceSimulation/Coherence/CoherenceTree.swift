@@ -2,6 +2,7 @@ import NFSv4
 import Support
 import Synchronization
 import TestMemoryTree
+import TestSupport
 
 /// Sets up the `MemoryTree` of a simulated history, and changes it as a local process would. There
 /// are a few regular files, and each write stores a unique number in an eight-byte block.
@@ -45,19 +46,13 @@ final class CoherenceTree: Sendable {
 
   /// Writes a new number into a block.
   func set(_ file: UInt64, _ index: Int, isLocal: Bool) {
-    let end = (index + 1) * Self.blockBytes
-    change(file, isLocal: isLocal) { node in
-      while node.content.count < end { node.content.append(0) }
-      node.content.replaceSubrange(end - Self.blockBytes..<end, with: storage.nextBlock())
+    change(file, isLocal: isLocal) {
+      $0.content.write(storage.nextBlock(), at: index * Self.blockBytes)
     }
   }
 
   func truncate(_ file: UInt64, to count: Int, isLocal: Bool) {
-    let size = count * Self.blockBytes
-    change(file, isLocal: isLocal) { node in
-      while node.content.count < size { node.content.append(0) }
-      node.content.removeLast(node.content.count - size)
-    }
+    change(file, isLocal: isLocal) { $0.content.resize(to: count * Self.blockBytes) }
   }
 
   func changeAttribute(of id: UInt64) -> UInt64? { memory.nodes.withLock { $0[id]?.change } }
