@@ -6,7 +6,7 @@ import Testing
 @Suite final class SourceHealthTests {
   private var health = SourceHealth()
 
-  private func check(_ milliseconds: Int) -> SourceHealth.Verdict {
+  private func check(_ milliseconds: Int) -> SourceHealth.Liveness {
     health.check(since: .zero, least: .milliseconds(300), now: .milliseconds(milliseconds))
   }
 
@@ -30,7 +30,7 @@ import Testing
     _ = check(100)
     reply(false, at: 100)
     health.heard(at: .milliseconds(850), byteCount: bytes)
-    let expected: SourceHealth.Verdict = bytes > 100 ? .wait : .stalled
+    let expected: SourceHealth.Liveness = bytes > 100 ? .wait : .stalled
     #expect(check(900) == expected)
   }
 

@@ -33,7 +33,7 @@ struct DownloaderSpeeds: Sendable {
     var sharerCount = 1
   }
 
-  private enum Verdict: Hashable, Sendable {
+  private enum Diagnosis: Hashable, Sendable {
     case reported
     /// The downloader has left, while all uploads together had this rate in bytes per second.
     case left(rate: Double, at: Instant)
@@ -43,17 +43,17 @@ struct DownloaderSpeeds: Sendable {
 
   /// The evidence that the uploads to one member are slow.
   private struct Finding: Sendable {
-    var verdict = Verdict.reported
+    var diagnosis = Diagnosis.reported
     var isFar: Bool
     /// When they became slow, and the bytes that had been sent to all members by then.
     var start: (at: Instant, totalBytes: Int)
     /// When they were last slow.
     var at: Instant
 
-    var isReported: Bool { if case .uploaderIsSlow = verdict { false } else { true } }
+    var isReported: Bool { if case .uploaderIsSlow = diagnosis { false } else { true } }
 
     var uploaderRate: Double? {
-      switch verdict {
+      switch diagnosis {
       case .left(let rate, _), .uploaderIsSlow(let rate, _): rate
       case .reported, .downloaderIsSlow: nil
       }
@@ -110,13 +110,13 @@ struct DownloaderSpeeds: Sendable {
 
   /// Records that a member has cancelled requests.
   mutating func left(_ member: MemberID) {
-    guard let finding = findings[member], finding.verdict == .reported, let run = runs[member],
+    guard let finding = findings[member], finding.diagnosis == .reported, let run = runs[member],
       let now = total.sampledAt, now > finding.start.at, now - finding.at < Timing.ratePeriod * 2
     else { return }
     let bytes = max(total.bytes &- finding.start.totalBytes, run.blockBytes, 1)
     let rate = Double(bytes) / (now - finding.start.at).inSeconds
     let isLow = rate * Self.factor < reference
-    findings[member]?.verdict = isLow ? .left(rate: rate, at: now) : .downloaderIsSlow
+    findings[member]?.diagnosis = isLow ? .left(rate: rate, at: now) : .downloaderIsSlow
   }
 
   /// Decides who was the cause where a downloader has left.
@@ -124,13 +124,13 @@ struct DownloaderSpeeds: Sendable {
     usualBytesPerSecond = neighborhood.medianCapacity
     for (member, finding) in findings where finding.isReported {
       if neighborhood.isReportedByOthers(member) {
-        findings[member]?.verdict = .downloaderIsSlow
-      } else if case .left(let rate, let at) = finding.verdict,
+        findings[member]?.diagnosis = .downloaderIsSlow
+      } else if case .left(let rate, let at) = finding.diagnosis,
         neighborhood.members[member]?.receivedBytesPerSecond ?? 0 > 3 * rate
       {
         let isRepeated = slowUntil.map { at - $0 < Timing.memory } ?? false
         let until = at + (isRepeated ? Timing.memory : Timing.probation)
-        findings[member]?.verdict = .uploaderIsSlow(rate: rate, until: until)
+        findings[member]?.diagnosis = .uploaderIsSlow(rate: rate, until: until)
         slowUntil = until
       }
     }
@@ -177,7 +177,7 @@ struct DownloaderSpeeds: Sendable {
   }
 
   private mutating func record(_ run: Run, of member: MemberID, now: Instant) {
-    if findings[member].map({ $0.verdict == .reported && $0.at < run.since }) ?? true {
+    if findings[member].map({ $0.diagnosis == .reported && $0.at < run.since }) ?? true {
       let start = (run.since, total.bytes &- run.sentBytes)
       findings[member] = Finding(isFar: run.isFar, start: start, at: now)
     }
@@ -193,11 +193,12 @@ struct DownloaderSpeeds: Sendable {
   mutating func expire(now: Instant) {
     findings = findings.compactMapValues { finding in
       var finding = finding
-      switch finding.verdict {
+      switch finding.diagnosis {
       // The downloader has stayed, so this was probably a single pause.
       case .reported where now - finding.at >= Timing.recentRate: return nil
       // The downloader is no faster elsewhere.
-      case .left(_, let at) where now - at >= Timing.recentRate: finding.verdict = .downloaderIsSlow
+      case .left(_, let at) where now - at >= Timing.recentRate:
+        finding.diagnosis = .downloaderIsSlow
       case .uploaderIsSlow(_, let until): return now < until ? finding : nil
       default: break
       }

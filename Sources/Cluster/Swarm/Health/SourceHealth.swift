@@ -12,7 +12,7 @@ import Support
 /// failed member therefore looks for another parent.
 struct SourceHealth: Sendable {
   /// What to do about a source whose replies are outstanding.
-  enum Verdict {
+  enum Liveness {
     case wait, probe, unresponsive, stalled
   }
 
@@ -69,7 +69,7 @@ struct SourceHealth: Sendable {
   /// - Parameters:
   ///   - since: when the oldest outstanding request was sent.
   ///   - least: the lower bound of the timeout.
-  mutating func check(since: Instant, least: Duration, now: Instant) -> Verdict {
+  mutating func check(since: Instant, least: Duration, now: Instant) -> Liveness {
     let timeout = max(least, min(Timing.replyLimit, replyTime * 3))
     if let probedAt {
       return now - max(since, probedAt, heardAt) > timeout * 2 / 3 ? .unresponsive : .wait

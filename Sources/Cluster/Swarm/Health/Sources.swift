@@ -73,7 +73,7 @@ struct Sources: Sendable {
 
   /// See `SourceHealth.check`.
   mutating func check(_ member: MemberID, since: Instant, least: Duration, now: Instant)
-    -> SourceHealth.Verdict
+    -> SourceHealth.Liveness
   {
     health[member, default: .init()].check(since: max(since, resumedAt), least: least, now: now)
   }
