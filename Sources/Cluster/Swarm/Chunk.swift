@@ -26,11 +26,11 @@ public struct Chunk: Hashable, Comparable, Sendable {
     self.init(version: key.version, number: key.index / blockCount, blockCount: blockCount)
   }
 
-  /// The number of consecutive chunks that form a region and share a tracker.
-  static let regionChunks: UInt32 = 16
+  /// The number of consecutive chunks that form a group and share a tracker.
+  static let chunksPerGroup: UInt32 = 16
 
-  /// The region that contains this chunk, represented as a chunk with the region's number.
-  var region: Chunk { Chunk(version: version, number: number / Self.regionChunks) }
+  /// The group that contains this chunk, represented as a chunk with the group's number.
+  var group: Chunk { Chunk(version: version, number: number / Self.chunksPerGroup) }
 
   /// The index of the first block.
   public var firstIndex: UInt32 { number &* blockCount }

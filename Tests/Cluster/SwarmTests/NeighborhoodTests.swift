@@ -147,7 +147,7 @@ import Testing
   func slowSender() {
     var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     func trackers() -> [MemberID?] {
-      (0..<100).map { view.trackers(of: chunk(1, $0 * Chunk.regionChunks)).first?.trackerID }
+      (0..<100).map { view.trackers(of: chunk(1, $0 * Chunk.chunksPerGroup)).first?.trackerID }
     }
     let before = trackers()
     view.setLoad(member(2), capacity: 1e6, received: 1e7, queueSeconds: 0)

@@ -29,7 +29,7 @@ import Testing
     #expect(ask([9, 5, 3]) == [3, 0, 5])
   }
 
-  @Test("a reader that requests the next chunk first keeps its place, within a region")
+  @Test("a reader that requests the next chunk first keeps its place, within a chunk group")
   func stableOrder() {
     ask([5, 3, 9, 2], chunk: 14)
     #expect(ask([9, 2, 3, 5], chunk: 15) == [3, 9, 5, 0])

@@ -221,7 +221,7 @@ public struct Neighborhood: Sendable {
     for (tier, usual) in trackerIDs(of: chunk).enumerated() {
       let trackerID =
         avoided.contains(usual)
-        ? best(tiers[tier].members, chunk.region) { !avoided.contains($0) } ?? local : usual
+        ? best(tiers[tier].members, chunk.group) { !avoided.contains($0) } ?? local : usual
       result.removeAll { $0.trackerID == trackerID || trackerID == local }
       result.append(TierTracker(trackerID: trackerID, reach: tiers[tier].reach))
     }
@@ -263,7 +263,7 @@ public struct Neighborhood: Sendable {
   }
 
   private mutating func trackerIDs(of chunk: Chunk) -> [MemberID] {
-    let chunk = chunk.region
+    let chunk = chunk.group
     if let known = trackerIDs[chunk] { return known }
     findTiers()
     let found = tiers.map { best($0.members, chunk) { _ in true } ?? local }
@@ -347,7 +347,7 @@ public struct Neighborhood: Sendable {
     return slowness(of: member) == 1
   }
 
-  /// Expires the cached assignments of regions to trackers.
+  /// Expires the cached assignments of chunk groups to trackers.
   mutating func expire(now: Instant) { trackerIDs.expire(now: now) }
 
   /// Invalidates the derived state after a member joined, left or moved.

@@ -4,8 +4,8 @@ import Support
 ///
 /// The readers of a section form a chain in request order, so each link carries one stream. The
 /// order tends to persist, because a member that receives one chunk later also requests the next
-/// one later, and the tracker preserves it within a region. A requester with no chain to join gets
-/// the member with the lowest cost, in block transfer times:
+/// one later, and the tracker preserves it within a chunk group. A requester with no chain to join
+/// gets the member with the lowest cost, in block transfer times:
 ///
 ///     its slowness × (1 + fanoutCost × its children) + its queueing delay + tierCost × distance
 struct ParentPolicy {
@@ -123,8 +123,8 @@ struct ParentPolicy {
     if feed.length == 1, isBusy != true { return last }
     let length = feed.length == 1 ? settings.turnLength : feed.length
     let rotation = chain.filter(isLink).prefix(feed.end).suffix(length)
-    // Many concurrent uploaders would congest a slow link, so its turns last a whole region.
-    let turn = query.request.turn / (neighborhood.isSlow(requester) ? Chunk.regionChunks : 1)
+    // Many concurrent uploaders would congest a slow link, so its turns last a whole chunk group.
+    let turn = query.request.turn / (neighborhood.isSlow(requester) ? Chunk.chunksPerGroup : 1)
     // The rotation runs against the stream. A member that sends a chunk twice delays those behind
     // it; because the next one to do so is ahead of it, the delays overlap instead of adding up.
     return rotation[rotation.endIndex - 1 - Int(turn) % rotation.count]

@@ -83,8 +83,8 @@ struct Sections: Sendable {
     if ends.isEmpty, turnLength < Self.sizeLimit, size * sections.count >= Self.usualBlocks {
       ends = [size]
     }
-    // Sections that arrive close together can swap streams from one region to the next. A link then
-    // carries two streams for a while, which barely slows a rotation, but halves the rate of a
+    // Sections that arrive close together can swap streams from one chunk group to the next. A link
+    // then carries two streams for a while, which barely slows a rotation, but halves the rate of a
     // single uploader. The section that falls behind causes the next swap, so the delays add up.
     let usesLast = ends.count < 2 || hops == 0 && ends.last != size
     return ends.map {

@@ -101,11 +101,11 @@ public struct Tracker: Sendable {
   /// Returns the members that have just requested the previous chunk ahead of the requester, but
   /// not yet this one, nearest first. They keep their places, because some links carry two streams
   /// while a chain's order changes. A member that has stopped reading may therefore relay the rest
-  /// of the region.
+  /// of the chunk group.
   private func overtaken(by query: Query, _ chunk: Chunk, in neighborhood: Neighborhood)
     -> [MemberID]
   {
-    guard chunk.number % Chunk.regionChunks > 0, query.request.excluded.isEmpty,
+    guard chunk.number % Chunk.chunksPerGroup > 0, query.request.excluded.isEmpty,
       query.request.rank == .highest, chunks[chunk]?[query.requester] == nil,
       neighborhood.origin != neighborhood.local, !settings.disabled.contains(.stableOrder),
       let section = neighborhood.sections[query.requester]
@@ -188,15 +188,15 @@ public struct Tracker: Sendable {
   /// the MDS than the tracker is, or the data would cross the same link twice.
   ///
   /// A slow seeder would slow all members equally and so go undetected. If its link is unmeasured,
-  /// it therefore seeds only a region's first chunk. The next reader seeds the rest and becomes its
-  /// parent, which shows whether it keeps up.
+  /// it therefore seeds only a chunk group's first chunk. The next reader seeds the rest and
+  /// becomes its parent, which shows whether it keeps up.
   private func seeder(of chunk: Chunk, for query: Query, in neighborhood: Neighborhood) -> MemberID
   {
     func canSeed(_ member: MemberID) -> Bool {
       neighborhood.canFeed(member) && neighborhood.isAsNearToOrigin(member)
         && !query.request.excluded.contains(member)
     }
-    let offset = chunk.number % Chunk.regionChunks
+    let offset = chunk.number % Chunk.chunksPerGroup
     var first = chunk
     first.number -= offset
     let readers = (chunks[first]?.entries ?? []).lazy.filter { entry in
