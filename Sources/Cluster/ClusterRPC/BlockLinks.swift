@@ -145,8 +145,8 @@ public final class BlockLinks: Sendable {
   public let local: MemberID
   /// This member's certificates.
   public let security: any ConnectionSecurity
-  /// Whether the MDS is far.
-  public let isOriginFar = Atomic(false)
+  /// How far the MDS and its filers are from this member.
+  public let distance = StorageDistance()
   private let loops: [any EventLoop]
   /// The number of stripes that can run in parallel. Half of the processors are left for the other
   /// stages of a read; without a free one, a further stripe only costs context switches.
@@ -666,7 +666,7 @@ public final class BlockLinks: Sendable {
         }
         if self.stripeCount > 1, waiting.procedure == .FETCH, case .success(let bytes) = result {
           let first = Name(member: member, lane: .blocks(stripe: 0))
-          let isFar = member == Self.originLink && self.isOriginFar.load(ordering: .relaxed)
+          let isFar = member == Self.originLink && self.distance.isMDSFar
           self.state.withLock {
             $0.links[first]?.stripes.received(bytes.readableBytes, at: .now(), isFar: isFar)
           }

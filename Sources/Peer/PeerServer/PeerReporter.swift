@@ -115,10 +115,9 @@ struct PeerReporter: Sendable {
       let filers = (reply.farFilers ?? []).map {
         ($0.export, Duration.milliseconds($0.milliseconds))
       }
-      status.exchange.distance.update(
+      links.distance.update(
         mds: await status.client.session.connection?.shortestRoundTrip(),
         filers: Dictionary(filers, uniquingKeysWith: max))
-      links.isOriginFar.store(status.exchange.distance.isMDSFar, ordering: .relaxed)
       mdsCheck.setAnnounced(reply.mdsAddress)
       if let assignment = reply.assignment,
         let connection = status.client.session.connection

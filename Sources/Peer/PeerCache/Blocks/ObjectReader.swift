@@ -1,5 +1,6 @@
 import Availability
 import ClusterNode
+import ClusterRPC
 import ClusterWire
 import Coherence
 import NFSv4

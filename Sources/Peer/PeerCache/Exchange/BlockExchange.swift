@@ -57,7 +57,7 @@ package final class BlockExchange: Sendable {
   let backlog = Mutex(ClientBacklog())
   package let requester: BlockRequester
   package let reads = ReadLog()
-  package let distance = StorageDistance()
+  package let distance: StorageDistance
   /// The settings from the configuration file, without any policy override.
   let fileSettings: Exchange.Settings
   let threads: NIOThreadPool
@@ -94,6 +94,7 @@ package final class BlockExchange: Sendable {
           local: local, availability: AvailabilityView(local: local.id), settings: settings),
         holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
+    distance = links.distance
     gate = UploadGate(links: links, logger: logger)
     requester = BlockRequester(
       links: links, store: store, threads: threads, baseBytes: geometry.baseBytes)

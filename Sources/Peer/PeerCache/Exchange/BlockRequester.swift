@@ -174,7 +174,7 @@ package final class BlockRequester: Sendable {
   private func isWorthDescribing(_ file: ExchangedFile, at member: MemberID) -> Bool {
     guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
     // A far MDS is asked twice only if the last block was a duplicate.
-    if member == BlockLinks.originLink, links.isOriginFar.load(ordering: .relaxed) {
+    if member == BlockLinks.originLink, links.distance.isMDSFar {
       return isCountedAlone(file)
         ? newBlocks.withLock { $0[counted(file)] } == 0
         : newSmallBlocks.withLock { $0[file.version.file.export] } == 0
