@@ -9,25 +9,24 @@ import Support
 import Swarm
 import Synchronization
 
-/// Loads blocks from the nearest source: RAM, disk, other peers or the MDS.
+/// Loads blocks into the memory cache from the nearest `BlockTier` that has them.
 ///
-///     memory ── hit ─▶ returned inline
+///     memory cache ── hit ─▶ returned inline
 ///        │ miss
-///     BlockLoads (one load for all waiters) ─────────▶ disk ── hit, verified ─▶ memory, waiters
-///                                                       │ miss, corrupt
-///                                                       ▼
-///                                   BlockExchange, which verifies and caches it ─▶ waiters
+///     BlockLoads (one load for all waiters)
+///        │
+///     RecentTier ── miss ─▶ DiskTier ── miss, corrupt ─▶ NetworkTier (other peers, the MDS)
+///        └─────────────────────┴────────────────────────────┴─▶ memory cache, waiters
 package final class BlockReader: Sendable {
   package let memory: BlockMemory
   private let store: BlockStore
   private let exchange: BlockExchange
   private let threads: NIOThreadPool
-  private let backpressure: DiskBackpressure
+  private let tiers: TierChain<RecentTier, TierChain<DiskTier, NetworkTier>>
+  private let localLoader: LocalLoader
   private let predecompressBytes: Int
   private let readAhead: TableLock<ReadAhead>
-  /// The bytes that were loaded from the local cache in this second, and the window that suits the
-  /// last second's rate.
-  private let localBytes = Atomic(0)
+  /// The window that suits the last second's rate of loads from the local cache.
   private let localWindowBytes = Atomic(0)
 
   /// - Parameters:
@@ -38,7 +37,11 @@ package final class BlockReader: Sendable {
   package init(
     exchange: BlockExchange, predecompressBytes: Int = 64 << 20, diskWait: Duration = .seconds(9)
   ) {
-    backpressure = DiskBackpressure(exchange: exchange, waitLimit: diskWait)
+    localLoader = LocalLoader(exchange: exchange)
+    let recent = RecentTier(blocks: exchange.recent, loader: localLoader)
+    let disk = DiskTier(exchange: exchange, loader: localLoader)
+    let network = NetworkTier(exchange: exchange, waitLimit: diskWait)
+    tiers = recent.backed(by: disk.backed(by: network))
     self.exchange = exchange
     memory = exchange.memory
     store = exchange.store
@@ -50,7 +53,7 @@ package final class BlockReader: Sendable {
   /// Returns a block if it is in the memory cache.
   package func inMemory(_ index: UInt32, of file: BlockFile) -> ByteBuffer? {
     let plain = memory.get(BlockKey(version: file.version, index: index))
-    guard let plain, isWhole(plain, index, of: file) else { return nil }
+    guard let plain, file.isWhole(plain, at: index) else { return nil }
     return plain
   }
 
@@ -87,7 +90,7 @@ package final class BlockReader: Sendable {
   /// Forgets the access patterns of readers that have stopped. Call it about once a second.
   func expire(now: Instant) {
     readAhead.withLock { $0.expire(now: now) }
-    let bytes = Double(localBytes.exchange(0, ordering: .relaxed)) * ReadAhead.leadTime.inSeconds
+    let bytes = Double(localLoader.takeLoadedBytes()) * ReadAhead.leadTime.inSeconds
     localWindowBytes.store(min(Int(bytes), memory.budget.windowBytes), ordering: .relaxed)
   }
 
@@ -115,7 +118,7 @@ package final class BlockReader: Sendable {
       switch exchange.loads.join(key, of: file, isDemand: isDemand, completion) {
       case .start: started.append(key)
       case .wait: break
-      case .promoteFetch: exchange.promote(key, of: file)
+      case .promoteFetch: tiers.promote(key, of: file)
       case .fail: completion(index, .failure(.unavailable))
       }
     }
@@ -164,65 +167,17 @@ package final class BlockReader: Sendable {
   }
 
   /// Whether a block can be loaded without the network.
-  func isHeld(_ key: BlockKey) -> Bool {
-    exchange.recentBlock(key) != nil || store.contains(key)
-  }
+  func isHeld(_ key: BlockKey) -> Bool { tiers.contains(key) }
 
   /// Whether a block is cached or being loaded.
   func isHeldOrComing(_ key: BlockKey) -> Bool { isHeld(key) || exchange.loads.contains(key) }
 
-  private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
-    file.expectedBytes(ofBlock: index).map { $0 == plain.readableBytes } ?? true
-  }
-
+  /// Hands loads that the caller has just added to the tiers.
   private func start(_ keys: [BlockKey], of file: BlockFile, isDemand: Bool) {
-    backpressure.fetch(keys.filter { !startFromCache($0, of: file) }, of: file, isDemand: isDemand)
-  }
-
-  /// Starts loading a block from the local cache, and returns false if it is not there.
-  private func startFromCache(_ key: BlockKey, of file: BlockFile) -> Bool {
-    let recent = exchange.recentBlock(key)
-    guard recent != nil || store.contains(key) else { return false }
-    let since = exchange.reads.isOn ? MonotonicClock.now() : nil
-    threads.submit { work in
-      guard work == .active, let (plain, source) = self.held(recent, key, of: file) else {
-        return self.exchange.fetch([key], of: file)
-      }
-      self.exchange.keepInMemory(plain, for: key)
-      self.localBytes.wrappingAdd(plain.readableBytes, ordering: .relaxed)
-      if let since { self.record(key, of: file, since: since) }
-      self.exchange.loads.finish(key, .success(LoadedBlock(bytes: plain, source: source)))
+    guard !keys.isEmpty else { return }
+    tiers.load(TierRequest(keys: keys, file: file, isDemand: isDemand)) { [exchange] rest in
+      for key in rest.keys { exchange.loads.finish(key, .failure(.unavailable)) }
     }
-    return true
-  }
-
-  /// Records a local cache hit in the read trace.
-  private func record(_ key: BlockKey, of file: BlockFile, since: Instant) {
-    exchange.reads.add(
-      ReadLog.Arrival(
-        key: key, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
-        blockBytes: file.blockBytes, source: .here,
-        use: exchange.loads.isDemand(key) ? .waited : .ahead, wantedAt: since),
-      now: MonotonicClock.now())
-  }
-
-  /// Returns a locally cached block. Blocks on disk I/O unless the block arrived recently.
-  private func held(
-    _ recent: StoredBlock?, _ key: BlockKey, of file: BlockFile
-  ) -> (ByteBuffer, BlockSource)? {
-    if let plain = try? recent?.decompressed(), isWhole(plain, key.index, of: file) {
-      return (plain, .memory)
-    }
-    return fromDisk(key, of: file).map { ($0, .disk) }
-  }
-
-  /// Reads a block from the disk cache. Blocks on disk I/O.
-  private func fromDisk(_ key: BlockKey, of file: BlockFile) -> ByteBuffer? {
-    let plain = exchange.counters.waits.loading { exchange.readFromDisk(key) }
-    guard let plain else { return nil }
-    if isWhole(plain, key.index, of: file) { return plain }
-    store.drop(key)
-    return nil
   }
 
   package var tableSizes: [TableSize] {
@@ -231,5 +186,12 @@ package final class BlockReader: Sendable {
       TableSize("memory_blocks", memory.usage.blocks),
       TableSize("undelivered_blocks", exchange.undelivered.withLock { $0.count }),
     ] + readAhead.withLock { $0.tableSizes }
+  }
+}
+
+extension BlockFile {
+  /// Whether a decompressed block has the size that this version needs at `index`.
+  func isWhole(_ plain: ByteBuffer, at index: UInt32) -> Bool {
+    expectedBytes(ofBlock: index).map { $0 == plain.readableBytes } ?? true
   }
 }

@@ -4,11 +4,14 @@ import NIOCore
 import Support
 import Swarm
 
-/// Starts a peer's own fetches when the write queue will have room for their blocks. A block that
-/// finds the queue full is not cached, so the next node would get it from the MDS again.
+/// The other peers and the MDS. `Exchange` chooses among them, and `BlockExchange` verifies and
+/// caches what arrives. This tier accepts every block, so it is the last.
+///
+/// A fetch starts when the write queue will have room for its blocks. A block that finds the queue
+/// full is not cached, so the next node would get it from the MDS again.
 ///
 /// The blocks in transit count as queued, but only against their own export, whose server may hang.
-final class DiskBackpressure: Sendable {
+final class NetworkTier: BlockTier {
   /// Blocks of one chunk. Each has an entry in `BlockLoads`, which bounds their number.
   private struct Fetch: Sendable {
     let keys: [BlockKey]
@@ -34,8 +37,18 @@ final class DiskBackpressure: Sendable {
     self.waitLimit = waitLimit
   }
 
+  func contains(_ key: BlockKey) -> Bool { false }
+
+  func load(_ request: TierRequest, else next: @escaping Fallback) {
+    // A block that the cache has lost has already waited for the disk once.
+    guard !request.isRetry else { return exchange.fetch(request.keys, of: request.file) }
+    fetch(request.keys, of: request.file, isDemand: request.isDemand)
+  }
+
+  func promote(_ key: BlockKey, of file: BlockFile) { exchange.promote(key, of: file) }
+
   /// Calls `BlockExchange.fetch`, now or later.
-  func fetch(_ keys: [BlockKey], of file: BlockFile, isDemand: Bool) {
+  private func fetch(_ keys: [BlockKey], of file: BlockFile, isDemand: Bool) {
     guard !keys.isEmpty else { return }
     let backlogBytes = exchange.store.backlogBytes
     let isNext = !isBehind(backlogBytes) || waiting.withLock { $0 == nil }
