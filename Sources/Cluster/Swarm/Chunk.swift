@@ -64,36 +64,3 @@ extension Chunk: FastHashable {
     BlockKey(version: version, index: number).hashedWords
   }
 }
-
-/// A file version in the block exchange, with everything a peer needs to fetch its blocks from the
-/// MDS without opening it.
-public struct ExchangedFile: Hashable, Sendable {
-  public var version: FileVersion
-  /// The encoded `ObjectID`, which is opaque here. For a file, it is the MDS's filehandle.
-  public var handle: [UInt8]
-  /// The file size in bytes.
-  public var size: UInt64
-  public var blockBytes: Int
-  /// Whether this is a directory object, and not the data of a file or a bundle.
-  public var isDirectoryObject = false
-
-  public init(version: FileVersion, handle: [UInt8], size: UInt64, blockBytes: Int) {
-    self.version = version
-    self.handle = handle
-    self.size = size
-    self.blockBytes = blockBytes
-  }
-
-  /// The number of blocks, clamped to the 32-bit range of block indices.
-  public var blockCount: UInt32 {
-    let blockBytes = UInt64(max(1, blockBytes))
-    return UInt32(clamping: size / blockBytes + (size % blockBytes == 0 ? 0 : 1))
-  }
-
-  /// Returns a block's uncompressed length, or 0 beyond the end of the file.
-  public func uncompressedBytes(of index: UInt32) -> Int {
-    let start = UInt64(index) * UInt64(max(0, blockBytes))
-    guard start < size else { return 0 }
-    return Int(min(UInt64(blockBytes), size - start))
-  }
-}

@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 
 /// The position of a fetch in the distribution of its chunk. Lower ranks are nearer to the MDS.
@@ -28,7 +29,7 @@ public struct LocateRequest: Hashable, Sendable {
   /// The maximum length of `excluded`.
   public static let excludedLimit = 16
 
-  public var file: ExchangedFile
+  public var file: BlockFile
   /// The index in the file of the first wanted block of the chunk.
   public var index: UInt32
   /// The highest rank that the requester can accept.
@@ -41,7 +42,7 @@ public struct LocateRequest: Hashable, Sendable {
   public var turn: UInt32
 
   public init(
-    file: ExchangedFile, index: UInt32, rank: Rank = .highest, excluded: [MemberID] = [],
+    file: BlockFile, index: UInt32, rank: Rank = .highest, excluded: [MemberID] = [],
     turn: UInt32 = 0
   ) {
     self.file = file
@@ -64,7 +65,7 @@ public enum LocateReply: Hashable, Sendable {
 
 /// A FETCH request to a peer or the MDS. Each block gets its own reply.
 public struct FetchRequest: Hashable, Sendable {
-  public var file: ExchangedFile
+  public var file: BlockFile
   /// The blocks: at least one, all in the same chunk.
   public var indices: Range<UInt32>
   /// Whether a reader is waiting for the blocks, as opposed to a prefetch.
@@ -76,7 +77,7 @@ public struct FetchRequest: Hashable, Sendable {
   public var excluded: [MemberID]
 
   public init(
-    file: ExchangedFile, indices: Range<UInt32>, isDemand: Bool, rank: Rank = .highest,
+    file: BlockFile, indices: Range<UInt32>, isDemand: Bool, rank: Rank = .highest,
     excluded: [MemberID] = []
   ) {
     self.file = file
@@ -135,7 +136,7 @@ public enum ExchangeDirective: Hashable, Sendable {
   /// Send FETCH, and pass the result for each block to `fetched`.
   case fetch(ExchangeCall, from: FetchSource, FetchRequest)
   /// Send CANCEL for the chunk that contains a block.
-  case cancel(ExchangedFile, index: UInt32, at: FetchSource)
+  case cancel(BlockFile, index: UInt32, at: FetchSource)
   /// Send STATUS, and pass the reply to `statusReplied`.
   case askStatus(of: MemberID)
   /// Move the connections to an unresponsive member to another of its addresses, if that replies.

@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 import Testing
 
@@ -6,7 +7,7 @@ import Testing
 @Suite struct ChunkTests {
   @Test("only on a slow link does a reader wait longer for a large block")
   func waitLimit() {
-    let file = ExchangedFile(version: version(1), handle: [], size: 1 << 30, blockBytes: 1 << 20)
+    let file = BlockFile(version: version(1), size: 1 << 30, blockBytes: 1 << 20)
     var fetch = ChunkFetch(Chunk(version: file.version, number: 0), of: file, turn: 0)
     let call = ExchangeCall(chunk: fetch.chunk, number: 1)
     fetch.enter(.fetching(parent: member(2), Rank(1)), as: call, now: .zero)
@@ -36,7 +37,7 @@ import Testing
     "the sizes of a file's blocks add up to the file size",
     arguments: [0, 1, 255, 256, 257, 1024, 1025] as [UInt64])
   func sizes(size: UInt64) {
-    let file = ExchangedFile(version: version(1), handle: [], size: size, blockBytes: 256)
+    let file = BlockFile(version: version(1), size: size, blockBytes: 256)
     let sizes = (0..<file.blockCount).map(file.uncompressedBytes(of:))
     #expect(sizes.reduce(0, +) == Int(size))
     #expect(sizes.allSatisfy { $0 > 0 && $0 <= 256 })
@@ -46,9 +47,9 @@ import Testing
 
   @Test("extreme file sizes and block sizes do not trap")
   func absurd() {
-    let huge = ExchangedFile(version: version(1), handle: [], size: .max, blockBytes: 1)
+    let huge = BlockFile(version: version(1), size: .max, blockBytes: 1)
     #expect(huge.blockCount == .max && huge.uncompressedBytes(of: .max) == 1)
-    let none = ExchangedFile(version: version(1), handle: [], size: .max, blockBytes: 0)
+    let none = BlockFile(version: version(1), size: .max, blockBytes: 0)
     #expect(none.blockCount == .max && none.uncompressedBytes(of: 3) == 0)
   }
 }

@@ -1,4 +1,6 @@
 import Availability
+import NFSv4
+import NIOCore
 import Placement
 import Support
 
@@ -28,14 +30,14 @@ func chunk(_ file: UInt64, _ number: UInt32 = 0) -> Chunk {
   Chunk(version: version(file), number: number)
 }
 
-func exchanged(_ file: UInt64, blocks: UInt32 = 4) -> ExchangedFile {
-  ExchangedFile(
-    version: version(file), handle: [7], size: UInt64(blocks) * UInt64(blockBytes),
-    blockBytes: blockBytes)
+func exchanged(_ file: UInt64, blocks: UInt32 = 4) -> BlockFile {
+  BlockFile(
+    version: version(file), size: UInt64(blocks) * UInt64(blockBytes), blockBytes: blockBytes,
+    objectID: .file(NfsFh4(ByteBuffer(bytes: [7]))))
 }
 
 /// Returns a file whose first chunk is tracked by `trackerID`, among members in a single location.
-func exchanged(at trackerID: UInt64, among members: [UInt64], blocks: UInt32 = 4) -> ExchangedFile {
+func exchanged(at trackerID: UInt64, among members: [UInt64], blocks: UInt32 = 4) -> BlockFile {
   for file in UInt64(1)... {
     let best = Rendezvous.best(of: members.map(member), for: chunk(file))
     if best == member(trackerID) { return exchanged(file, blocks: blocks) }
@@ -43,7 +45,7 @@ func exchanged(at trackerID: UInt64, among members: [UInt64], blocks: UInt32 = 4
   preconditionFailure("\(trackerID) is none of the members")
 }
 
-extension ExchangedFile {
+extension BlockFile {
   func key(_ index: UInt32) -> BlockKey { BlockKey(version: version, index: index) }
 }
 

@@ -1,4 +1,5 @@
 import Availability
+import NFSv4
 import Placement
 import Support
 import Testing
@@ -96,8 +97,7 @@ final class Mesh {
   }
 
   /// Makes a peer's reader request blocks of a file.
-  func want(_ one: MemberID, _ file: ExchangedFile, _ indices: Range<UInt32>, isDemand: Bool = true)
-  {
+  func want(_ one: MemberID, _ file: BlockFile, _ indices: Range<UInt32>, isDemand: Bool = true) {
     let wanted = indices.filter { !holds(one, file.key($0)) }
     change(one) { $0.want(wanted, of: file, isDemand: isDemand, now: $1) }
   }
@@ -111,7 +111,7 @@ final class Mesh {
   }
 
   /// Whether a peer holds all of a file.
-  func isComplete(_ one: MemberID, _ file: ExchangedFile) -> Bool {
+  func isComplete(_ one: MemberID, _ file: BlockFile) -> Bool {
     (0..<file.blockCount).reversed().allSatisfy { holds(one, file.key($0)) }
   }
 
@@ -277,6 +277,6 @@ final class Mesh {
 }
 
 /// Returns the condition that every peer, except those in `but`, has the whole file.
-func isDone(_ file: ExchangedFile, _ but: Set<MemberID> = []) -> (Mesh) -> Bool {
+func isDone(_ file: BlockFile, _ but: Set<MemberID> = []) -> (Mesh) -> Bool {
   { mesh in mesh.peers.keys.allSatisfy { but.contains($0) || mesh.isComplete($0, file) } }
 }

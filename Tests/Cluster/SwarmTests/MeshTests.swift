@@ -1,3 +1,4 @@
+import NFSv4
 import Placement
 import Support
 import Testing
@@ -9,7 +10,7 @@ import Testing
   private func members(_ count: UInt64) -> [Neighbor] { (1...count).map { neighbor($0) } }
 
   /// Makes every peer want the whole file at the same time.
-  private func storm(_ mesh: Mesh, _ file: ExchangedFile) {
+  private func storm(_ mesh: Mesh, _ file: BlockFile) {
     for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<file.blockCount) }
   }
 

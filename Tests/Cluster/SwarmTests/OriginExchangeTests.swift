@@ -44,7 +44,7 @@ import Testing
       #expect(replies == [FetchRefusal](repeating: redirect, count: 4))
     }
     let decisions = origin.takeDecisions()
-    #expect(decisions.first?.handle == file.handle && origin.waitingCount == 4)
+    #expect(decisions.first?.handle == [7] && origin.waitingCount == 4)
   }
 
   @Test("a holder known from gossip is a target, unless it is the requester or does not serve")

@@ -1,4 +1,5 @@
 import Availability
+import NFSv4
 import Placement
 import Support
 import Testing
@@ -32,7 +33,7 @@ final class Peer {
     return directives
   }
 
-  func want(_ indices: [UInt32], of file: ExchangedFile, isDemand: Bool = true)
+  func want(_ indices: [UInt32], of file: BlockFile, isDemand: Bool = true)
     -> [ExchangeDirective]
   {
     checked(exchange.want(indices, of: file, isDemand: isDemand, now: now))
@@ -40,7 +41,7 @@ final class Peer {
 
   /// Wants blocks, lets the tracker assign `parent` with rank 10 or nobody, and returns the FETCH.
   func fetch(
-    _ indices: [UInt32], of file: ExchangedFile, from parent: UInt64?, isDemand: Bool = true
+    _ indices: [UInt32], of file: BlockFile, from parent: UInt64?, isDemand: Bool = true
   ) throws -> SentFetch {
     let asked = want(indices, of: file, isDemand: isDemand)
     return try #require(located(asked, at: parent).fetches.first)
@@ -70,7 +71,7 @@ final class Peer {
   }
 
   func locateRequested(
-    _ token: ExchangeToken, by requester: UInt64, _ file: ExchangedFile, chunk: UInt32 = 0,
+    _ token: ExchangeToken, by requester: UInt64, _ file: BlockFile, chunk: UInt32 = 0,
     rank: UInt32 = .max, excluded: [UInt64] = [], turn: UInt32? = nil, isHeld: Bool = false
   ) -> [ExchangeDirective] {
     let request = LocateRequest(
@@ -81,7 +82,7 @@ final class Peer {
   }
 
   func fetchRequested(
-    _ token: ExchangeToken, by requester: UInt64, _ file: ExchangedFile, _ index: UInt32,
+    _ token: ExchangeToken, by requester: UInt64, _ file: BlockFile, _ index: UInt32,
     count: UInt32 = 1, rank: UInt32 = .max, held: [UInt32] = []
   ) -> [ExchangeDirective] {
     let request = FetchRequest(

@@ -179,6 +179,6 @@ import Testing
     let last = try #require(decisions.last)
     let costs = last.candidates.map(\.seconds)
     #expect(costs.count == Decision.candidateLimit && costs == costs.sorted())
-    #expect(last.handle == file.handle && last.block == 12 && rest.isEmpty)
+    #expect(last.handle == [7] && last.block == 12 && rest.isEmpty)
   }
 }

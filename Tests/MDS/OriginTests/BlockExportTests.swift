@@ -44,8 +44,8 @@ import VFS
 
   private func named(
     _ handle: NfsFh4, _ change: Changeid4, blockBytes: Int = 65536
-  ) -> ExchangedFile {
-    ExchangedFile(handle: handle.bytes, change: change, size: 200_000, blockBytes: blockBytes)
+  ) -> BlockFile {
+    BlockFile(handle: handle, change: change, size: 200_000, blockBytes: blockBytes)
   }
 
   @Test("a request for a version other than the current one fails as gone")

@@ -96,8 +96,7 @@ import VFS
   }
 
   private func fetch(_ name: ObjectName) throws -> ByteBuffer {
-    let file = ExchangedFile(
-      handle: ObjectID.named(name).wire, change: name.low, size: 1, blockBytes: 65536)
+    let file = BlockFile(.named(name), change: name.low, size: 1, blockBytes: 65536)
     let verifier = try #require(BlockVerifier(publicKey: blocks.signingKey))
     var object = ByteBuffer()
     var index = UInt32(0)
@@ -126,8 +125,7 @@ import VFS
 
   /// Returns whether the MDS lets member 7 fetch an object.
   private func mayFetch(_ name: ObjectName) -> Bool {
-    let file = ExchangedFile(
-      handle: ObjectID.named(name).wire, change: name.low, size: 1, blockBytes: 65536)
+    let file = BlockFile(.named(name), change: name.low, size: 1, blockBytes: 65536)
     return (try? access.admit(file, member: 7, caller: peer)) != nil
   }
 

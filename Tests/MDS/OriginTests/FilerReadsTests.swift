@@ -1,3 +1,5 @@
+import NFSv4
+import NIOCore
 import Support
 import Swarm
 import Testing
@@ -13,10 +15,11 @@ import Testing
   private mutating func add(
     file number: UInt64, bytes: Int, blockBytes: Int = 256 << 10, isDirectory: Bool = false
   ) -> [FilerReads.Read] {
-    var file = ExchangedFile(
-      version: FileVersion(file: FileID(high: 1, low: number), change: 1),
-      handle: Array("\(number)".utf8), size: UInt64(bytes), blockBytes: blockBytes)
-    file.isDirectoryObject = isDirectory
+    let handle = NfsFh4(ByteBuffer(string: "\(number)"))
+    let name = ObjectName(.directory, directory: handle, high: 1, low: 1)
+    let file = BlockFile(
+      version: FileVersion(file: FileID(high: 1, low: number), change: 1), size: UInt64(bytes),
+      blockBytes: blockBytes, objectID: isDirectory ? .named(name) : .file(handle))
     let all = stride(from: 0, to: file.blockCount, by: 4).flatMap { first in
       let request = FetchRequest(
         file: file, indices: first..<min(first + 4, file.blockCount), isDemand: false)

@@ -75,7 +75,7 @@ extension ScriptedServer: MemberCallHandler {
     let script = script.withLock { $0 }
     if !arguments.isDescribeOnly { seen.withLock { $0.blocks.append(arguments.index) } }
     if let answer = script.takeAnswer { return answer }
-    guard arguments.file.change == script.change, let file = ExchangedFile(arguments.file) else {
+    guard arguments.file.change == script.change, let file = BlockFile(arguments.file) else {
       return .gone
     }
     let start = Int(arguments.index) * file.blockBytes

@@ -1,5 +1,6 @@
 import ClusterRPC
 import ClusterWire
+import NFSv4
 import Swarm
 
 extension FetchRequest {
@@ -22,7 +23,7 @@ extension MemberCall {
       return nil
     }
     let calls = split(Int(arguments.count))
-    guard let file = ExchangedFile(arguments.file) else {
+    guard let file = BlockFile(arguments.file) else {
       for call in calls { call.reply(FETCH1res.refused) }
       return nil
     }

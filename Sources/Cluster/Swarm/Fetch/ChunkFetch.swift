@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 
 /// The blocks of one chunk that a peer is fetching, and the requests of other peers that wait for
@@ -22,7 +23,7 @@ struct ChunkFetch: Sendable {
   static let attemptLimit = 12
 
   let chunk: Chunk
-  let file: ExchangedFile
+  let file: BlockFile
   /// See `LocateRequest.turn`.
   let turn: UInt32
   /// The missing blocks, and those among them that a reader is waiting for. Bit i is block i.
@@ -46,7 +47,7 @@ struct ChunkFetch: Sendable {
   private(set) var call: ExchangeCall?
   private(set) var waiters: [Waiter] = []
 
-  init(_ chunk: Chunk, of file: ExchangedFile, turn: UInt32) {
+  init(_ chunk: Chunk, of file: BlockFile, turn: UInt32) {
     self.chunk = chunk
     self.file = file
     self.turn = turn

@@ -1,5 +1,6 @@
 import Availability
 import Membership
+import NFSv4
 import Placement
 import Support
 
@@ -100,7 +101,7 @@ public struct Exchange: Sendable {
   /// Starts fetching blocks of a file that are not cached.
   /// - Parameter isDemand: whether a reader is waiting for the blocks, which may be wanted already.
   public mutating func want(
-    _ indices: [UInt32], of file: ExchangedFile, isDemand: Bool, now: Instant
+    _ indices: [UInt32], of file: BlockFile, isDemand: Bool, now: Instant
   ) -> [ExchangeDirective] {
     var added: [Chunk: UInt32] = [:]
     for index in indices {
@@ -115,7 +116,7 @@ public struct Exchange: Sendable {
 
   /// Starts fetching blocks that a member hands off. They are requested from that member first.
   public mutating func take(
-    _ indices: [UInt32], of file: ExchangedFile, from member: MemberID, now: Instant
+    _ indices: [UInt32], of file: BlockFile, from member: MemberID, now: Instant
   ) -> [ExchangeDirective] {
     var added: [Chunk: UInt32] = [:]
     for key in file.blocks(indices).map(\.key) {
@@ -181,7 +182,7 @@ public struct Exchange: Sendable {
   /// Adds a block to its chunk's fetch, and to `added` if it is new.
   /// - Returns: false if too many blocks are wanted.
   private mutating func add(
-    _ key: BlockKey, of file: ExchangedFile, isDemand: Bool, to added: inout [Chunk: UInt32],
+    _ key: BlockKey, of file: BlockFile, isDemand: Bool, to added: inout [Chunk: UInt32],
     now: Instant
   ) -> Bool {
     let chunk = tracker.chunk(of: key)

@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 
 /// The chunks that a peer has fetched from the MDS and has yet to hand off to their homes.
@@ -9,7 +10,7 @@ public struct Handoffs: Sendable {
   /// Blocks of one chunk.
   public struct Handoff: Sendable {
     public let chunk: Chunk
-    public let file: ExchangedFile
+    public let file: BlockFile
     public var indices: [UInt32] = []
     /// The bytes that the peer had stored before the first of them.
     fileprivate let position: Int
@@ -30,7 +31,7 @@ public struct Handoffs: Sendable {
   public var count: Int { waiting.count }
 
   /// Records that a block has come from the MDS, and that another member is its home.
-  public mutating func add(_ index: UInt32, of file: ExchangedFile) {
+  public mutating func add(_ index: UInt32, of file: BlockFile) {
     let chunk = Chunk(of: BlockKey(version: file.version, index: index))
     if waiting[chunk] == nil {
       waiting[chunk] = Handoff(chunk: chunk, file: file, position: position)
@@ -57,7 +58,7 @@ public struct Handoffs: Sendable {
   }
 }
 
-extension ExchangedFile {
+extension BlockFile {
   /// Returns the keys and uncompressed sizes of blocks.
   public func blocks(_ indices: [UInt32]) -> [(key: BlockKey, bytes: Int)] {
     indices.map { (BlockKey(version: version, index: $0), uncompressedBytes(of: $0)) }

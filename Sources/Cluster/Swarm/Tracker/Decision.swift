@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 
 /// A record of why a tracker assigned a parent, for diagnostics.
@@ -59,7 +60,8 @@ struct DecisionLog: Sendable {
     decisions.append(
       Decision(
         at: now, requester: query.requester, parent: parent, version: query.request.file.version,
-        handle: query.request.file.handle, block: query.request.index, rule: rule,
+        handle: Array(query.request.file.objectID.wire.readableBytesView),
+        block: query.request.index, rule: rule,
         candidates: Array(best.prefix(Decision.candidateLimit))))
   }
 

@@ -142,7 +142,7 @@ package final class BlockAccess: Sendable {
   /// - Parameter isPatient: false to fail instead of waiting long for another thread's build.
   /// - Returns: who else may have them for the same reason.
   @discardableResult
-  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller, isPatient: Bool = true)
+  func admit(_ file: BlockFile, member: MemberID, caller: Caller, isPatient: Bool = true)
     throws(OriginFailure)
     -> Audience
   {
@@ -285,7 +285,7 @@ package final class BlockAccess: Sendable {
       guard isAdmitted(requester, to: id) else { return PERMIT1reply(.PERMIT1_REFUSED) }
       return PERMIT1reply(permit(id), permissionClass: id)
     }
-    guard let file = ExchangedFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
+    guard let file = BlockFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
     var reply = PERMIT1reply(.PERMIT1_UNDECIDED)
     do throws(OriginFailure) {
       let requester = Caller.server(for: address)
@@ -340,8 +340,7 @@ package final class BlockAccess: Sendable {
   /// Adds a FETCH to the load by which the MDS decides on direct reads.
   func recordFetch(_ request: FetchRequest, hasData: Bool, from host: HostAddress) {
     let file = LoneReaders.File(
-      FileID(hashing: ByteBuffer(bytes: request.file.handle)), change: request.file.version.change,
-      size: request.file.size)
+      request.file.id, change: request.file.version.change, size: request.file.size)
     // The size of a directory object is not known to the peer that asks for it.
     let byteCount =
       hasData && !request.file.isDirectoryObject
@@ -352,7 +351,7 @@ package final class BlockAccess: Sendable {
 
   /// Writes the audit record of a refused FETCH.
   /// - Parameter mayBlock: whether the file's path may be looked up.
-  func auditRefusal(of file: ExchangedFile, to caller: MemberIdentity, mayBlock: Bool) {
+  func auditRefusal(of file: BlockFile, to caller: MemberIdentity, mayBlock: Bool) {
     let id = file.version.file.export
     let path: String? = mayBlock ? tree.paths.path(of: file.objectID.handle) : nil
     let export: String = tree.export(id: id)?.definition.pseudo ?? "export \(id)"

@@ -128,7 +128,7 @@ package final class BlockExport: Sendable {
   ///   - following: how many of the next blocks may be read and signed with this one.
   ///   - needsData: false if the manifest is enough. The result may then have no bytes.
   func read(
-    _ file: ExchangedFile, _ index: UInt32, following: Int = 0, needsData: Bool = true,
+    _ file: BlockFile, _ index: UInt32, following: Int = 0, needsData: Bool = true,
     for caller: Caller
   ) throws(Failure) -> Block1 {
     let block = try prepare(file, index, following: following, needsData: needsData, for: caller)
@@ -142,7 +142,7 @@ package final class BlockExport: Sendable {
   /// Does the work of `read` without counting the block as sent.
   @discardableResult
   func prepare(
-    _ file: ExchangedFile, _ index: UInt32, following: Int, needsData: Bool, for caller: Caller
+    _ file: BlockFile, _ index: UInt32, following: Int, needsData: Bool, for caller: Caller
   ) throws(Failure) -> StoredBlock {
     let object = file.objectID
     let key = BlockKey(version: file.version, index: index)

@@ -172,7 +172,7 @@ package final class BlockOrigin: MemberCallHandler {
   /// Only peers are trackers, so the MDS replies that it knows no source.
   private func locateRequested(_ call: MemberCall) {
     guard let arguments = try? LOCATE1args(xdr: call.body),
-      ExchangedFile(arguments.file) != nil
+      BlockFile(arguments.file) != nil
     else { return call.refuse() }
     call.reply(LOCATE1res.nobody)
   }
@@ -184,7 +184,7 @@ package final class BlockOrigin: MemberCallHandler {
 
   private func cancelled(_ call: MemberCall) {
     guard let arguments = try? CANCEL1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file)
+      let file = BlockFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
     let unread = state.withLock {
@@ -489,7 +489,7 @@ package final class BlockOrigin: MemberCallHandler {
   /// Records who fetches a block. If the block was only described and another peer probably has its
   /// bytes, returns the permission to borrow them.
   private func lend(
-    _ block: Block1, of file: ExchangedFile, for audience: Audience, to member: MemberID
+    _ block: Block1, of file: BlockFile, for audience: Audience, to member: MemberID
   ) -> Loan1? {
     guard !file.isDirectoryObject else { return nil }
     let digests = block.manifest.pieces(of: block.index)

@@ -70,7 +70,7 @@ struct FilerReads: Sendable {
   }
 
   /// Records that a call waits for a block of a file.
-  mutating func recordDemand(for file: ExchangedFile) {
+  mutating func recordDemand(for file: BlockFile) {
     demanded[file.objectID.handle] = true
     guard waiting[file.version] != nil, let index = turns.others.firstIndex(of: file.version) else {
       return

@@ -109,7 +109,7 @@ package final class ListedFile: Sendable {
   /// A permission class that the files of one directory object share.
   package final class Class: Sendable {
     package let value: DirectoryObject.Class
-    /// See ``BlockFile/isRemote``.
+    /// See `BlockFile.isRemote`.
     package let isRemote: Bool
     fileprivate var aclBytes: Int { value.acl.attrVals.readableBytes }
 

@@ -1,4 +1,3 @@
-import ClusterWire
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -41,69 +40,6 @@ package struct GrantKey: Hashable, Sendable {
     var bytes = ByteBuffer(integer: mountCookie)
     bytes.writeImmutableBuffer(handle.bytes)
     return NfsFh4(bytes)
-  }
-}
-
-/// A file version, directory object or bundle, as the unit whose blocks are fetched and cached.
-package struct BlockFile: Hashable, Sendable {
-  package let objectID: ObjectID
-  /// Identifies the file across versions.
-  package var id: FileID
-  /// The cache key. It includes the block size, because with another block size the block at the
-  /// same index holds different bytes but may have the same length.
-  package var version: FileVersion
-  /// The file size in bytes.
-  package var size: UInt64
-  package let blockBytes: Int
-  /// Whether the MDS reads the file from a filer, which should be spared unused bytes.
-  package var isRemote = false
-
-  package var handle: NfsFh4 { objectID.handle }
-
-  /// Describes a file. Its filehandle is copied out of the request buffer.
-  package init(handle: NfsFh4, change: Changeid4, size: UInt64, blockBytes: Int) {
-    self.init(.file(handle.detached()), change: change, size: size, blockBytes: blockBytes)
-  }
-
-  /// Describes a file with the block size in which peers share it.
-  package init(handle: NfsFh4, change: Changeid4, size: UInt64, geometry: BlockGeometry) {
-    self.init(
-      handle: handle, change: change, size: size, blockBytes: geometry.blockBytes(forFileOf: size))
-  }
-
-  package init(_ objectID: ObjectID, change: Changeid4, size: UInt64, blockBytes: Int) {
-    let wire = objectID.wire
-    self.objectID = objectID
-    id = FileID(hashing: wire)
-    version = FileVersion(handle: wire, change: change, blockBytes: blockBytes)
-    self.size = size
-    self.blockBytes = blockBytes
-  }
-
-  /// Returns the same version, divided into blocks of another size.
-  package func divided(into blockBytes: Int) -> BlockFile {
-    BlockFile(objectID, change: version.change, size: size, blockBytes: blockBytes)
-  }
-
-  /// Returns the uncompressed size of the block at `index`: a full block, the remainder of the
-  /// file, or 0 beyond the end.
-  package func uncompressedBytes(ofBlock index: UInt32) -> Int {
-    let start = UInt64(index) * UInt64(blockBytes)
-    guard start < size else { return 0 }
-    return Int(min(UInt64(blockBytes), size - start))
-  }
-
-  /// Returns the size that a loaded block must have. It is nil for the first block of a directory
-  /// object, which states the object's size.
-  package func expectedBytes(ofBlock index: UInt32) -> Int? {
-    index == 0 && objectID.name?.kind == .directory ? nil : uncompressedBytes(ofBlock: index)
-  }
-
-  /// The number of blocks in the file. Blocks beyond 2^32 cannot be addressed and are not
-  /// counted.
-  package var blockCount: UInt32 {
-    let count = size / UInt64(blockBytes) + (size % UInt64(blockBytes) == 0 ? 0 : 1)
-    return UInt32(clamping: count)
   }
 }
 

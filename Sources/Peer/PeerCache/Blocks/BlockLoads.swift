@@ -1,4 +1,4 @@
-import Coherence
+import NFSv4
 import Support
 
 /// The table that merges a peer's own requests for a block. A load outlives its waiters: the block
@@ -116,7 +116,7 @@ final class BlockLoads: Sendable {
         return load.fetchingSince == nil ? .wait : .promoteFetch
       }
       guard state.loads.count < Self.loadLimit else { return .fail }
-      let size = file.expectedBytes(ofBlock: key.index)
+      let size = file.expectedBytes(of: key.index)
       state.add(Load(waiters: [waiter], expectedBytes: size, isDemand: isDemand), for: key)
       return .start
     }
@@ -128,7 +128,7 @@ final class BlockLoads: Sendable {
       guard state.loads[key] == nil, state.loads.count < Self.loadLimit / 2,
         state[exportOf: key].prefetchCount < Self.prefetchLimit
       else { return false }
-      let size = file.expectedBytes(ofBlock: key.index)
+      let size = file.expectedBytes(of: key.index)
       state.add(Load(expectedBytes: size, isPrefetch: true), for: key)
       return true
     }

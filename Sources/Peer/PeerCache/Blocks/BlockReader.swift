@@ -1,7 +1,7 @@
 import BlockCache
 import BlockStore
 import ClusterWire
-import Coherence
+import NFSv4
 import NIOCore
 import NIOPosix
 import RPC
@@ -192,6 +192,6 @@ package final class BlockReader: Sendable {
 extension BlockFile {
   /// Whether a decompressed block has the size that this version needs at `index`.
   func isWhole(_ plain: ByteBuffer, at index: UInt32) -> Bool {
-    expectedBytes(ofBlock: index).map { $0 == plain.readableBytes } ?? true
+    expectedBytes(of: index).map { $0 == plain.readableBytes } ?? true
   }
 }

@@ -2,7 +2,6 @@ import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import Coherence
 import Logging
 import NFSv4
 import NIOCore
@@ -60,7 +59,7 @@ extension BlockExchange {
     let now = MonotonicClock.now()
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source, requestedAt: now)
-      if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
+      if outcome == .refused(.gone), source == .origin { self.onVersionGone(request.file) }
       if outcome == .failed, case .peer(let member) = source { self.callFailed(to: member) }
       self.step { $0.exchange.fetched(call, index, from: source, outcome, now: $1) }
     }
@@ -103,7 +102,7 @@ extension BlockExchange {
 
   /// Converts a FETCH reply to an outcome. A block is verified and cached.
   private func outcome(
-    _ fetched: BlockRequester.Fetched, _ file: ExchangedFile, _ index: UInt32,
+    _ fetched: BlockRequester.Fetched, _ file: BlockFile, _ index: UInt32,
     from source: FetchSource, requestedAt: Instant
   ) -> FetchOutcome {
     switch fetched.reply {
@@ -183,7 +182,7 @@ extension BlockExchange {
 
   /// - Parameter byteCount: the bytes that `sender` sent, or 0 if the cache had all the data.
   private func keep(
-    _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: ExchangedFile,
+    _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: BlockFile,
     from sender: FetchSource, byteCount: Int, requestedAt: Instant
   ) {
     defer { gate.recordCached(key.version.file, requestedAt: requestedAt) }
@@ -204,7 +203,8 @@ extension BlockExchange {
       let now = MonotonicClock.now()
       reads.add(
         ReadLog.Arrival(
-          key: key, handle: file.handle, size: file.size, blockBytes: file.blockBytes,
+          key: key, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
+          blockBytes: file.blockBytes,
           source: byteCount > 0 ? sender.logged : .here,
           use: wantedAt == nil ? .others : loads.isDemand(key) ? .waited : .ahead,
           wantedAt: wantedAt ?? now), now: now)
@@ -221,12 +221,6 @@ extension BlockExchange {
     case .versionGone: loads.finish(key, .failure(.versionGone))
     case .unavailable: loads.finish(key, .failure(.unavailable))
     }
-  }
-
-  private func versionGone(_ file: ExchangedFile) {
-    onVersionGone(
-      BlockFile(
-        file.objectID, change: file.version.change, size: file.size, blockBytes: file.blockBytes))
   }
 }
 

@@ -1,14 +1,14 @@
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import Coherence
+import NFSv4
 import Support
 import Swarm
 
 /// Moves blocks that came from the MDS to their homes, so that the caches add up.
 extension BlockExchange {
   /// Arranges for a block from the MDS to be kept by its home. Call it before storing the block.
-  func findHome(for key: BlockKey, of file: ExchangedFile) {
+  func findHome(for key: BlockKey, of file: BlockFile) {
     // A directory object is small, short-lived and of unknown size.
     guard !file.isDirectoryObject else { return }
     if otherHome(of: Chunk(of: key)) == nil {
@@ -44,7 +44,7 @@ extension BlockExchange {
 
   func handoffRequested(_ call: MemberCall) {
     guard let arguments = try? HANDOFF1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file),
+      let file = BlockFile(arguments.file),
       arguments.indices.allSatisfy({ $0 < file.blockCount })
     else { return call.refuse() }
     let isServing = state.withLock { !$0.exchange.isDraining } && verifier != nil

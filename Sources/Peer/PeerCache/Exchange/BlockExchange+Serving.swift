@@ -41,7 +41,7 @@ extension BlockExchange: MemberCallHandler {
 
   private func locateRequested(_ call: MemberCall) {
     guard let arguments = try? LOCATE1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file)
+      let file = BlockFile(arguments.file)
     else { return call.refuse() }
     let request = LocateRequest(
       file: file, index: arguments.index, rank: Rank(arguments.rank), excluded: arguments.excluded,
@@ -97,7 +97,7 @@ extension BlockExchange: MemberCallHandler {
 
   private func cancelRequested(_ call: MemberCall) {
     guard let arguments = try? CANCEL1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file)
+      let file = BlockFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
     step { state, _ in state.exchange.cancelRequested(by: call.member, key) }

@@ -3,8 +3,8 @@ import BlockCache
 import BlockStore
 import ClusterNode
 import ClusterRPC
-import Coherence
 import Logging
+import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
@@ -135,7 +135,6 @@ package final class BlockExchange: Sendable {
   /// Fetches blocks of a file and finishes their entries in `loads`, which the caller must own.
   func fetch(_ keys: [BlockKey], of file: BlockFile) {
     guard !keys.isEmpty else { return }
-    let wanted = ExchangedFile(file)
     var held: [BlockKey] = []
     step { state, now in
       var demanded: [UInt32] = []
@@ -152,7 +151,7 @@ package final class BlockExchange: Sendable {
       }
       func want(_ indices: [UInt32], isDemand: Bool) -> [ExchangeDirective] {
         if indices.isEmpty { return [] }
-        return state.exchange.want(indices, of: wanted, isDemand: isDemand, now: now)
+        return state.exchange.want(indices, of: file, isDemand: isDemand, now: now)
       }
       return want(demanded, isDemand: true) + want(others, isDemand: false)
     }
@@ -176,11 +175,10 @@ package final class BlockExchange: Sendable {
 
   /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
   func promote(_ key: BlockKey, of file: BlockFile) {
-    let wanted = ExchangedFile(file)
     step { state, now in
       // The block may have just arrived.
       guard loads.isFetching(key) else { return [] }
-      return state.exchange.want([key.index], of: wanted, isDemand: true, now: now)
+      return state.exchange.want([key.index], of: file, isDemand: true, now: now)
     }
   }
 
@@ -259,14 +257,5 @@ package final class BlockExchange: Sendable {
   package func stop() {
     links.close()
     for key in loads.keys { fail(key, .unavailable) }
-  }
-}
-
-extension ExchangedFile {
-  init(_ file: BlockFile) {
-    self.init(
-      version: file.version, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
-      blockBytes: file.blockBytes)
-    isDirectoryObject = file.objectID.name?.kind == .directory
   }
 }

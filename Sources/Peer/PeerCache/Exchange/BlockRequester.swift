@@ -3,6 +3,7 @@ import BlockStore
 import ClusterNode
 import ClusterRPC
 import ClusterWire
+import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
@@ -76,7 +77,7 @@ package final class BlockRequester: Sendable {
   }
 
   /// Selects the connection for a block's chunk. Files start on different ones.
-  func stripe(of index: UInt32, in file: ExchangedFile) -> Int {
+  func stripe(of index: UInt32, in file: BlockFile) -> Int {
     Int(file.version.file.high >> 33) + Int(index / Chunk.blockCount)
   }
 
@@ -130,7 +131,7 @@ package final class BlockRequester: Sendable {
   }
 
   /// Records a verified block before it is stored.
-  func arrived(_ block: Block1, of file: ExchangedFile, isBorrowed: Bool) {
+  func arrived(_ block: Block1, of file: BlockFile, isBorrowed: Bool) {
     guard file.size > Self.smallBytes, !file.isDirectoryObject else { return }
     let isNew =
       !isBorrowed
@@ -146,12 +147,12 @@ package final class BlockRequester: Sendable {
 
   /// Whether a file can reach `newBlockLimit` by itself. Its many pages do not make a small file
   /// large, because a sparse reader gets only a few of them.
-  private func isCountedAlone(_ file: ExchangedFile) -> Bool {
+  private func isCountedAlone(_ file: BlockFile) -> Bool {
     file.size > Self.newBlockLimit * max(baseBytes, file.blockBytes)
   }
 
   /// Returns the key in `newBlocks`, which is the same for pages of all sizes.
-  private func counted(_ file: ExchangedFile) -> FileVersion {
+  private func counted(_ file: BlockFile) -> FileVersion {
     guard file.blockBytes < baseBytes else { return file.version }
     return FileVersion(
       file: FileID(high: file.version.file.high, low: 0), change: file.version.change)
@@ -171,7 +172,7 @@ package final class BlockRequester: Sendable {
     ]
   }
 
-  private func isWorthDescribing(_ file: ExchangedFile, at member: MemberID) -> Bool {
+  private func isWorthDescribing(_ file: BlockFile, at member: MemberID) -> Bool {
     guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
     // A far MDS is asked twice only if the last block was a duplicate.
     if member == BlockLinks.originLink, links.distance.isMDSFar {

@@ -109,7 +109,7 @@ package final class UploadGate: Sendable {
   /// Checks a LOCATE or FETCH.
   /// - Parameter completion: called once, on any thread, with whether the request may proceed.
   func check(
-    _ call: MemberCall, for file: ExchangedFile, completion: @escaping @Sendable (Bool) -> Void
+    _ call: MemberCall, for file: BlockFile, completion: @escaping @Sendable (Bool) -> Void
   ) {
     guard let rules = state.withLock({ $0.rules }) else { return completion(false) }
     let id = file.version.file
@@ -149,7 +149,7 @@ package final class UploadGate: Sendable {
   /// Decides whether a member could fetch a file from this peer without a client's grant.
   /// - Parameter completion: called once, on any thread.
   func mayHandOff(
-    _ file: ExchangedFile, to member: MemberID, completion: @escaping @Sendable (Bool) -> Void
+    _ file: BlockFile, to member: MemberID, completion: @escaping @Sendable (Bool) -> Void
   ) {
     guard let rules = state.withLock({ $0.rules }) else { return completion(false) }
     let id = permissionClass(of: file, under: rules)
@@ -163,7 +163,7 @@ package final class UploadGate: Sendable {
   }
 
   /// Returns 0 if a file is public, and nil if its class is not known.
-  private func permissionClass(of file: ExchangedFile, under rules: KEEP1res) -> UInt64? {
+  private func permissionClass(of file: BlockFile, under rules: KEEP1res) -> UInt64? {
     guard rules.privateExports.contains(file.version.file.export) else { return 0 }
     let known = state.withLock { $0.classes.use(file.version.file.high) }
     return known?.change ?? file.version.change == file.version.change ? known?.id : nil
@@ -198,7 +198,7 @@ package final class UploadGate: Sendable {
       let reply = (try? PERMIT1reply(xdr: result.get())) ?? PERMIT1reply(.PERMIT1_UNDECIDED)
       let now = MonotonicClock.now()
       if reply.result == .PERMIT1_PUBLIC || reply.permissionClass != 0,
-        let file = question.file.flatMap({ ExchangedFile($0) })
+        let file = question.file.flatMap({ BlockFile($0) })
       {
         self.record(reply.permissionClass, of: file.objectID, version: file.version)
       }

@@ -1,5 +1,4 @@
 import AdminAPI
-import Coherence
 import FoundationEssentials
 import Logging
 import NFSv4

@@ -148,7 +148,7 @@ package struct JobWorker: Sendable {
   }
 
   private func size(_ index: UInt32, of file: BlockFile) -> Int {
-    file.uncompressedBytes(ofBlock: index)
+    file.uncompressedBytes(of: index)
   }
 
   // MARK: Warming

@@ -1,4 +1,4 @@
-import Coherence
+import NFSv4
 import Support
 
 /// Blocks of one file that are to be loaded. Whoever holds the request owns their entries in

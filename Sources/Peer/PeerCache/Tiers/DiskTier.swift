@@ -1,5 +1,5 @@
 import BlockStore
-import Coherence
+import NFSv4
 import NIOCore
 import Support
 

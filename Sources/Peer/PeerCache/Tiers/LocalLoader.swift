@@ -1,4 +1,4 @@
-import Coherence
+import NFSv4
 import NIOCore
 import NIOPosix
 import Support

@@ -1,5 +1,5 @@
 import BlockCache
-import Coherence
+import NFSv4
 import Support
 
 /// The blocks that have arrived recently and are still in RAM in their stored form.

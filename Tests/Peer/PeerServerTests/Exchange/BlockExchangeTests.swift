@@ -4,6 +4,7 @@ import ClusterRPC
 import ClusterWire
 import Coherence
 import NFSServer
+import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity

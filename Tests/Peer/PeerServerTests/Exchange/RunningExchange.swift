@@ -2,6 +2,7 @@ import Availability
 import ClusterWire
 import Coherence
 import NFSServer
+import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity

@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 import Swarm
 
@@ -116,9 +117,9 @@ struct CacheSimulation {
     return Int(knownHomes[first])
   }
 
-  private func exchanged(_ file: Int) -> ExchangedFile {
-    ExchangedFile(
-      version: FileVersion(file: FileID(high: UInt64(file), low: 0), change: 1), handle: [],
+  private func exchanged(_ file: Int) -> BlockFile {
+    BlockFile(
+      version: FileVersion(file: FileID(high: UInt64(file), low: 0), change: 1),
       size: UInt64(files.files[file].bytes), blockBytes: files.blockBytes(ofFile: file))
   }
 

@@ -1,6 +1,7 @@
 import Availability
 import GossipCipher
 import Membership
+import NFSv4
 import Support
 import Swarm
 
@@ -15,7 +16,7 @@ extension ExchangeNode {
     case block(ExchangeCall, BlockKey, storedBytes: Int)
     case refused(ExchangeCall, BlockKey, FetchRefusal)
     case cancel(BlockKey)
-    case handoff(ExchangedFile, [UInt32])
+    case handoff(BlockFile, [UInt32])
     case status
     case queued(Bool)
     /// A client's READ of a large file at the MDS, and its reply. That has no bytes if peers serve

@@ -1,5 +1,6 @@
 import Availability
 import Membership
+import NFSv4
 import Placement
 import Support
 import Swarm
@@ -152,10 +153,10 @@ public struct ExchangeNode: SimulatedNode {
     files.blocks(of: Int(key.version.file.low)).lowerBound + Int(key.index)
   }
 
-  private func exchanged(_ key: BlockKey) -> ExchangedFile {
+  private func exchanged(_ key: BlockKey) -> BlockFile {
     let file = files.files[Int(key.version.file.low)]
-    return ExchangedFile(
-      version: key.version, handle: [], size: UInt64(file.bytes),
+    return BlockFile(
+      version: key.version, size: UInt64(file.bytes),
       blockBytes: BlockGeometry(baseBytes: files.blockBytes).blockBytes(
         forFileOf: UInt64(file.bytes)))
   }

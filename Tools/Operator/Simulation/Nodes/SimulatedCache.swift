@@ -1,4 +1,5 @@
 import BlockCache
+import NFSv4
 import Support
 import Swarm
 
@@ -34,7 +35,7 @@ struct SimulatedCache {
   }
 
   /// Arranges for a block from the MDS to be kept by its home. Call it before `insert`.
-  mutating func fetched(_ block: UInt32, of file: ExchangedFile, isHome: Bool, now: Instant) {
+  mutating func fetched(_ block: UInt32, of file: BlockFile, isHome: Bool, now: Instant) {
     if isHome { adopt(file.blocks([block]), now: now) } else { handoffs.add(block, of: file) }
   }
 

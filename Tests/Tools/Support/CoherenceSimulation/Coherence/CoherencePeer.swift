@@ -294,7 +294,7 @@ final class CoherencePeer: CoherenceParty {
   private func load(_ read: CoherenceRead, _ key: GrantKey, _ grant: Grant) {
     let block = BlockKey(version: grant.file.version, index: read.index)
     let length = grant.file.uncompressedBytes(
-      ofBlock: read.index)
+      of: read.index)
     guard length > 0 else { return complete(read, key, grant, ByteBuffer()) }
     if let plain = memory.get(block) ?? disk[block] { return complete(read, key, grant, plain) }
     fetch(block, grant.file.handle) { [weak self] plain in

@@ -1,4 +1,3 @@
-import NFSv4
 import NIOCore
 import Support
 import XDR
@@ -36,10 +35,10 @@ public enum ObjectID: Hashable, Sendable {
 public struct ObjectName: Hashable, Sendable {
   /// The kinds of object. No filehandle starts with one of these bytes.
   public enum Kind: UInt8, Sendable {
-    /// A ``DirectoryObject``. `high` is the epoch of the directory log, and `low` is the number of
+    /// A `DirectoryObject`. `high` is the epoch of the directory log, and `low` is the number of
     /// the latest entry in it for this part or for part 0, or else 0.
     case directory = 0xd1
-    /// The concatenated contents of consecutive files of a ``DirectoryObject/Pack``.
+    /// The concatenated contents of consecutive files of a `DirectoryObject.Pack`.
     case bundle = 0xd2
   }
 
@@ -51,7 +50,7 @@ public struct ObjectName: Hashable, Sendable {
   public var kind: Kind
   /// The directory's filehandle.
   public var directory: NfsFh4
-  /// The part of the directory; see ``DirectoryObject``.
+  /// The part of the directory; see `DirectoryObject`.
   public var part: UInt32
   public var high: UInt64
   /// The value that the block exchange uses as the object's change attribute.
@@ -63,14 +62,6 @@ public struct ObjectName: Hashable, Sendable {
     self.part = part
     self.high = high
     self.low = low
-  }
-
-  /// Names the bundle of some files of a pack. All bundles of a pack differ only in `low`.
-  public init(
-    files: Range<UInt16>, of pack: DirectoryObject.Pack, directory: NfsFh4, part: UInt32
-  ) {
-    let low = UInt64(pack.low) << 32 | UInt64(files.lowerBound) << 16 | UInt64(files.count)
-    self.init(.bundle, directory: directory, part: part, high: pack.high, low: low)
   }
 
   fileprivate init?(wire: ByteBuffer, change: Changeid4) {
@@ -95,9 +86,6 @@ public struct ObjectName: Hashable, Sendable {
 
   /// The key of the directory's part in the directory log.
   public var key: UInt64 { PROXY_SYNC.key(of: directory) &+ UInt64(part) }
-
-  /// The pack of a bundle.
-  public var pack: DirectoryObject.Pack { .init(high: high, low: UInt32(low >> 32)) }
 
   /// The positions of a bundle's files in its pack.
   public var files: Range<Int> {
