@@ -18,7 +18,7 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// The KDC's response to a key.
-  public enum Verdict: Sendable {
+  public enum KeyStatus: Sendable {
     case current
     case faulty(Problem)
     /// No KDC has replied; with the library's message.
@@ -121,8 +121,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// Tests a key and this host's clock by asking the KDC for a ticket, as `kinit -k` does.
-  public func verify(_ key: Entry) -> Verdict {
-    func fault(_ kind: Problem.Kind, _ text: String) -> Verdict {
+  public func verify(_ key: Entry) -> KeyStatus {
+    func fault(_ kind: Problem.Kind, _ text: String) -> KeyStatus {
       let detail = "\(key.principal), version \(key.version): \(text)"
       return .faulty(Problem(kind, subject: description, detail: detail))
     }

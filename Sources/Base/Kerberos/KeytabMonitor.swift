@@ -33,7 +33,7 @@ public final class KeytabMonitor: Sendable {
     var nextRetest = Instant.zero
     var retestInterval = KeytabMonitor.queryInterval
 
-    mutating func record(_ verdict: Keytab.Verdict, now: Instant) {
+    mutating func record(_ verdict: Keytab.KeyStatus, now: Instant) {
       isAccepted = false
       due = now + KeytabMonitor.testInterval
       switch verdict {

@@ -35,7 +35,7 @@ public struct DatagramCipher: Sendable {
   static let recentCount = 256
 
   /// The result of opening a datagram.
-  public enum Verdict: Hashable, Sendable {
+  public enum OpenResult: Hashable, Sendable {
     /// The decrypted payload. It is authentic, not a replay and addressed to this process.
     case opened([UInt8])
     /// A datagram that the caller must send. There is no payload to deliver.
@@ -144,7 +144,7 @@ public struct DatagramCipher: Sendable {
   }
 
   /// Makes a datagram that tests the path to an address. Any holder of a key replies to it without
-  /// changing its state, and the reply opens as ``Verdict/echoed(_:)``.
+  /// changing its state, and the reply opens as ``OpenResult/echoed(_:)``.
   public mutating func echoRequest(to endpoint: GossipEndpoint) -> [UInt8]? {
     let datagram = encode(.question, [UInt8](repeating: 0, count: Self.helloPayloadBytes), for: 0)
     recent[Int(counter % UInt64(Self.recentCount))] = Recent(
@@ -176,7 +176,7 @@ public struct DatagramCipher: Sendable {
   public mutating func open(
     _ datagram: [UInt8], from source: GossipEndpoint, now: Instant,
     random: inout some RandomNumberGenerator
-  ) -> Verdict {
+  ) -> OpenResult {
     guard datagram.count >= Self.overheadBytes, datagram.count <= Self.datagramLimitBytes else {
       return refuse(.foreign)
     }
@@ -231,7 +231,7 @@ public struct DatagramCipher: Sendable {
   private mutating func replyUnbound(
     _ datagram: [UInt8], _ header: CipherHeader, _ key: CipherKey, from source: GossipEndpoint,
     now: Instant
-  ) -> Verdict {
+  ) -> OpenResult {
     guard decrypt(datagram, header, key.sessionKey(header.sender)) != nil else {
       return refuse(.forged)
     }
@@ -249,7 +249,7 @@ public struct DatagramCipher: Sendable {
   }
 
   /// Records the session that a hello announces and retransmits the payload that prompted it.
-  private mutating func takeHello(_ payload: [UInt8], session: UInt64) -> Verdict {
+  private mutating func takeHello(_ payload: [UInt8], session: UInt64) -> OpenResult {
     var reader = GossipReader(payload)
     guard payload.count == Self.helloPayloadBytes, let replied = try? reader.uint64() else {
       return refuse(.unasked)
@@ -287,7 +287,7 @@ public struct DatagramCipher: Sendable {
     receivers[source] = other
   }
 
-  private mutating func refuse(_ reason: DatagramRejection) -> Verdict {
+  private mutating func refuse(_ reason: DatagramRejection) -> OpenResult {
     count(reason)
     return .refused(reason)
   }

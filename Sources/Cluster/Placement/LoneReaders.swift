@@ -8,7 +8,7 @@ import Support
 /// version that has gone to the peers once stays with them.
 public struct LoneReaders: Sendable {
   /// Whether a file is read directly, or why not.
-  public enum Verdict: Hashable, Sendable {
+  public enum ReadPath: Hashable, Sendable {
     case direct
     /// The file is too small, or direct reads are switched off.
     case ineligible
@@ -43,7 +43,7 @@ public struct LoneReaders: Sendable {
   }
 
   private struct Stream: Sendable {
-    var verdict: Verdict
+    var verdict: ReadPath
     var client: UInt64 = 0
     var byteCount = 0
     /// The READs that began near the end of the previous one, and the others.
@@ -84,7 +84,7 @@ public struct LoneReaders: Sendable {
   private static let smallReadLimit = 16
   /// The load is measured over one to two such periods.
   private static let period = Duration.milliseconds(500)
-  /// How long `Verdict.fetching` lasts. It has to cover a reader's use of its read-ahead window.
+  /// How long `ReadPath.fetching` lasts. It has to cover a reader's use of its read-ahead window.
   private static let fetchMemory = Duration.seconds(5)
 
   /// The MDS's traffic to other hosts, in MB/s, up to which it serves a lone reader.
@@ -108,7 +108,7 @@ public struct LoneReaders: Sendable {
   /// - Parameter isCached: whether any peer has a block of it. It is asked only for a new version.
   public mutating func decide(
     _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
-  ) -> Verdict {
+  ) -> ReadPath {
     let verdict = predict(file, client: client, host: host, now: now, isCached: isCached)
     guard verdict != .ineligible else { return verdict }
     var stream = streams[file] ?? Stream(verdict: verdict)
@@ -122,7 +122,7 @@ public struct LoneReaders: Sendable {
   /// Returns what `decide` would, without any effect.
   public func predict(
     _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
-  ) -> Verdict {
+  ) -> ReadPath {
     guard file.size >= Self.fileBytes, loadLimit > 0 else { return .ineligible }
     if filerExports.contains(file.version.file.export) { return .filer }
     if farHosts[host] != nil { return .far }

@@ -1,7 +1,7 @@
 /// The highest epoch that a peer has seen. Each elected MDS has a higher epoch than its
 /// predecessors, and an MDS without failover has epoch 0.
 package struct LeaderEpoch: Sendable {
-  package enum Verdict: Sendable {
+  package enum ServerStatus: Sendable {
     /// The server has been replaced, and the peer must accept nothing from it.
     case outdated
     case current
@@ -14,7 +14,7 @@ package struct LeaderEpoch: Sendable {
   package init() {}
 
   /// Judges the epoch of an authenticated MDS, and remembers it if it is the highest so far.
-  package mutating func admit(_ epoch: UInt64) -> Verdict {
+  package mutating func admit(_ epoch: UInt64) -> ServerStatus {
     defer { highest = max(highest, epoch) }
     return epoch < highest ? .outdated : epoch == highest ? .current : .newer
   }

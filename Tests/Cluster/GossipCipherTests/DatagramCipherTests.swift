@@ -52,7 +52,7 @@ private final class CipherNetwork {
     }
   }
 
-  func open(_ datagram: [UInt8], from: Int, at to: Int) -> DatagramCipher.Verdict {
+  func open(_ datagram: [UInt8], from: Int, at to: Int) -> DatagramCipher.OpenResult {
     ciphers[to].open(datagram, from: endpoint(from), now: now, random: &random)
   }
 

@@ -12,7 +12,7 @@ private struct Origin {
   }
 
   mutating func ask(_ number: UInt64 = 0, by client: UInt8 = 1, isCached: Bool = false)
-    -> LoneReaders.Verdict
+    -> LoneReaders.ReadPath
   {
     readers.decide(file(number), client: UInt64(client), host: [10, 0, 0, client], now: now) {
       isCached

@@ -8,7 +8,7 @@ import Testing
   private func verdict(
     _ use: Revalidation.Use = .metadata, seconds: UInt32 = 3, at arrival: Double,
     waited: Double = 0, lock: Double? = nil, isSuspect: Bool = false
-  ) -> Revalidation.Verdict {
+  ) -> Revalidation.NextStep {
     var revalidation = Revalidation(seconds: seconds)
     revalidation.recordCheck(at: .seconds(10))
     revalidation.isSuspect = isSuspect

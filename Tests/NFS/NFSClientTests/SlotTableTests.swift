@@ -126,7 +126,7 @@ import Testing
 
   private func begin(
     _ table: inout BackSlotTable, _ sequenceid: UInt32
-  ) -> Result<BackSlotTable.Verdict, Nfsstat4> {
+  ) -> Result<BackSlotTable.CallbackAction, Nfsstat4> {
     Result { () throws(Nfsstat4) in try table.begin(slotid: 3, sequenceid: sequenceid) }
   }
 

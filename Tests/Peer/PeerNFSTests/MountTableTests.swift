@@ -73,7 +73,7 @@ import VFS
 
   /// Runs a PROXY_REOPEN, and `meanwhile` before its reply.
   private func reopen(
-    _ verdict: PROXY_REOPEN4resok.Verdict = .done, change: Changeid4 = 1, now: Instant = .zero,
+    _ verdict: PROXY_REOPEN4resok.ReopenStatus = .done, change: Changeid4 = 1, now: Instant = .zero,
     meanwhile: () throws -> Void = {}
   ) throws {
     let sent = try #require(store.withTable { $0.send(Self.key) })
@@ -186,8 +186,8 @@ import VFS
 
   @Test(
     "the MDS copies no file that the client reads from a pin",
-    arguments: [PROXY_REOPEN4resok.Verdict.overwritten, .gone, .refused])
-  func copy(verdict: PROXY_REOPEN4resok.Verdict) throws {
+    arguments: [PROXY_REOPEN4resok.ReopenStatus.overwritten, .gone, .refused])
+  func copy(verdict: PROXY_REOPEN4resok.ReopenStatus) throws {
     let stateid = try #require(try open())
     try reopen(verdict)
     let context = context
@@ -237,8 +237,8 @@ import VFS
 
   @Test(
     "a pin does not hide a write that was acknowledged while the peer had only other leases",
-    arguments: [false, true], [PROXY_REOPEN4resok.Verdict.overwritten, .gone])
-  func writtenWithoutLease(hasLease: Bool, verdict: PROXY_REOPEN4resok.Verdict) throws {
+    arguments: [false, true], [PROXY_REOPEN4resok.ReopenStatus.overwritten, .gone])
+  func writtenWithoutLease(hasLease: Bool, verdict: PROXY_REOPEN4resok.ReopenStatus) throws {
     _ = try open()
     try reopen(verdict) {
       store.withTable { table in
@@ -265,7 +265,9 @@ import VFS
     var random = SplitMix64(seed: UInt64(seed))
     var context = context
     var requests: [MountTable.Sent] = []
-    let verdicts: [PROXY_REOPEN4resok.Verdict] = [.done, .overwritten, .gone, .refused, .undecided]
+    let verdicts: [PROXY_REOPEN4resok.ReopenStatus] = [
+      .done, .overwritten, .gone, .refused, .undecided,
+    ]
     for _ in 0..<500 {
       let clientid = context.clientid
       let keys = [7, 8].map { MountOpen.Key(clientid: clientid, owner: [$0], handle: Self.handle) }

@@ -7,7 +7,7 @@ import Terminal
 /// model's, and assume that all caches are empty at first.
 public struct Prediction: Encodable, Sendable {
   /// Whether p2pnfs is worth installing for this traffic.
-  public enum Verdict: String, Encodable, Sendable {
+  public enum Benefit: String, Encodable, Sendable {
     /// Peers serve and save at least 40% of the bytes or of the requests. Two nodes that read the
     /// same files reach that.
     case worthwhile
@@ -63,7 +63,7 @@ public struct Prediction: Encodable, Sendable {
   private static let leastPlaceShare = 0.04
   private static let placeLimit = 8
 
-  public let verdict: Verdict
+  public let verdict: Benefit
   /// Whether the capture is complete, so that ``doubts`` is empty.
   public let isConfident: Bool
   /// Sentences that say what the capture lacks, and what to do about it.
@@ -116,9 +116,9 @@ public struct Prediction: Encodable, Sendable {
     servedAtMost = (model.served + hidden).share(of: before + hidden)
     let (served, saved) = (model.served.share(of: before), (before - after).share(of: before))
     let projection = clusterSize.flatMap { Self.projection(of: model, to: $0) }
-    let expected = Verdict(
+    let expected = Benefit(
       (projection?.servedAtLeast ?? served).limited(to: projection?.savedAtLeast ?? saved))
-    let bounds = Set([servedAtLeast, servedAtMost].map(Verdict.init))
+    let bounds = Set([servedAtLeast, servedAtMost].map(Benefit.init))
     // A few nodes of many hardly overlap in a shuffled data set.
     let readOnce = (model.remaining[.readOnce] ?? .zero).share(of: after)
     let mayShareMore = projection != nil && expected != .worthwhile && readOnce.bytes >= 0.2
@@ -184,7 +184,7 @@ public struct Prediction: Encodable, Sendable {
       }
     }
     gaining = expected == .notWorthwhile ? [] : places { $0 - $1 }
-    notGaining = places { Verdict(($0 - $1).share(of: $0)) == .notWorthwhile ? $0 : .zero }
+    notGaining = places { Benefit(($0 - $1).share(of: $0)) == .notWorthwhile ? $0 : .zero }
   }
 
   private static func projection(of model: LoadModel, to clusterSize: Int) -> Projection? {

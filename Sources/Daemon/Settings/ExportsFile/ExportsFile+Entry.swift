@@ -7,7 +7,7 @@ extension ExportsFile {
     package enum Kind: Comparable { case host, network, wildcard, netgroup, everyone, flavor }
 
     /// What becomes of an entry.
-    package enum Verdict: Sendable {
+    package enum Disposition: Sendable {
       case kept
       /// Another entry takes precedence for all of its hosts.
       case shadowed
@@ -72,7 +72,7 @@ extension ExportsFile {
     /// agree once ranges within an earlier range are removed.
     /// - Parameter other: returns a further reason why an entry cannot be converted.
     package static func judge(_ entries: [Entry], other: (Entry) -> String? = { _ in nil })
-      -> [(entry: Entry, verdict: Verdict)]
+      -> [(entry: Entry, verdict: Disposition)]
     {
       var earlier = Set<String>()
       // The first refused entry, the first that may match any host, and the first in each range.
@@ -83,7 +83,7 @@ extension ExportsFile {
         let shadowing = range?.enclosing.map(\.description) ?? [name, entry.host]
         defer { earlier.insert(name) }
         if shadowing.contains(where: earlier.contains) { return (entry, .shadowed) }
-        let verdict: Verdict
+        let verdict: Disposition
         if let obstacle = entry.obstacle ?? other(entry) {
           verdict = .refused(obstacle)
         } else if let first = range.map({ refused.name ?? refused.within[$0] }) ?? refused.first {

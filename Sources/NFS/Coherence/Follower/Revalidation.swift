@@ -15,7 +15,7 @@ package struct Revalidation: Sendable {
   }
 
   /// What the call must do.
-  package enum Verdict: Hashable, Sendable {
+  package enum NextStep: Hashable, Sendable {
     case answer
     /// It waits for a check that begins at this time or later.
     case ask(since: Instant)
@@ -60,7 +60,7 @@ package struct Revalidation: Sendable {
 
   /// - Parameter point: when the node was last granted a lock or told that a file is stale.
   package func verdict(for use: Use, arrival: Instant, after point: Instant?, now: Instant)
-    -> Verdict
+    -> NextStep
   {
     let time = isSuspect ? min(time, Self.shortTime) : time
     var since = arrival - time

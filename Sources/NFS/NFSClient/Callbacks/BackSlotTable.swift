@@ -18,7 +18,7 @@ struct BackSlotTable: Sendable {
   }
 
   /// How to handle a callback.
-  enum Verdict: Equatable {
+  enum CallbackAction: Equatable {
     /// The callback is new. Execute it, then call `complete`.
     case run
     /// The callback is a retry. Send this cached reply.
@@ -29,7 +29,7 @@ struct BackSlotTable: Sendable {
 
   /// Checks the slot and sequence ID of a callback.
   /// - Throws: the status with which CB_SEQUENCE fails.
-  mutating func begin(slotid: UInt32, sequenceid: UInt32) throws(Nfsstat4) -> Verdict {
+  mutating func begin(slotid: UInt32, sequenceid: UInt32) throws(Nfsstat4) -> CallbackAction {
     guard slotid < Self.slotCount else { throw .NFS4ERR_BADSLOT }
     let index = Int(slotid)
     if sequenceid == slots[index].sequenceid {

@@ -50,7 +50,7 @@ struct MountOpen: Sendable {
   var isOutdated = false
   /// The latest result of PROXY_REOPEN for this open, and the change attribute that came with
   /// it.
-  var verdict: PROXY_REOPEN4resok.Verdict?
+  var verdict: PROXY_REOPEN4resok.ReopenStatus?
   var statedChange: Changeid4 = 0
 
   /// Whether the MDS has answered an OPEN. It then answers all further ones, and the CLOSE.

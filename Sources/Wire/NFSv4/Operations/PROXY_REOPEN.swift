@@ -132,7 +132,7 @@ public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
 ///     struct PROXY_REOPEN4resok { reopened4 prr_results<256>; };
 public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
   /// What the MDS states about an entry.
-  public enum Verdict: UInt32, Sendable {
+  public enum ReopenStatus: UInt32, Sendable {
     /// The file is closed, or it is open and needs no pin.
     case done
     /// The file is open, but the pinned bytes were overwritten, perhaps before the peer opened it.
@@ -151,7 +151,7 @@ public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
 
   /// The result for one entry.
   public struct Result: Hashable, Sendable {
-    public var verdict: Verdict
+    public var verdict: ReopenStatus
     /// The stateid, if the file is open.
     public var other = StateidOther.zero
     /// The current change attribute of an overwritten file.
@@ -159,7 +159,7 @@ public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
     /// The current modification time of a refused file.
     public var modified: Nfstime4?
 
-    public init(_ verdict: Verdict) { self.verdict = verdict }
+    public init(_ verdict: ReopenStatus) { self.verdict = verdict }
   }
 
   /// One result for each entry, in the same order.
@@ -169,7 +169,7 @@ public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     results = try decoder.array(limit: PROXY_REOPEN.entryLimit) { d throws(XDRError) in
-      guard let verdict = Verdict(rawValue: try d.uint32()) else { throw .badValue("verdict") }
+      guard let verdict = ReopenStatus(rawValue: try d.uint32()) else { throw .badValue("verdict") }
       var result = Result(verdict)
       result.other = try StateidOther(from: &d)
       result.change = try d.uint64()

@@ -6,7 +6,7 @@ import Terminal
 /// What limits a cluster's reads, and what would help: the result of `p2pnfs-tune advise`.
 public struct Advice: Codable, Hashable, Sendable {
   /// The kind of result. Only `remedy` recommends a change.
-  public enum Verdict: String, Codable, Hashable, Sendable {
+  public enum Conclusion: String, Codable, Hashable, Sendable {
     case remedy
     case nothingHelps = "nothing_helps"
     case tooFewReads = "too_few_reads"
@@ -16,7 +16,7 @@ public struct Advice: Codable, Hashable, Sendable {
   /// The minimum traffic, in bytes, on which advice is based.
   public static let leastBytes = 4 << 20
 
-  public var verdict: Verdict
+  public var verdict: Conclusion
   /// A stable name for the limit, such as `uplink`, `egress_limit` or `small_file`.
   public var limit: String?
   /// The peer or rack that is the limit, if one is.
@@ -39,8 +39,9 @@ public struct Advice: Codable, Hashable, Sendable {
   public var simulatedSeconds: Double?
 
   /// Creates advice without settings or a gain.
-  public init(_ verdict: Verdict, limit: String? = nil, measurement: String? = nil, remedy: String)
-  {
+  public init(
+    _ verdict: Conclusion, limit: String? = nil, measurement: String? = nil, remedy: String
+  ) {
     self.verdict = verdict
     self.limit = limit
     self.measurement = measurement

@@ -10,7 +10,7 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
   case imbalance
 
   /// The result of a comparison.
-  public struct Verdict: Hashable, Sendable {
+  public struct Comparison: Hashable, Sendable {
     public var isWorse: Bool
     /// A one-line explanation.
     public var reason: String
@@ -45,17 +45,17 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
   /// - Parameter worseBy: the tolerated increase, as a fraction of the earlier value.
   public func verdict(
     before: ClusterSpan, after: ClusterSpan, worseBy: Double
-  ) -> Verdict {
+  ) -> Comparison {
     if value(of: before) != nil, value(of: after) == nil,
       after.directBytes >= Advice.leastBytes, after.directBytes / 2 > before.directBytes
     {
-      return Verdict(
+      return Comparison(
         isWorse: true,
         reason: "clients read \(Quantity.bytes(after.directBytes)) at the MDS instead of at peers; "
           + "before: \(Quantity.bytes(before.directBytes)): worse")
     }
     guard let was = value(of: before), let now = value(of: after) else {
-      return Verdict(
+      return Comparison(
         isWorse: false, reason: "not judged: \(shortage(value(of: before) == nil ? before : after))"
       )
     }
@@ -63,7 +63,7 @@ public enum WatchedMetric: String, CaseIterable, Hashable, Sendable {
     let isWorse = isMore && now - was > least
     let verdict =
       isWorse ? ": worse" : isMore ? ": a difference below \(number(least)) is noise" : ""
-    return Verdict(isWorse: isWorse, reason: "\(text(now)); before: \(number(was))\(verdict)")
+    return Comparison(isWorse: isWorse, reason: "\(text(now)); before: \(number(was))\(verdict)")
   }
 
   /// The smallest difference that is not treated as noise.
