@@ -8,7 +8,7 @@ struct FailureDetector: Sendable {
   private var nextProbeAt: Instant
   /// The sequence number of the last ping.
   private var sequence: UInt32
-  private var relays: [UInt32: Relay] = [:]
+  private var relays: [UInt32: IndirectProbe] = [:]
   /// In order of their deadlines.
   private var relayOrder = Deque<UInt32>()
 
@@ -140,7 +140,7 @@ struct FailureDetector: Sendable {
     }
     sequence &+= 1
     context.statistics.relays += 1
-    relays[sequence] = Relay(
+    relays[sequence] = IndirectProbe(
       target: target, requester: requester, requesterSequence: requesterSequence,
       nackAt: context.now + context.settings.probeTimeout * 4 / 5,
       expiresAt: context.now + context.settings.probeTimeout * 8 / 5)

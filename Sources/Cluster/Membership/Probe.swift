@@ -26,7 +26,7 @@ struct Probe: Sendable {
 }
 
 /// An indirect probe made on behalf of another member.
-struct Relay: Sendable {
+struct IndirectProbe: Sendable {
   let target: MemberID
   let requester: GossipEndpoint
   let requesterSequence: UInt32

@@ -302,7 +302,8 @@ final class MetadataService: RPCService, ServerParts {
     var client = Caller(
       principal: .none, address: arguments.address.isEmpty ? peer : arguments.address.unmapped,
       isPrivileged: arguments.isPrivileged, transport: arguments.transport)
-    client.relay = Caller.Relay(member: member, address: peer, mounted: arguments.mounted.unmapped)
+    client.relay = Caller.RelayingPeer(
+      member: member, address: peer, mounted: arguments.mounted.unmapped)
     var status = Nfsstat4.NFS4_OK
     if ![4, 16].contains(client.address.count)
       || connections.relayedClient(on: connection.id) != nil

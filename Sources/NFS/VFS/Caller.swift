@@ -5,7 +5,7 @@ import Support
 /// The user and the source address of a request.
 public struct Caller: Hashable, Sendable {
   /// A peer that relays the requests of a client on its node.
-  public struct Relay: Hashable, Sendable {
+  public struct RelayingPeer: Hashable, Sendable {
     public var member: MemberID
     /// The peer's source address.
     public var address: HostAddress
@@ -27,7 +27,7 @@ public struct Caller: Hashable, Sendable {
   public var isPrivileged: Bool
   /// The peer that relays the request. It can forge the other fields, so an export grants no more
   /// than it would to the peer's address.
-  public var relay: Relay?
+  public var relay: RelayingPeer?
   /// The member whose certificate authenticated the connection; nil for an NFS client.
   public var member: MemberID?
   /// The protection of an NFS client's connection. It is nil for members and for the server's own

@@ -166,7 +166,7 @@ import VFS
     let export = try export("{host: 10.0.0.1, access: rw, squash: none}, 10.0.0.2")
     for (client, peer) in [(UInt8(1), UInt8(2)), (2, 1), (1, 3)] {
       var caller = root(client)
-      caller.relay = Caller.Relay(member: MemberID(1), address: root(peer).address)
+      caller.relay = Caller.RelayingPeer(member: MemberID(1), address: root(peer).address)
       #expect(export.rule(for: caller) == (peer == 3 ? nil : ClientOptions()))
     }
   }
@@ -188,7 +188,7 @@ import VFS
   func relayedAccount(uid: Int) throws {
     let export = try export("10.0.0.1, {host: 10.0.0.2, squash: all, anonuid: \(uid)}")
     var caller = root(1)
-    caller.relay = Caller.Relay(member: MemberID(1), address: root(2).address)
+    caller.relay = Caller.RelayingPeer(member: MemberID(1), address: root(2).address)
     #expect(export.admits(caller) == (uid == 65534))
   }
 

@@ -135,7 +135,7 @@ import VFS
     access.complete(&rules, to: KEEP1args(rules: 0, files: []), from: 7, at: peer.address)
     var caller = Caller(
       principal: .sys(uid: 4321, gid: gid, gids: []), address: peer.address, isPrivileged: true)
-    caller.relay = Caller.Relay(member: 7, address: peer.address)
+    caller.relay = Caller.RelayingPeer(member: 7, address: peer.address)
     let question = ADMIT1args(
       object: try tree.walk("env/" + path).handle,
       directory: try tree.walk("env/" + directory).handle, permissionClass: 0)

@@ -54,7 +54,7 @@ actor StockCluster {
   nonisolated let guests: [Guest]
   nonisolated let tree: Tree
   /// Breaks the clients' connections to the MDS.
-  private var relay: Relay?
+  private var relay: TCPRelay?
   private let mountsPeers: Bool
   private var mountedOptions: [Int: String] = [:]
   private var expectations: [[String]: String] = [:]
@@ -85,7 +85,7 @@ actor StockCluster {
     guests = try await booted
     try await Task.sleep(until: settled)
     guard plan.breaks > 0 else { return }
-    relay = try await Relay.start(
+    relay = try await TCPRelay.start(
       on: base.mds.node, port: 2050, target: 2049, breaks: plan.breaks, scale: 100)
   }
 

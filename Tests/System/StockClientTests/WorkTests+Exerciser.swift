@@ -22,7 +22,7 @@ extension StockClients.WorkTests {
   func broken() async throws {
     let cluster = try SharedCluster.get()
     let inside = try cluster.makeFolder("broken").guest
-    let relay = try await Relay.start(
+    let relay = try await TCPRelay.start(
       on: cluster.mds.node, port: 2051, target: 2049, breaks: 12)
     // Use a separate client, because a second mount of the same server would share the connection.
     let guest = try await Guest.boot("broken", on: cluster.nodes[0], userland: .whole)

@@ -16,7 +16,7 @@ struct TestBed: Sendable {
   private let workload: Workload
   private let linkMegabits: Int
   /// The link of the relays; nil in network namespaces.
-  private let relayedLink: Relay.Link?
+  private let relayedLink: TCPRelay.Link?
 
   /// The Linux clients. On loopback there are none.
   var guests: [Guest] { clients.compactMap { ($0 as? LinuxClient)?.guest } }
@@ -60,10 +60,10 @@ struct TestBed: Sendable {
     guard let mds = try await cluster.mds.start().ready.nfs else {
       throw LabError("the MDS reported no NFS address")
     }
-    let link = Relay.Link(megabitsPerSecond: linkMegabits)
+    let link = TCPRelay.Link(megabitsPerSecond: linkMegabits)
     var clients: [any Client] = []
     for (number, peer) in zip(1..., cluster.peers) {
-      let relay = try await Relay.start(on: peer.node, to: mds, over: link)
+      let relay = try await TCPRelay.start(on: peer.node, to: mds, over: link)
       peer.configuration.mds = ["\(peer.node.address):\(relay.port)"]
       clients.append(
         OwnClient(name: "client\(number)", host: peer.node.address, port: relay.port, workload))

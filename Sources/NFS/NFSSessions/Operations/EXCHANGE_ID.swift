@@ -18,7 +18,7 @@ extension SessionTable {
   ///   An update of a record can fail with NFS4ERR_NOENT, NFS4ERR_NOT_SAME or NFS4ERR_PERM.
   public mutating func exchangeId(
     _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: HostAddress, now: Instant,
-    isPrivileged: Bool, member: MemberID? = nil, relay: Caller.Relay? = nil,
+    isPrivileged: Bool, member: MemberID? = nil, relay: Caller.RelayingPeer? = nil,
     transport: TransportSecurity? = nil, hasState: (Clientid4) -> Bool = { _ in false },
     isNameTaken: (ReclaimKey) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> EXCHANGE_ID4resok {

@@ -51,7 +51,7 @@ public struct ClientRecord: Sendable {
   /// The cluster member that created the client ID; nil for an NFS client.
   public internal(set) var member: MemberID?
   /// The peer that relays all of the client's calls to this server; nil for a direct client.
-  public internal(set) var relay: Caller.Relay?
+  public internal(set) var relay: Caller.RelayingPeer?
   /// The transport security of all of the client's connections: see `Caller.transport`.
   public internal(set) var transport: TransportSecurity?
   /// Whether the client has said that it follows referrals (SUPP_MOVED_REFER).

@@ -33,7 +33,7 @@ final class TestClient: BlockingClient {
     var caller = Caller(
       principal: sys(uid), address: address, isPrivileged: isPrivileged, member: member)
     if let relay {
-      caller.relay = Caller.Relay(member: relay, address: address, mounted: [127, 80, 0, 1])
+      caller.relay = Caller.RelayingPeer(member: relay, address: address, mounted: [127, 80, 0, 1])
       server.prove(connection, member: relay.rawValue)
     }
     var parameters = SessionParameters.test(owner)

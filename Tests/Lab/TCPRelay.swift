@@ -7,7 +7,7 @@ import Synchronization
 ///
 /// It breaks connections in mid-stream, losing requests on one connection and replies on the next.
 /// This forces a client to retransmit requests without knowing whether they were executed.
-public final class Relay: Sendable {
+public final class TCPRelay: Sendable {
   /// A server's link, limited in user space. All connections of the relays that use it share it.
   public final class Link: Sendable {
     /// The maximum number of bytes that one connection sends before others get their turn.
@@ -61,20 +61,22 @@ public final class Relay: Sendable {
   /// - Throws: ``LabError`` if it cannot listen.
   public static func start(
     on node: Node, port: UInt16, target: UInt16, breaks: Int, scale: Int = 1
-  ) async throws -> Relay {
+  ) async throws -> TCPRelay {
     let address = node.address
-    return try await node.inside { try Relay(address, port, (address, target), breaks, scale, nil) }
+    return try await node.inside {
+      try TCPRelay(address, port, (address, target), breaks, scale, nil)
+    }
   }
 
   /// Starts a relay on a free port that limits what a server sends. The server sees connections
   /// from the node's address and an unprivileged port, also on loopback.
   /// - Throws: ``LabError`` if it cannot listen.
   public static func start(on node: Node, to server: Daemon.Endpoint, over link: Link) async throws
-    -> Relay
+    -> TCPRelay
   {
     let address = node.address
     return try await node.inside {
-      try Relay(address, 0, (server.address, server.port), 0, 1, link)
+      try TCPRelay(address, 0, (server.address, server.port), 0, 1, link)
     }
   }
 

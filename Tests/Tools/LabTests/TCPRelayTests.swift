@@ -3,7 +3,7 @@ import Glibc
 import Lab
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct RelayTests {
+@Suite(.timeLimit(.minutes(1))) struct TCPRelayTests {
   private static let byteCount = 100_000
 
   /// Listens on a free loopback port, and returns the socket and its address.
@@ -40,12 +40,12 @@ import Testing
     let (listener, server) = try startListening()
     defer { close(listener) }
     try await Network.temporary(.loopback) { network in
-      let link = Relay.Link(megabitsPerSecond: 8)
+      let link = TCPRelay.Link(megabitsPerSecond: 8)
       let nodes = try await network.nodes("node", 2)
       let start = ContinuousClock.now
       var clients: [FileHandle] = []
       for node in nodes {
-        let relay = try await Relay.start(on: node, to: server, over: link)
+        let relay = try await TCPRelay.start(on: node, to: server, over: link)
         let client = try await node.connect(
           to: node.address, port: relay.port, fromReservedPort: false)
         clients.append(FileHandle(fileDescriptor: client, closeOnDealloc: true))
