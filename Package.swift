@@ -52,7 +52,7 @@ let package = Package(
     .library("Sources/Wire/ClusterWire", ["NFSv4"], .hotPath),
 
     .library("Sources/NFS/VFS", ["NFSv4", "Telemetry"], .hotPath + .testable),
-    .library("Sources/NFS/Coherence", ["ClusterWire", "VFS"], .hotPath + .testable),
+    .library("Sources/NFS/Coherence", ["ClusterWire"], .hotPath + .testable),
     .library("Sources/NFS/NFSSessions", ["ClusterWire", "VFS", .deque], .hotPath + .testable),
     .library("Sources/NFS/NFSState", ["NFSSessions", "Placement"], .hotPath + .testable),
     .library(
@@ -107,8 +107,9 @@ let package = Package(
     .library(
       "Sources/MDS/MetadataServer", ["ClusterControl", "StateStorage"], .eachCall + .testable),
 
+    .library("Sources/Peer/PeerDirectories", ["Coherence", "VFS"], .hotPath + .testable),
     .library(
-      "Sources/Peer/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "Coherence"],
+      "Sources/Peer/PeerCache", ["AdminServer", "BlockStore", "ClusterNode", "PeerDirectories"],
       .eachCall + .testable),
     .library(
       "Sources/Peer/PeerNFS", ["NFSClient", "NFSSessions", "PeerCache", "Supervision"],
@@ -150,7 +151,8 @@ let package = Package(
     ),
 
     .library(
-      "Tests/Tools/Support/CoherenceSimulation", ["NFSServer", "Simulation", "TestMemoryTree"]),
+      "Tests/Tools/Support/CoherenceSimulation",
+      ["NFSServer", "PeerDirectories", "Simulation", "TestMemoryTree"]),
     .library("Tests/Support/TestMemoryTree", ["TestSupport", "VFS"]),
     .library("Tests/Support/TestSupport", [.logging], .testable + .unoptimized),
     .library("Tests/Support/TestHistory", ["Support"], .testable + .unoptimized),
@@ -222,9 +224,10 @@ let package = Package(
     .tests("Tests/MDS/ClusterControlTests", ["ClusterControl", "TestReports", "TestSupport"]),
     .tests("Tests/MDS/EtcdTests", ["Etcd"]),
     .tests("Tests/MDS/MetadataServerTests", ["MetadataServer", "TestTree"]),
-    .tests("Tests/MDS/OriginTests", ["Origin", "TestMember", "TestTree"]),
+    .tests("Tests/MDS/OriginTests", ["Origin", "PeerDirectories", "TestMember", "TestTree"]),
     .tests("Tests/MDS/StateStorageTests", ["MetadataServer", "StateStorage", "TestSupport"]),
     .tests("Tests/Peer/PeerCacheTests", ["PeerCache", "PeerNFS"]),
+    .tests("Tests/Peer/PeerDirectoriesTests", ["PeerDirectories"]),
     .tests("Tests/Peer/PeerNFSTests", ["PeerNFS", "TestSupport"]),
     .tests(
       "Tests/Peer/PeerServerTests",

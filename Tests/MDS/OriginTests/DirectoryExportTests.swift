@@ -10,6 +10,7 @@ import NFSSessions
 import NFSState
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 import Swarm
 import Synchronization

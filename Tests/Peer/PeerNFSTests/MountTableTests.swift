@@ -1,8 +1,8 @@
 import ClusterWire
-import Coherence
 import Foundation
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 import Telemetry
 import TestSupport

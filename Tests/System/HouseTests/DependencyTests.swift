@@ -25,7 +25,7 @@ import Testing
     "NFSClient": ["RPC"],
     "VFS": [],
     "NFSSessions": ["ClusterWire", "VFS"],
-    "Coherence": ["ClusterWire", "VFS"],
+    "Coherence": ["ClusterWire"],
     "NFSState": ["NFSSessions", "Placement", "VFS"],
     "NFSServer": ["ClusterWire", "Coherence", "NFSSessions", "NFSState", "Placement", "VFS"],
     // Storage
@@ -82,14 +82,15 @@ import Testing
       "NodeIdentity", "Origin", "Placement", "RPC", "Settings", "Swarm", "VFS",
     ],
     // Peer
+    "PeerDirectories": ["ClusterWire", "Coherence", "VFS"],
     "PeerCache": [
       "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "ClusterNode",
-      "ClusterRPC", "ClusterWire", "Coherence", "Membership", "Placement", "RPC",
+      "ClusterRPC", "ClusterWire", "Coherence", "Membership", "PeerDirectories", "Placement", "RPC",
       "Swarm",
     ],
     "PeerNFS": [
       "ClusterNode", "ClusterRPC", "ClusterWire", "Coherence", "NFSClient", "NFSSessions",
-      "NodeIdentity", "PeerCache", "RPC", "Settings", "Supervision", "VFS",
+      "NodeIdentity", "PeerCache", "PeerDirectories", "RPC", "Settings", "Supervision", "VFS",
     ],
   ]
 

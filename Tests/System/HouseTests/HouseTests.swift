@@ -83,7 +83,9 @@ enum Repository {
     "no program uses the ICU data that CStaticRuntime leaves out",
     arguments: ["DateFormatter", "NumberFormatter", "Locale(", "TimeZone", ".formatted("])
   func localeData(construct: String) throws {
-    let users = try Repository.files("Sources", "Tools", "Tests/Lab").filter { $0.contains(construct) }
+    let users = try Repository.files("Sources", "Tools", "Tests/Lab").filter {
+      $0.contains(construct)
+    }
     #expect(users.map(\.path) == [])
   }
 
@@ -91,7 +93,7 @@ enum Repository {
   func unsafeCode() throws {
     let files = try Repository.files(
       "Sources/Wire/NFSv4", "Sources/NFS/NFSSessions", "Sources/NFS/Coherence",
-      "Sources/Peer/PeerNFS", "Sources/Peer/PeerCache")
+      "Sources/Peer/PeerNFS", "Sources/Peer/PeerCache", "Sources/Peer/PeerDirectories")
     let violations = Repository.violations(in: files) {
       $0.contains("Unsafe") || $0.contains("unsafe") || $0.contains("Unmanaged")
     }

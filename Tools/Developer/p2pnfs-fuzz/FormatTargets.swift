@@ -1,13 +1,13 @@
 import Availability
 import BlockCache
 import ClusterWire
-import Coherence
 import GossipCipher
 import Membership
 import NFSState
 import NFSv4
 import NIOCore
 import ONCRPC
+import PeerDirectories
 import Settings
 import Support
 import XDR

@@ -5,6 +5,7 @@ import Coherence
 import NFSv4
 import NIOCore
 import NIOPosix
+import PeerDirectories
 import Support
 import Swarm
 import Synchronization

@@ -5,6 +5,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import PeerCache
+import PeerDirectories
 import RPC
 import Support
 import VFS

@@ -1,5 +1,5 @@
-import Coherence
 import Logging
+import PeerDirectories
 import Support
 
 /// Why a client with a layout was sent back to the MDS. docs/guides/troubleshooting.md explains

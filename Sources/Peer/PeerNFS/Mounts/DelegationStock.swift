@@ -2,6 +2,7 @@ import ClusterWire
 import Coherence
 import NFSSessions
 import NFSv4
+import PeerDirectories
 import Support
 
 /// The delegations that a peer has obtained for one client with PROXY_DELEGATE. It does no I/O:

@@ -5,6 +5,7 @@ import NFSClient
 import NFSSessions
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 import Synchronization
 import XDR

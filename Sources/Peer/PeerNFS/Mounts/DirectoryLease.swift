@@ -3,6 +3,7 @@ import Coherence
 import NFSClient
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 import Synchronization
 import VFS

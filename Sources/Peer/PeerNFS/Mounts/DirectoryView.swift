@@ -3,6 +3,7 @@ import ClusterWire
 import Coherence
 import NFSv4
 import PeerCache
+import PeerDirectories
 import Support
 
 /// Finds names, attributes and a user's rights in a peer's directory objects, under the leases that

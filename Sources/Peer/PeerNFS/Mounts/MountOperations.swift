@@ -6,6 +6,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import PeerCache
+import PeerDirectories
 import Support
 import VFS
 import XDR

@@ -1,8 +1,8 @@
 import ClusterWire
-import Coherence
 import NFSv4
 import NIOCore
 import ONCRPC
+import PeerDirectories
 import Support
 import VFS
 import XDR

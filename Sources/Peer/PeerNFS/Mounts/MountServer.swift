@@ -1,5 +1,4 @@
 import ClusterWire
-import Coherence
 import Glibc
 import Logging
 import NFSSessions
@@ -8,6 +7,7 @@ import NIOCore
 import NIOPosix
 import ONCRPC
 import PeerCache
+import PeerDirectories
 import RPC
 import Supervision
 import Support

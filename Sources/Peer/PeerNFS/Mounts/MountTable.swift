@@ -1,10 +1,10 @@
 import ClusterWire
-import Coherence
 import Glibc
 import NFSv4
 import NIOCore
 import ONCRPC
 import PeerCache
+import PeerDirectories
 import Support
 import VFS
 

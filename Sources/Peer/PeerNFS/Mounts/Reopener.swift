@@ -2,6 +2,7 @@ import Coherence
 import NFSClient
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 
 /// Tells the MDS of the OPENs, CLOSEs and READs that the peer has answered, with PROXY_REOPEN.

@@ -3,6 +3,7 @@ import Coherence
 import NFSSessions
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 import VFS
 import XDR

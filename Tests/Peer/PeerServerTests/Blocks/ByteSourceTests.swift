@@ -6,6 +6,7 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
+import PeerDirectories
 import Support
 import Swarm
 import Synchronization

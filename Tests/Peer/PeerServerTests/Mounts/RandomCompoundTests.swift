@@ -1,10 +1,10 @@
-import Coherence
 import Foundation
 import InProcessCluster
 import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
+import PeerDirectories
 import RawNFS
 import Support
 import TestHistory

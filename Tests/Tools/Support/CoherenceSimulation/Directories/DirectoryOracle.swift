@@ -1,6 +1,6 @@
 import ClusterWire
-import Coherence
 import NFSv4
+import PeerDirectories
 import Support
 
 /// Checks directory objects and the replies that peers make from them, and counts what happened.

@@ -3,6 +3,7 @@ import Coherence
 import NFSClient
 import NFSState
 import NFSv4
+import PeerDirectories
 import Support
 import VFS
 

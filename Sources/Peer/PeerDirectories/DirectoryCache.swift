@@ -1,4 +1,5 @@
 import ClusterWire
+import Coherence
 import NFSv4
 import Support
 import VFS
@@ -365,9 +366,6 @@ package struct DirectoryCache: Sendable {
 }
 
 extension NfsFh4 {
-  /// The export that a filehandle of the MDS belongs to; 0 for the pseudo file system.
-  package var exportID: UInt32 { FileID.export(in: bytes) }
-
   /// Whether a filehandle of the MDS contains that of a filer, or its digest.
   package var isOfFiler: Bool {
     let bodyBytes = bytes.readableBytes - 30

@@ -1,4 +1,5 @@
 import ClusterWire
+import Coherence
 import NFSv4
 import NIOCore
 import Support

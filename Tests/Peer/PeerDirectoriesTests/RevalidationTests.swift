@@ -1,7 +1,7 @@
 import Support
 import Testing
 
-@testable import Coherence
+@testable import PeerDirectories
 
 @Suite struct RevalidationTests {
   /// Returns the verdict on an object that was checked at second 10.

@@ -5,6 +5,7 @@ import Support
 import Testing
 
 @testable import Coherence
+@testable import PeerDirectories
 
 /// Simulates jobs that start within a second, each on its own node. A job creates a log in a
 /// directory that is already distributed, and then looks up files there for a second.

@@ -5,7 +5,7 @@ import Support
 import Testing
 import VFS
 
-@testable import Coherence
+@testable import PeerDirectories
 
 extension Lookahead.Request {
   fileprivate var loaded: ObjectName? {
@@ -118,25 +118,6 @@ extension Lookahead.Request {
       return lookahead.takeRequests(&cache, now: now).count
     }
     #expect(counts == [0, 0, 0, 0, isMDSFar ? 3 : 1, 0])
-  }
-
-  @Test("after an idle time, a directory's group is those that were used with it")
-  func groups() {
-    var groups = CheckGroups()
-    for (key, time) in [(1, 0), (2, 1), (3, 2), (4, 100)] {
-      _ = groups.recordUse(of: UInt64(key), isDue: false, now: .seconds(time))
-    }
-    groups.expect(5, now: .seconds(1))
-    #expect(groups.recordUse(of: 1, isDue: true, now: .seconds(300)) == [2, 3])
-  }
-
-  @Test("uses at random pay for a bounded number of further checks")
-  func budget() {
-    var groups = CheckGroups()
-    let total = (0..<1000).reduce(0) { sum, key in
-      sum + groups.allow(groups.recordUse(of: UInt64(key), isDue: true, now: .zero).count)
-    }
-    #expect(total <= 8 * 1000 + 256)
   }
 
   @Test("far storage sends a bundle for the first file, and further ones as files are opened")

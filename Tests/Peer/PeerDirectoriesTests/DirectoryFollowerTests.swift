@@ -5,6 +5,7 @@ import Support
 import Testing
 
 @testable import Coherence
+@testable import PeerDirectories
 
 @Suite struct DirectoryFollowerTests {
   private var follower = DirectoryFollower()

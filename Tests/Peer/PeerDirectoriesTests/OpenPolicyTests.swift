@@ -1,7 +1,7 @@
 import ClusterWire
-import Coherence
 import NFSv4
 import NIOCore
+import PeerDirectories
 import Support
 import Testing
 

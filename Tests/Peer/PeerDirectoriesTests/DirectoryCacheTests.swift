@@ -6,7 +6,7 @@ import Testing
 import VFS
 import XDR
 
-@testable import Coherence
+@testable import PeerDirectories
 
 @Suite struct DirectoryCacheTests {
   private var cache = DirectoryCache(entryLimit: 100)

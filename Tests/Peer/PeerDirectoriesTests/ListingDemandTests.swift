@@ -3,7 +3,7 @@ import NIOCore
 import Support
 import Testing
 
-@testable import Coherence
+@testable import PeerDirectories
 
 @Suite struct ListingDemandTests {
   private var demand = ListingDemand()

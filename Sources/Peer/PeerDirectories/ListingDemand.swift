@@ -1,3 +1,4 @@
+import Coherence
 import NFSv4
 import Support
 
