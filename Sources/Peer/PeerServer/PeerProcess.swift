@@ -111,7 +111,7 @@ struct PeerProcess {
       serverOwner: serverOwner, gossip: gossip, exchange: exchange, listening: listeningAddress)
     let client = makeClient(registration)
     let reader = BlockReader(exchange: exchange)
-    let server = DataServer(
+    let server = PeerNFSService(
       mounts: makeMountServer(client, ObjectReader(blocks: reader, exchange: exchange)),
       grants: grants,
       broker: GrantBroker(
@@ -215,7 +215,8 @@ struct PeerProcess {
       directory: settings.cache.path, threads: threads, problems: problems, logger: logger)
   }
 
-  private func listenOnConfiguredPort(_ server: DataServer) async throws -> MountPort.Listening {
+  private func listenOnConfiguredPort(_ server: PeerNFSService) async throws -> MountPort.Listening
+  {
     do {
       return try await listen(server, port: settings.listen.port)
     } catch let error as PeerListenError where error.isPortInUse {
@@ -240,13 +241,13 @@ struct PeerProcess {
 
   /// Whether mounts wait for this process, which then runs without the ports that they do not
   /// need. Any user can take those during a restart.
-  private func mustStart(_ server: DataServer) -> Bool {
+  private func mustStart(_ server: PeerNFSService) -> Bool {
     (RuntimeDirectory.hasWaitingMounts || server.mounts.mayBeInUse)
       && !LastConfiguration.hasAlternative
   }
 
   private func listen(
-    _ server: DataServer, host: String? = nil, port: Int
+    _ server: PeerNFSService, host: String? = nil, port: Int
   ) async throws -> MountPort.Listening {
     let endpoint = Endpoint(host: host ?? settings.listen.host, port: port)
     let host = await LastAddresses.local(endpoint).host

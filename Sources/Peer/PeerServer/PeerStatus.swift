@@ -33,7 +33,7 @@ struct PeerStatus: AdminSource {
   let grants: GrantStore
   let client: MetadataClient
   let sessions: SessionService
-  let server: DataServer
+  let server: PeerNFSService
   let reader: BlockReader
   let store: BlockStore
   let exchange: BlockExchange

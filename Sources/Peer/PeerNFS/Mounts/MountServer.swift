@@ -31,7 +31,7 @@ package final class MountCounters: Sendable {
   package let relayed = TableLock(BoundedCache<UInt32, [String: Int]>(capacity: 1024))
 }
 
-/// The part of ``DataServer`` that concerns mounts on the peer's own node. It keeps track of their
+/// The part of ``PeerNFSService`` that concerns mounts on the peer's own node. It keeps track of their
 /// sessions, which are the MDS's, and passes their calls to a ``Relay``.
 package final class MountServer: Sendable {
   private struct State: Sendable {

@@ -52,7 +52,7 @@ struct CoherenceRead {
 }
 
 /// A simulated peer. It uses the real grant store, lease and cache, and mirrors the steps of
-/// `DataServer`, `GrantBroker` and `CallbackService` around them.
+/// `PeerNFSService`, `GrantBroker` and `CallbackService` around them.
 final class CoherencePeer: CoherenceParty {
   let host: CoherenceHost
   let address: HostAddress

@@ -30,7 +30,7 @@ import XDR
 /// client drop its layout and read from the MDS immediately, or has its connection closed. It never
 /// fails with NFS4ERR_IO, NFS4ERR_DELAY, NFS4ERR_BAD_STATEID, NFS4ERR_EXPIRED or NFS4ERR_OPENMODE,
 /// which make the client return an error, sleep, or send every READ twice.
-package final class DataServer: RPCService {
+package final class PeerNFSService: RPCService {
   struct Limits: Sendable {
     /// How long a call may wait without progress before it falls back to the MDS. A client never
     /// times out on a data server that keeps the connection open.
