@@ -128,7 +128,8 @@ struct Forwarding: Sendable {
   }
 
   /// Returns the connection that the COMPOUND should take from a relay of `session`.
-  /// - Parameter isMDSFar: if so, data shares the trunk, because an idle connection starts slowly.
+  /// - Parameter isMDSFar: if so, data takes the session's shared connection, because an idle
+  ///   connection starts slowly.
   func path(in session: MountSession?, isMDSFar: Bool) -> Relay.Path {
     guard let session, session.id == sessionid, !createsSession else { return .own }
     return isBulk && !isMDSFar ? .preferablyOwn : .any

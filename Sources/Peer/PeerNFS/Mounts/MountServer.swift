@@ -350,7 +350,7 @@ package final class MountServer: Sendable {
         }
         var recorder = ReplyRecorder(response, to: compound, by: sender, self)
         let reply = recorder.run()
-        if let id = recorder.boundSession { relay.becomeTrunk(of: session(id)) }
+        if let id = recorder.boundSession { relay.shareConnection(with: session(id)) }
         locked = recorder.handle
         return reply
       }

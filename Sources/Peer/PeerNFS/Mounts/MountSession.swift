@@ -30,7 +30,7 @@ final class MountSession: Sendable {
     var hasEnded = false
     var isRenewing = false
     var relay: Relay?
-    var trunk: Relay.Trunk?
+    var sharedConnection: Relay.SharedConnection?
     var waitingCount = 0
     /// The size of the large calls in flight.
     var dataBytes = 0
@@ -40,7 +40,9 @@ final class MountSession: Sendable {
     var isAdmitted = false
     var properties: Properties?
 
-    var openTrunk: Relay.Trunk? { trunk?.connection.channel.isActive == true ? trunk : nil }
+    var openSharedConnection: Relay.SharedConnection? {
+      sharedConnection?.connection.channel.isActive == true ? sharedConnection : nil
+    }
 
     func mayAnswer(at now: Instant) -> Bool {
       newsAt == nil && now + DirectoryLease.margin < validUntil
@@ -107,7 +109,7 @@ final class MountSession: Sendable {
       // Renew only a client that is alive, so that a dead one loses its locks in time.
       guard !state.isRenewing, now - lastCall < .seconds(Int64(PROXY_SYNC.shortLeaseSeconds)),
         let relay = state.relay,
-        now >= state.renewAt || !relay.hasOwnConnection && state.openTrunk == nil
+        now >= state.renewAt || !relay.hasOwnConnection && state.openSharedConnection == nil
       else { return nil }
       state.isRenewing = true
       state.sequenceid &+= 1
@@ -127,15 +129,17 @@ final class MountSession: Sendable {
   }
 
   /// The connection to the MDS that the session's relays share; nil if it has closed.
-  var trunk: Relay.Trunk? { state.withLock { $0.openTrunk } }
-  func setTrunk(_ trunk: Relay.Trunk) { state.withLock { $0.trunk = trunk } }
+  var sharedConnection: Relay.SharedConnection? { state.withLock { $0.openSharedConnection } }
+  func setSharedConnection(_ sharedConnection: Relay.SharedConnection) {
+    state.withLock { $0.sharedConnection = sharedConnection }
+  }
 
   var hasEnded: Bool { state.withLock { $0.hasEnded } }
   func end() {
     state.withLock {
       $0.hasEnded = true
       $0.relay = nil
-      $0.trunk = nil
+      $0.sharedConnection = nil
     }
   }
 

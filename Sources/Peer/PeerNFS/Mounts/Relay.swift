@@ -15,9 +15,10 @@ import XDR
 /// Like a hard mount, it waits for an absent MDS and then sends the unanswered calls again. The
 /// session's reply cache at the MDS keeps them from running twice.
 ///
-/// With `nconnect`, a session has several relays. Their small calls share the session's ``Trunk``.
-/// Each opens a connection of its own only while it carries file data, so that several threads
-/// encrypt it. Otherwise the MDS would have `nconnect` TLS connections from every node.
+/// With `nconnect`, a session has several relays. Their small calls take the session's
+/// ``SharedConnection``. Each opens a connection of its own only while it carries file data, so
+/// that several threads encrypt it. Otherwise the MDS would have `nconnect` TLS connections from
+/// every node.
 ///
 /// It is `@unchecked Sendable` because only the client connection's event loop accesses it, apart
 /// from `hasOwnConnection`.
@@ -35,7 +36,7 @@ final class Relay: @unchecked Sendable {
   typealias Number = FastKey<UInt64>
 
   /// The connection to the MDS that carries a session's callbacks.
-  struct Trunk: Sendable {
+  struct SharedConnection: Sendable {
     let connection: RPCConnection
     /// The client for which the MDS takes every call on the connection.
     let origin: RELAY1args
@@ -44,7 +45,7 @@ final class Relay: @unchecked Sendable {
   /// The connection to the MDS that a call should take.
   enum Path {
     case any
-    /// The relay's own, or the trunk until that is open.
+    /// The relay's own, or the shared connection until that is open.
     case preferablyOwn
     /// The relay's own, because the call may bind it to a session.
     case own
@@ -86,8 +87,8 @@ final class Relay: @unchecked Sendable {
   private static let silenceLimit = TimeAmount.seconds(10)
   /// How long calls wait for an unreachable MDS on one connection; see `watchForOutage`.
   private static let outageInterval = TimeAmount.seconds(1)
-  /// How long a connection that the trunk could replace stays open, at least. A shorter time costs
-  /// a program that writes in bursts more handshakes.
+  /// How long a connection that the shared one could replace stays open, at least. A shorter time
+  /// costs a program that writes in bursts more handshakes.
   private static let idleLimit = TimeAmount.seconds(10)
 
   /// The size from which a call counts towards `MountSession.isFullOfData`.
@@ -124,12 +125,12 @@ final class Relay: @unchecked Sendable {
   private var largeCount = 0
   private var heldBack: [Number] = []
   private var isClosed = false
-  /// Whether the MDS has answered any call. Sending one proves nothing, because the trunk may have
-  /// closed unnoticed.
+  /// Whether the MDS has answered any call. Sending one proves nothing, because the shared connection
+  /// may have closed unnoticed.
   private(set) var hasHadReply = false
   private let origin: RELAY1args
-  /// Whether `upstream` is the trunk of a session.
-  private var isTrunk = false
+  /// Whether `upstream` is the shared connection of a session.
+  private var isUpstreamShared = false
   /// Whether a call has needed `upstream` since the last check.
   private var wasNeeded = false
   private var idleCheck: Scheduled<Void>?
@@ -157,18 +158,19 @@ final class Relay: @unchecked Sendable {
 
   var hasOwnConnection: Bool { hasUpstream.load(ordering: .relaxed) }
   /// Whether a call in the session can be sent without waiting for a connection.
-  var isConnected: Bool { upstream != nil || trunk != nil }
+  var isConnected: Bool { upstream != nil || sharedConnection != nil }
 
-  /// The session's trunk, unless it would give the client another's address, port or transport.
-  private var trunk: RPCConnection? {
-    session?.trunk.flatMap { $0.origin == origin ? $0.connection : nil }
+  /// The session's shared connection, unless it would give the client another's address, port or
+  /// transport.
+  private var sharedConnection: RPCConnection? {
+    session?.sharedConnection.flatMap { $0.origin == origin ? $0.connection : nil }
   }
 
   /// Keeps the relay's connection open, and shares it with the other relays of a session.
-  func becomeTrunk(of session: MountSession?) {
+  func shareConnection(with session: MountSession?) {
     guard let upstream else { return }
-    isTrunk = true
-    session?.setTrunk(Trunk(connection: upstream, origin: origin))
+    isUpstreamShared = true
+    session?.setSharedConnection(SharedConnection(connection: upstream, origin: origin))
   }
 
   /// Sends a COMPOUND to the MDS, or a call of another procedure on behalf of the client.
@@ -209,7 +211,7 @@ final class Relay: @unchecked Sendable {
     fail(.closed)
   }
 
-  /// Fails all calls, except those whose reply can still arrive on the trunk.
+  /// Fails all calls, except those whose reply can still arrive on the shared connection.
   private func fail(_ error: RPCCallError) {
     for (number, message) in messages where isClosed || !message.isInFlight {
       messages.removeValue(forKey: number)?.completion(.failure(error))
@@ -256,7 +258,7 @@ final class Relay: @unchecked Sendable {
   /// Sends a call if there is a connection for it, and opens one if it needs that.
   private func transmit(_ number: Number) {
     guard let message = messages[number], !message.isInFlight else { return }
-    let shared = message.path == .own ? nil : trunk
+    let shared = message.path == .own ? nil : sharedConnection
     if shared == nil || message.path != .any {
       wasNeeded = true
       if upstream == nil { connect() }
@@ -403,7 +405,7 @@ final class Relay: @unchecked Sendable {
   private func forget(_ closed: RPCConnection) {
     guard upstream === closed else { return }
     upstream = nil
-    isTrunk = false
+    isUpstreamShared = false
   }
 
   private func closeWhenUnneeded(_ opened: RPCConnection) {
@@ -411,7 +413,7 @@ final class Relay: @unchecked Sendable {
     idleCheck?.cancel()
     idleCheck = connection.eventLoop.scheduleTask(in: Self.idleLimit) { [self] in
       idleCheck = nil
-      guard upstream === opened, !isTrunk else { return }
+      guard upstream === opened, !isUpstreamShared else { return }
       guard !wasNeeded, messages.isEmpty else { return closeWhenUnneeded(opened) }
       upstream.take()?.close()
     }
