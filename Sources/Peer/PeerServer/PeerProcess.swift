@@ -119,7 +119,7 @@ struct PeerProcess {
       members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
     await server.mounts.loadPins()
-    unmounts.watch { [weak server] in server?.mounts.hasMounts == true }
+    unmounts.watch { [weak server] in server?.mounts.registry.hasMounts == true }
     let main = try await listenOnConfiguredPort(server)
     let listener = main.listener
     listening.withLock { $0 = listener.localAddress }
@@ -159,7 +159,7 @@ struct PeerProcess {
     var worker = JobWorker(
       reader: reader, exchange: exchange, store: store, threads: threads,
       quotaBytes: settings.cache.bytes)
-    worker.warmDirectory = { await server.mounts.warm($0, until: $1) }
+    worker.warmDirectory = { await server.mounts.directories.warm($0, until: $1) }
     worker.bundledExports = { server.mounts.lease.exports ?? [] }
     worker.registrationAge = {
       guard client.session.connection != nil else { return nil }
@@ -242,7 +242,7 @@ struct PeerProcess {
   /// Whether mounts wait for this process, which then runs without the ports that they do not
   /// need. Any user can take those during a restart.
   private func mustStart(_ server: PeerNFSService) -> Bool {
-    (RuntimeDirectory.hasWaitingMounts || server.mounts.mayBeInUse)
+    (RuntimeDirectory.hasWaitingMounts || server.mounts.registry.mayBeInUse)
       && !LastConfiguration.hasAlternative
   }
 
@@ -334,7 +334,7 @@ struct PeerProcess {
         exchange.maintainLinks()
         exchange.expire(now: MonotonicClock.now())
         server.reader.expire(now: MonotonicClock.now())
-        memory.tick(hasMounts: server.mounts.hasMounts)
+        memory.tick(hasMounts: server.mounts.registry.hasMounts)
         cacheDirectory.tick()
         reporter.status.monitor.tick()
         mountPort.tick()
@@ -355,7 +355,7 @@ struct PeerProcess {
         try await gracefulShutdown()
         exchange.setDraining(true)
         // Mounts stall once the session has ended, so all slow steps come before that.
-        if server.mounts.hasMounts {
+        if server.mounts.registry.hasMounts {
           _ = try? await threads.runIfActive { [store] in
             within(PeerRole.closeLimit) { store.checkpoint() }
           }
@@ -366,7 +366,7 @@ struct PeerProcess {
           // The MDS now recalls layouts and makes clients disconnect. Keep serving them until then.
           // Mounts stay, and wait for the next process.
           let end = MonotonicClock.now() + PeerRole.drainLimit
-          while wasRegistered, grants.count > 0 || server.mounts.hasLayoutClients,
+          while wasRegistered, grants.count > 0 || server.mounts.registry.hasLayoutClients,
             MonotonicClock.now() < end
           {
             try? await Task.sleep(for: .milliseconds(50))

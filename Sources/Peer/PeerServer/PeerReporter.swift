@@ -265,7 +265,7 @@ extension PeerStatus {
     report.counts.duplicateBytes = load(counters.duplicateBytes)
     if case let calls = load(server.mounts.counters.calls), calls > 0 {
       report.counts.mountCalls = calls
-      report.counts.forwardedCalls = server.mounts.relayed.total
+      report.counts.forwardedCalls = server.mounts.forwarder.relayed.total
     }
     report.counts.exports = exportCounts
     report.blockBytes = exchange.geometry.baseBytes

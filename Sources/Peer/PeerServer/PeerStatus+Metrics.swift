@@ -81,10 +81,10 @@ extension PeerStatus {
         load(counters.calls)),
       .single(
         "mount_forwarded_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts.", .counter,
-        server.mounts.relayed.total),
+        server.mounts.forwarder.relayed.total),
       .family(
         "mount_relayed_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts, by reason.",
-        .counter, "reason", server.mounts.relayed.counts),
+        .counter, "reason", server.mounts.forwarder.relayed.counts),
       .single(
         "mount_refused_calls_total", "COMPOUNDs refused because they came from another node.",
         .counter, load(counters.refused)),

@@ -68,7 +68,7 @@ struct PeerStatus: AdminSource {
         "refused_access": load(counters.refusedAccess),
         "refused_other": load(counters.refusedOther),
         "reads_timed_out": load(counters.timedOut),
-        "mount_forwarded_calls": server.mounts.relayed.total,
+        "mount_forwarded_calls": server.mounts.forwarder.relayed.total,
         "spared_calls": load(counters.sparedCalls),
         "proxy_opens": load(counters.proxyOpens),
         "signed_grants": load(counters.signedGrants),
@@ -103,7 +103,7 @@ struct PeerStatus: AdminSource {
         ],
         "grants": .int(grants.count), "clients": .int(clients),
         "serves_mounts": .bool(server.mounts.lease.exports?.isEmpty == false),
-        "has_remote_mounts": .bool(server.mounts.hasRemoteClients),
+        "has_remote_mounts": .bool(server.mounts.registry.hasRemoteClients),
         "memory": [
           "blocks": .int(memory.blocks), "bytes": .int(memory.bytes),
           "limit_bytes": .int(settings.cache.memoryBytes),

@@ -104,7 +104,9 @@ package final class MountPort: Sendable {
       }
       // A second attempt could take the port from a peer that is being replaced, so it is made only
       // for clients that wait there.
-      if (wantsNode && !hasTriedNode) || (main == nil && node == nil && mounts.hasRemoteClients) {
+      if (wantsNode && !hasTriedNode)
+        || (main == nil && node == nil && mounts.registry.hasRemoteClients)
+      {
         node = await bindNode()
         hasTriedNode = true
       }
@@ -127,19 +129,19 @@ package final class MountPort: Sendable {
     for await _ in lease.exchanges {
       let servesMetadata = mayServe && lease.exports?.isEmpty == false
       // Mounts can outlast `serve.metadata`.
-      let wantsLoopback = servesMetadata || main != nil || mounts.hasMounts
+      let wantsLoopback = servesMetadata || main != nil || mounts.registry.hasMounts
       do {
         try await open(node: servesMetadata, loopback: wantsLoopback ? lease.mountAddress : nil)
-      } catch  where servesMetadata || mounts.hasMounts {
+      } catch  where servesMetadata || mounts.registry.hasMounts {
         let reason = (error as? PeerListenError)?.reason ?? "\(error)"
         problems.report(Problem(.mountPortUnavailable, subject: Self.subject, detail: reason))
       } catch {}
       let sockets = [main ?? node?.socket, loopback?.listening.socket].compactMap { $0 }
-      mounts.setListeners(sockets)
-      keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? sockets : [])
-      let blocksMounts = loopback == nil && retryAt != .zero && mounts.hasMounts
+      mounts.connections.setListeners(sockets)
+      keeper.keep(servesMetadata || keeper.isKept && mounts.registry.mayBeInUse ? sockets : [])
+      let blocksMounts = loopback == nil && retryAt != .zero && mounts.registry.hasMounts
       if let host = loopback?.listening.listener.localAddress?.ipAddress,
-        servesMetadata || mounts.hasMounts,
+        servesMetadata || mounts.registry.hasMounts,
         quota?.isActive != true || quota?.localAddress?.ipAddress != host
       {
         quota?.close(promise: nil)
@@ -152,7 +154,7 @@ package final class MountPort: Sendable {
       }
       if lease.hasSentMode, !blocksMounts { onSettled() }
     }
-    mounts.setListeners([])
+    mounts.connections.setListeners([])
     await node?.listener.close()
     await loopback?.listening.listener.close()
   }
@@ -162,8 +164,8 @@ package final class MountPort: Sendable {
     _ = renewSpare()
     announce()
     updateMark()
-    let isWanted = mounts.hasMounts || mayServe && mounts.lease.exports?.isEmpty == false
-    if isWanted, !mounts.isPortProtected.load(ordering: .relaxed) {
+    let isWanted = mounts.registry.hasMounts || mayServe && mounts.lease.exports?.isEmpty == false
+    if isWanted, !mounts.recognizer.isPortProtected.load(ordering: .relaxed) {
       problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
     } else {
       problems.resolve(.mountPortUnprotected, subject: Self.subject)
@@ -172,7 +174,7 @@ package final class MountPort: Sendable {
 
   /// Tells `p2pnfs leave` whether other hosts have mounts. A failed write is repeated.
   private func updateMark() {
-    let isWanted = mounts.hasRemoteClients
+    let isWanted = mounts.registry.hasRemoteClients
     guard isMarked.withLock({ $0 }) != isWanted else { return }
     let name = "remote-mounts"
     RuntimeDirectory.write(isWanted ? [] : nil, to: name)
@@ -183,7 +185,7 @@ package final class MountPort: Sendable {
   /// Tells the MDS at which addresses this peer accepts mounts.
   private func announce() {
     let isProtected = !needsRules || Self.hasRules
-    mounts.isPortProtected.store(isProtected, ordering: .relaxed)
+    mounts.recognizer.isPortProtected.store(isProtected, ordering: .relaxed)
     let accepts = mayServe && isProtected
     let acceptsLocal = accepts && !isDrained()
     let host = Array(localHostName.utf8.prefix(PROXY_SYNC.hostNameLimitBytes))
@@ -203,7 +205,7 @@ package final class MountPort: Sendable {
       MountSocket.direct(to: usual)
       problems.resolve(.portTaken, subject: Self.subject)
       return listening
-    } catch let error as PeerListenError where error.isPortInUse && mounts.mayBeInUse {
+    } catch let error as PeerListenError where error.isPortInUse && mounts.registry.mayBeInUse {
       let listening = try await listen(host, 0)
       MountSocket.direct(to: usual)
       guard let bound = listening.listener.localAddress, MountSocket.direct(to: bound) else {
@@ -229,7 +231,7 @@ package final class MountPort: Sendable {
       return listening
     } catch {
       let reason = (error as? PeerListenError)?.reason ?? "\(error)"
-      guard !mounts.hasRemoteClients else {
+      guard !mounts.registry.hasRemoteClients else {
         problems.report(Problem(.mountPortUnavailable, subject: subject, detail: reason))
         return nil
       }

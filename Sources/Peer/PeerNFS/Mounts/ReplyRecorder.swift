@@ -14,7 +14,7 @@ import XDR
 /// Admissions and the ends of sessions come from the MDS's statement alone. A replayed reply gives
 /// no rights, and only brings the client's own opens up to date.
 struct ReplyRecorder {
-  private let mounts: MountServer
+  private let forwarder: MountForwarder
   private let compound: Forwarding
   /// The operations whose results have not been read.
   private var operations: Operations
@@ -40,7 +40,7 @@ struct ReplyRecorder {
 
   init(
     _ response: Relay.Response, to compound: Forwarding, by sender: Sender,
-    _ mounts: MountServer
+    _ forwarder: MountForwarder
   ) {
     reply = Splice(response.results)
     decoder = XDRDecoder(response.results)
@@ -49,12 +49,12 @@ struct ReplyRecorder {
     self.compound = compound
     operations = Operations(compound.received)
     self.sender = sender
-    self.mounts = mounts
+    self.forwarder = forwarder
   }
 
   /// Returns the reply for the client.
   mutating func run() -> [ByteBuffer] {
-    if let id = statement.ended { mounts.endSession(id) }
+    if let id = statement.ended { forwarder.registry.endSession(id) }
     // Nil unless the COMPOUND has opened or read a file.
     var isRead: Bool?
     do throws(XDRError) {
@@ -78,7 +78,7 @@ struct ReplyRecorder {
       // The client finds the same fault.
     }
     if let handle, let isRead {
-      mounts.operations.setDirect(statement.isDirect, isRead: isRead, for: handle)
+      forwarder.operations.setDirect(statement.isDirect, isRead: isRead, for: handle)
     }
     return reply.pieces
   }
@@ -87,10 +87,10 @@ struct ReplyRecorder {
     if operation.opnum == .OP_REMOVE || operation.opnum == .OP_RENAME { postpone(handle) }
     // An incomplete object outlasts new names, so it is worth asking for in an old directory.
     if operation.addsName { postpone(handle, onlyFurther: true) }
-    if operation.mayTakeLock { mounts.lease.reach(statement.lock, in: handle?.exportID) }
+    if operation.mayTakeLock { forwarder.lease.reach(statement.lock, in: handle?.exportID) }
     switch operation.opnum {
     case .OP_SEQUENCE:
-      session = compound.sessionid.flatMap(mounts.session)
+      session = compound.sessionid.flatMap(forwarder.registry.session)
       let highest = session.map { $0.peerSlot - 1 } ?? .max
       let results = reply.edit(SEQUENCE4resok.self, at: &decoder) {
         $0.highestSlotid = min(highest, $0.highestSlotid)
@@ -99,10 +99,10 @@ struct ReplyRecorder {
       guard statement.hasRun, let flags = results?.statusFlags else { return }
       // The peer must not grant a delegation that the MDS may have revoked.
       if let session, !flags.isSubset(of: [.CB_PATH_DOWN, .CB_PATH_DOWN_SESSION]) {
-        mounts.delegator.endAll(of: session.clientid)
+        forwarder.delegator.endAll(of: session.clientid)
       }
       session?.confirm(
-        sentAt: sentAt, lease: mounts.lease.leaseTime, flags: flags,
+        sentAt: sentAt, lease: forwarder.lease.leaseTime, flags: flags,
         isAdmitted: statement.admitted != 0)
     case .OP_PUTFH: move(to: operation.arguments(PUTFH.self)?.object)
     case .OP_LOOKUP: move(toEntry: operation.arguments(LOOKUP.self)?.objname)
@@ -130,8 +130,8 @@ struct ReplyRecorder {
     case .OP_OPEN_DOWNGRADE:
       unnamedOpen = nil
       let other = resolve(operation.arguments(OPEN_DOWNGRADE.self)?.openStateid) ?? .zero
-      stateid = reply.edit(Stateid4.self, at: &decoder) { [mounts, session] changed in
-        mounts.store.withTable { table in
+      stateid = reply.edit(Stateid4.self, at: &decoder) { [forwarder, session] changed in
+        forwarder.store.withTable { table in
           guard let open = session.flatMap({ table.open(other, of: $0.clientid) }) else { return }
           changed = table.advance(open, to: changed)
         }
@@ -155,13 +155,13 @@ struct ReplyRecorder {
 
   private func failed(_ operation: Operations.Operation, isFirst: Bool, _ status: Nfsstat4) {
     // Leave the session's calls to the MDS until it has accepted one again.
-    if isFirst, let id = compound.sessionid { mounts.session(id)?.doubt() }
+    if isFirst, let id = compound.sessionid { forwarder.registry.session(id)?.doubt() }
     // The client will look the name up again, and must not get the same file.
-    if status == .NFS4ERR_STALE { mounts.lease.recordConsistencyPoint() }
+    if status == .NFS4ERR_STALE { forwarder.lease.recordConsistencyPoint() }
     if status == .NFS4ERR_STALE_CLIENTID,
       let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid
     {
-      mounts.endExpiredClient(id, for: sender.caller)
+      forwarder.registry.endExpiredClient(id, for: sender.caller)
     }
     // A client does not repeat a CLOSE after these errors.
     if [.NFS4ERR_STALE, .NFS4ERR_BAD_STATEID, .NFS4ERR_EXPIRED, .NFS4ERR_ACCESS].contains(status) {
@@ -192,7 +192,7 @@ struct ReplyRecorder {
         .flatMap { try? (name: entry.name, file: ShownFile($0, entry.attrs)) }
     }
     if let handle {
-      mounts.lease.withCache { cache in
+      forwarder.lease.withCache { cache in
         for (name, file) in files { cache.setParent(of: file.handle, to: handle, name: name) }
       }
     }
@@ -201,7 +201,7 @@ struct ReplyRecorder {
 
   private func record(_ files: some Collection<ShownFile>) {
     // The session may have ended. Its ID starts with the client ID.
-    if let id = compound.sessionid { mounts.lease.record(files, for: id.high, sentAt: sentAt) }
+    if let id = compound.sessionid { forwarder.lease.record(files, for: id.high, sentAt: sentAt) }
   }
 
   /// Records the properties of a file system, and removes those that the client has not asked for.
@@ -214,32 +214,32 @@ struct ReplyRecorder {
 
   /// Makes all further reads on this node at least as new as a lock on the current file.
   private func locked() {
-    defer { mounts.lease.reach(statement.lock) }
+    defer { forwarder.lease.reach(statement.lock) }
     guard let handle, let session else { return }
-    mounts.store.withTable { $0.show(nil, of: handle, to: session.clientid) }
+    forwarder.store.withTable { $0.show(nil, of: handle, to: session.clientid) }
     record(CollectionOfOne(ShownFile(handle: handle, change: statement.lock?.change)))
-    mounts.operations.recordLock(on: handle, hasWriter: statement.lock?.hasWriter != false)
+    forwarder.operations.recordLock(on: handle, hasWriter: statement.lock?.hasWriter != false)
   }
 
   /// Keeps the peer from asking for the object of a directory that its client is changing.
   private func postpone(_ directory: NfsFh4?, onlyFurther: Bool = false) {
     guard let directory else { return }
     let now = MonotonicClock.now()
-    mounts.lease.withCache { $0.postpone(directory, onlyFurther: onlyFurther, now: now) }
+    forwarder.lease.withCache { $0.postpone(directory, onlyFurther: onlyFurther, now: now) }
   }
 
   private mutating func named(_ file: NfsFh4) {
     handle = file
     if isCreated { postpone(file) }
     if let (directory, name) = parent {
-      mounts.lease.withCache { $0.setParent(of: file, to: directory, name: name) }
+      forwarder.lease.withCache { $0.setParent(of: file, to: directory, name: name) }
     }
     guard var open = unnamedOpen.take(), let clientid = session?.clientid else { return }
     let key = MountOpen.Key(clientid: clientid, owner: open.arguments.owner.owner, handle: file)
     let reads = open.arguments.shareAccess & OPEN4.SHARE_ACCESS_BOTH == OPEN4.SHARE_ACCESS_READ
-    if reads { mounts.lease.withCache { $0.recordRelayedOpen(of: file) } }
-    stateid = reply.edit(Stateid4.self, at: &open.results) { [mounts, sender] issued in
-      issued = mounts.store.withTable { $0.opened(key, as: issued, reads: reads, by: sender) }
+    if reads { forwarder.lease.withCache { $0.recordRelayedOpen(of: file) } }
+    stateid = reply.edit(Stateid4.self, at: &open.results) { [forwarder, sender] issued in
+      issued = forwarder.store.withTable { $0.opened(key, as: issued, reads: reads, by: sender) }
     }
   }
 
@@ -253,7 +253,7 @@ struct ReplyRecorder {
     unnamedOpen = nil
     if let arguments = operation.arguments(EXCHANGE_ID.self) {
       // With the MDS's identity, Linux would take the peer for another address of the MDS.
-      let identity = mounts.sessions.identity
+      let identity = forwarder.sessions.identity
       let results = reply.edit(EXCHANGE_ID4resok.self, at: &decoder) {
         $0.flags = $0.flags.subtracting(.MASK_PNFS).union(identity.roles)
         $0.serverOwner = identity.owner
@@ -261,7 +261,8 @@ struct ReplyRecorder {
         $0.serverScope = identity.scope
       }
       guard statement.hasRun, let results else { return }
-      mounts.exchanged(results.clientid, for: arguments.clientowner, by: sender.caller)
+      forwarder.recognizer.exchanged(
+        results.clientid, for: arguments.clientowner, by: sender.caller)
     } else if let arguments = operation.arguments(CREATE_SESSION.self) {
       let results = reply.edit(CREATE_SESSION4resok.self, at: &decoder) {
         $0.foreChanAttrs.maxrequests = max(2, $0.foreChanAttrs.maxrequests) - 1
@@ -270,22 +271,26 @@ struct ReplyRecorder {
       let session = MountClient.Session(
         id: results.sessionid, minorversion: operations.minorversion,
         channel: results.foreChanAttrs)
-      mounts.adopt(session, of: arguments.clientid, by: sender.caller)
+      forwarder.registry.adopt(session, of: arguments.clientid, by: sender.caller)
       boundSession = session.id
     }
   }
 
   private func ended(by operation: Operations.Operation) {
     if statement.hasRun {
-      if let id = operation.arguments(DESTROY_SESSION.self)?.sessionid { mounts.endSession(id) }
-      if let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid { mounts.endClient(id) }
+      if let id = operation.arguments(DESTROY_SESSION.self)?.sessionid {
+        forwarder.registry.endSession(id)
+      }
+      if let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid {
+        forwarder.registry.endClient(id)
+      }
     }
     guard let clientid = session?.clientid else { return }
     if operation.arguments(RECLAIM_COMPLETE.self)?.oneFs == false {
-      mounts.store.withTable { $0.endReclaim(of: clientid) }
+      forwarder.store.withTable { $0.endReclaim(of: clientid) }
     }
     guard let other = resolve(operation.arguments(CLOSE.self)?.openStateid) else { return }
-    mounts.store.withTable {
+    forwarder.store.withTable {
       if let open = $0.open(other, of: clientid) { $0.apply(.open(open.key, nil)) }
     }
   }

@@ -98,7 +98,9 @@ package final class PeerNFSService: RPCService {
   package func opened(_ connection: RPCConnection) {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
     members.opened(connection)
-    guard !mounts.isCutOff(connection) else { return mounts.turnAway(connection) }
+    guard !mounts.connections.isCutOff(connection) else {
+      return mounts.connections.turnAway(connection)
+    }
     connection.enableZeroCopy()
     connection.resetWhenStalled(for: limits.silence)
   }
@@ -112,7 +114,7 @@ package final class PeerNFSService: RPCService {
         // Nothing is sent, but only a reply returns the call's share of the memory budget.
         call.reply(.systemErr)
       }
-      mounts.close(relay)
+      mounts.connections.close(relay)
     }
     members.closed(connection)
     sessions.connectionClosed(connection.id)
@@ -139,7 +141,7 @@ package final class PeerNFSService: RPCService {
 
   private func relay(for connection: RPCConnection) -> Relay {
     let entry = entry(of: connection)
-    let relay = entry.relay ?? mounts.makeRelay(for: connection)
+    let relay = entry.relay ?? mounts.forwarder.makeRelay(for: connection)
     entry.relay = relay
     return relay
   }
@@ -180,7 +182,8 @@ package final class PeerNFSService: RPCService {
       call.context.caller.member == nil, call.run.remainingOperations == 1,
       let operation = Operations(request.arguments).first(where: { _ in true })
     else { return enterSession(call) }
-    mounts.isForMount(operation, by: call.context.caller, on: call.connection) { [self] isMount in
+    mounts.recognizer.isForMount(operation, by: call.context.caller, on: call.connection) {
+      [self] isMount in
       guard call.connection.channel.isActive else { return call.reply(.systemErr) }
       guard isMount else { return enterSession(call) }
       guard let id = operation.arguments(DESTROY_SESSION.self)?.sessionid else {
@@ -204,7 +207,7 @@ package final class PeerNFSService: RPCService {
     relay.sessionlessCount += 1
     var compound = Forwarding(call.request.arguments)
     try? compound.translate()
-    mounts.send(
+    mounts.forwarder.send(
       compound, as: call.request.relayedCredential, by: call.context.sender, on: relay, reason
     ) { reply in
       relay.sessionlessCount -= 1
@@ -220,7 +223,7 @@ package final class PeerNFSService: RPCService {
       call.context.caller.member == nil, case let forwarding = Forwarding(call.request.arguments),
       forwarding.outlastsSession, let id = forwarding.sessionid
     else { return call.reply(.success, results) }
-    mounts.isFormerSession(id, on: call.connection) { [self] isFormer in
+    mounts.recognizer.isFormerSession(id, on: call.connection) { [self] isFormer in
       guard isFormer, call.connection.channel.isActive else { return call.reply(.success, results) }
       relayWithoutSlot(call, .endedSession)
     }
@@ -235,7 +238,7 @@ package final class PeerNFSService: RPCService {
     guard let ticket = call.run.ticket else { return call.reply(.systemErr) }
     context.clientid = ticket.clientid
     call.relay = ticket.isAdopted ? call.relay ?? relay(for: call.connection) : nil
-    context.mount = call.relay.flatMap { mounts.session(ticket.sessionid, on: $0) }
+    context.mount = call.relay.flatMap { mounts.connections.session(ticket.sessionid, on: $0) }
     guard let mount = context.mount, let relay = call.relay else {
       return isForMount(call.run) ? replaceSession(of: call) : advance(call)
     }
@@ -287,7 +290,7 @@ package final class PeerNFSService: RPCService {
   /// the client's recovery creates one at the MDS, which serves both purposes.
   private func replaceSession(of call: Call) {
     let waiting = WaitingCall(call)
-    mounts.gate.check(call.connection) { isOnNode in
+    mounts.recognizer.gate.check(call.connection) { isOnNode in
       waiting.resume { [self] call in
         let caller = call.context.caller
         let clientid = call.context.clientid
@@ -297,7 +300,9 @@ package final class PeerNFSService: RPCService {
           problems.logger.audit(.hostRefused, by: caller, object: "the mounts of this node")
           return divert(call, .fail(.NFS4ERR_ACCESS))
         }
-        if let client = sessions.withTable({ $0.client(clientid) }) { mounts.expect(client.owner) }
+        if let client = sessions.withTable({ $0.client(clientid) }) {
+          mounts.recognizer.expect(client.owner)
+        }
         sessions.cutOff(clientid)
         restart(call)
       }
@@ -309,7 +314,7 @@ package final class PeerNFSService: RPCService {
   /// Runs a call's remaining operations, until it has a reply or has to wait.
   private func advance(_ call: Call) {
     if let detour = perform(&call.run, call.context) { divert(call, detour) } else { reply(call) }
-    if distance.isAnyFar, let relay = call.relay { mounts.lookAhead(on: relay) }
+    if distance.isAnyFar, let relay = call.relay { mounts.directories.lookAhead(on: relay) }
   }
 
   /// Runs operations until one takes a detour. Through `inout`, reading `run` does not copy it.
@@ -496,11 +501,13 @@ package final class PeerNFSService: RPCService {
       }
     case .directory(let name):
       reader.users.record(call.context.caller.principal, reading: .named(name))
-      mounts.load(name) { resume(.success(nil)) }
+      mounts.directories.load(name) { resume(.success(nil)) }
     case .verdict(let question):
-      mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
+      mounts.directories.ask(question, for: call) {
+        resume($0 ? .success(nil) : .failure(.relay(.noLease)))
+      }
     case .revalidation(let name, let since):
-      mounts.revalidate(name, since: since, on: call.relay) {
+      mounts.directories.revalidate(name, since: since, on: call.relay) {
         resume($0 ? .success(nil) : .failure(.relay(.changed)))
       }
     case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
@@ -508,7 +515,9 @@ package final class PeerNFSService: RPCService {
     case .reopening(let key):
       // Like a relayed call, it waits for as long as the MDS is away.
       mayTimeOut = false
-      if let ticket = call.run.ticket { mounts.reopen(key, for: ticket) { resume(.success(nil)) } }
+      if let ticket = call.run.ticket {
+        mounts.forwarder.reopen(key, for: ticket) { resume(.success(nil)) }
+      }
     }
     if mayTimeOut { limitWait(of: waiting, for: awaited, call.context) }
     guard needsNetwork else { return }
@@ -642,7 +651,7 @@ package final class PeerNFSService: RPCService {
       }
     }
     let waiting = WaitingCall(call)
-    let message = mounts.send(
+    let message = mounts.forwarder.send(
       compound, as: call.request.relayedCredential, by: call.context.sender, on: relay, reason
     ) { [self] reply in
       let status: UInt32? = try? reply.get().first?.integer(at: 0)
