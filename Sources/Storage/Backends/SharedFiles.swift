@@ -162,7 +162,9 @@ package struct SharedFiles: Sendable {
   }
 
   /// Whether a nested export now decides on an object that had a path.
-  package func isCeded(_ handle: NfsFh4, at path: [UInt8], inExport id: UInt32) -> Bool {
+  package func belongsToNestedExport(_ handle: NfsFh4, at path: [UInt8], inExport id: UInt32)
+    -> Bool
+  {
     disk.registry.export(id: id)?.hasNestedExport(at: path) == true
       && (try? disk.objectUnchecked(handle))?.belongsToNestedExport == true
   }

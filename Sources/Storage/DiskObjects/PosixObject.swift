@@ -102,10 +102,10 @@ public final class PosixObject: FileObject {
     return file.export.definition
   }
 
-  /// See `Export.cedes`.
+  /// See `Export.leavesToNestedExport`.
   package var belongsToNestedExport: Bool {
     guard case .file(let file) = backing else { return false }
-    return file.export.cedes(file.mount)
+    return file.export.leavesToNestedExport(file.mount)
   }
 
   /// Whether the object can change without this kernel's knowledge.

@@ -70,7 +70,9 @@ public struct DistributionCheck: Sendable {
       source.checkedDay = today
     }
     let handle = NfsFh4(ByteBuffer(bytes: source.handle))
-    if shared.isCeded(handle, at: source.path, inExport: export) { throw .NFS4ERR_ACCESS }
+    if shared.belongsToNestedExport(handle, at: source.path, inExport: export) {
+      throw .NFS4ERR_ACCESS
+    }
     // Try the path first, because resolving a handle displaces a cached object and pins its mount.
     if entry.pack.isEmpty,
       let (isPublic, guards) = try shared.inspect(

@@ -148,11 +148,11 @@ public final class Export: Sendable {
 
   /// Whether a nested export decides on a mount, at least for some clients. Peers do not serve it
   /// under this export's handles then, because they know only of whole exports.
-  package func cedes(_ mount: FileSystemMount) -> Bool {
-    mount.id != 0 && cedes(mountAt: mount.path.withLock { $0 })
+  package func leavesToNestedExport(_ mount: FileSystemMount) -> Bool {
+    mount.id != 0 && leavesToNestedExport(mountAt: mount.path.withLock { $0 })
   }
 
-  package func cedes(mountAt point: [ArraySlice<UInt8>]) -> Bool {
+  package func leavesToNestedExport(mountAt point: [ArraySlice<UInt8>]) -> Bool {
     rules.withLock { $0 }.owners(at: point).contains { _ in true }
   }
 

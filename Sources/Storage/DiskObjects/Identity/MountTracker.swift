@@ -99,7 +99,7 @@ public final class MountTracker: Sendable {
         let path = effectivePath(of: info, among: table, export)
         if mount.path.withLock({ exchange(&$0, with: path) }) != path { hasMoved = true }
       }
-      guard !export.includes(mount), !export.cedes(mount) else { continue }
+      guard !export.includes(mount), !export.leavesToNestedExport(mount) else { continue }
       export.remove(mount)
       retire(mount)
     }
@@ -179,7 +179,9 @@ public final class MountTracker: Sendable {
     let point = effectivePath(of: info, among: table, export)
     let isSelfBound = status.device == export.rootMount.device && status.ino == covered
     // Handles from the time of `crossmnt` stay valid if the mount has got an export of its own.
-    guard export.definition.crossesMounts || isSelfBound || export.cedes(mountAt: point) else {
+    guard
+      export.definition.crossesMounts || isSelfBound || export.leavesToNestedExport(mountAt: point)
+    else {
       throw .NFS4ERR_ACCESS
     }
     return FileSystemMount(

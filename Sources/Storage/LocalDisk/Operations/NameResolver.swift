@@ -84,7 +84,7 @@ final class NameResolver: Sendable {
     let found = try resolver.object(
       child, status, file.export, mount,
       seenAs: PathIndex.Location(parent: file.identity, name: name))
-    if mount !== file.mount, file.export.cedes(mount) {
+    if mount !== file.mount, file.export.leavesToNestedExport(mount) {
       try permissions.checkAllowed(found, caller)
     } else if file.mount.traits.isLocal, nested == nil {
       lookups.withLock {
