@@ -76,7 +76,7 @@ let package = Package(
     .library("Sources/Cluster/GossipCipher", ["Support", .crypto]),
     .library("Sources/Cluster/Membership", ["GossipCipher", .deque]),
     .library("Sources/Cluster/BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", .deque]),
-    .library("Sources/Cluster/Swarm", ["Availability", "Membership", "NFSv4", "Placement"]),
+    .library("Sources/Cluster/Swarm", ["Availability", "ClusterWire", "Membership", "Placement"]),
     .library("Sources/Cluster/BlockStore", ["BlockCache", .logging]),
     .library("Sources/Cluster/NodeIdentity", ["RPC", .asn1, .crypto, .x509]),
     .library("Sources/Cluster/ClusterRPC", ["ClusterWire", "GossipCipher", "NodeIdentity"]),

@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Support
 
 /// The position of a fetch in the distribution of its chunk. Lower ranks are nearer to the MDS.

@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Support
 import Testing
 

@@ -1,4 +1,5 @@
 import Availability
+import ClusterWire
 import NFSv4
 import NIOCore
 import Placement

@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Placement
 import Support
 import Testing

@@ -1,5 +1,5 @@
 import Availability
-import NFSv4
+import ClusterWire
 import Placement
 import Support
 import Testing

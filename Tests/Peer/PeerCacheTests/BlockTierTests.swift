@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSv4
 import Support
 import Testing

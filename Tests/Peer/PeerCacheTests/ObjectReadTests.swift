@@ -1,3 +1,4 @@
+import ClusterWire
 import Coherence
 import NFSv4
 import NIOCore

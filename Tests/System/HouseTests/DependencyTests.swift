@@ -45,7 +45,7 @@ import Testing
     "BlockStore": ["BlockCache", "RPC"],
     "Availability": [],
     "Placement": [],
-    "Swarm": ["Availability", "GossipCipher", "Membership", "Placement"],
+    "Swarm": ["Availability", "ClusterWire", "GossipCipher", "Membership", "Placement"],
     "ClusterRPC": ["ClusterWire", "GossipCipher", "NodeIdentity", "RPC"],
     "ClusterNode": [
       "Availability", "BlockCache", "ClusterRPC", "ClusterWire", "GossipCipher",

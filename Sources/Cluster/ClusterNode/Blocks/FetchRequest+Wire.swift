@@ -1,6 +1,5 @@
 import ClusterRPC
 import ClusterWire
-import NFSv4
 import Swarm
 
 extension FetchRequest {

@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Support
 
 /// The blocks of one chunk that a peer is fetching, and the requests of other peers that wait for

@@ -1,6 +1,6 @@
 import Availability
+import ClusterWire
 import Membership
-import NFSv4
 import Placement
 import Support
 

@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Support
 
 /// The chunks that a peer has fetched from the MDS and has yet to hand off to their homes.

@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Support
 
 /// The table that merges a peer's own requests for a block. A load outlives its waiters: the block

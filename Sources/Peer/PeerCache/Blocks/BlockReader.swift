@@ -1,7 +1,6 @@
 import BlockCache
 import BlockStore
 import ClusterWire
-import NFSv4
 import NIOCore
 import NIOPosix
 import RPC

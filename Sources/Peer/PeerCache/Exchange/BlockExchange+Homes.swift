@@ -1,7 +1,6 @@
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import NFSv4
 import Support
 import Swarm
 

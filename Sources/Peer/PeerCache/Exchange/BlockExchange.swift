@@ -3,8 +3,8 @@ import BlockCache
 import BlockStore
 import ClusterNode
 import ClusterRPC
+import ClusterWire
 import Logging
-import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC

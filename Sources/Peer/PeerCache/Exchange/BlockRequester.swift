@@ -3,7 +3,6 @@ import BlockStore
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC

@@ -1,4 +1,5 @@
 import AdminAPI
+import ClusterWire
 import FoundationEssentials
 import Logging
 import NFSv4

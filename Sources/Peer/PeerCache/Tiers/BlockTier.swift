@@ -1,4 +1,4 @@
-import NFSv4
+import ClusterWire
 import Support
 
 /// Blocks of one file that are to be loaded. Whoever holds the request owns their entries in

@@ -1,5 +1,5 @@
 import BlockStore
-import NFSv4
+import ClusterWire
 import NIOCore
 import Support
 import Swarm

@@ -1,4 +1,5 @@
 import ClusterRPC
+import ClusterWire
 import Coherence
 import NFSClient
 import NFSv4

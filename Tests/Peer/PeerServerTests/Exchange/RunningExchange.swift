@@ -2,7 +2,6 @@ import Availability
 import ClusterWire
 import Coherence
 import NFSServer
-import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity

@@ -1,7 +1,7 @@
 import Availability
+import ClusterWire
 import GossipCipher
 import Membership
-import NFSv4
 import Support
 import Swarm
 

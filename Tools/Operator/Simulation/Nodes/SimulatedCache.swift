@@ -1,5 +1,5 @@
 import BlockCache
-import NFSv4
+import ClusterWire
 import Support
 import Swarm
 

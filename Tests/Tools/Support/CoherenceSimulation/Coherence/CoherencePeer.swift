@@ -1,4 +1,5 @@
 import BlockCache
+import ClusterWire
 import Coherence
 import NFSServer
 import NFSState
