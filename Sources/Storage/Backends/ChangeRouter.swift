@@ -1,4 +1,3 @@
-import DiskObjects
 import Filer
 import LocalDisk
 import NFSv4

@@ -1,4 +1,3 @@
-import DiskObjects
 import Exports
 import Filer
 import LocalDisk

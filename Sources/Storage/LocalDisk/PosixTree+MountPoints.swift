@@ -1,4 +1,3 @@
-import DiskObjects
 import Exports
 import NFSv4
 

@@ -1,6 +1,5 @@
 import Accounts
 import Crypto
-import DiskObjects
 import Exports
 import Glibc
 import Linux

@@ -11,7 +11,6 @@ import Testing
 import VFS
 
 @testable import Accounts
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import MetadataServer

@@ -13,7 +13,6 @@ import Telemetry
 import Testing
 import VFS
 
-@testable import DiskObjects
 @testable import LocalDisk
 @testable import Origin
 @testable import TestTree

@@ -17,7 +17,6 @@ import TestPKI
 import TestSupport
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import Origin

@@ -8,7 +8,6 @@ import Testing
 import VFS
 
 @testable import Accounts
-@testable import DiskObjects
 @testable import Exports
 @testable import Linux
 @testable import LocalDisk

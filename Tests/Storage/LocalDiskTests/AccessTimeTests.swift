@@ -2,7 +2,6 @@ import Glibc
 import NFSv4
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

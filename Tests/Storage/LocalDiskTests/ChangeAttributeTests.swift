@@ -5,7 +5,6 @@ import Synchronization
 import TestSupport
 import Testing
 
-@testable import DiskObjects
 @testable import Linux
 @testable import LocalDisk
 @testable import TestTree

@@ -1,7 +1,6 @@
 import NFSv4
 import Testing
 
-@testable import DiskObjects
 @testable import Linux
 @testable import LocalDisk
 @testable import TestTree

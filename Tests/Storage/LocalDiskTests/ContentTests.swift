@@ -4,7 +4,6 @@ import NFSv4
 import Synchronization
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import Linux
 @testable import LocalDisk

@@ -1,6 +1,5 @@
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

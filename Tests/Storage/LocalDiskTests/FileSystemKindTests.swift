@@ -2,7 +2,6 @@ import Foundation
 import NFSv4
 import Testing
 
-@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

@@ -5,7 +5,6 @@ import NIOCore
 import Synchronization
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

@@ -2,7 +2,6 @@ import Foundation
 import Glibc
 import Testing
 
-@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

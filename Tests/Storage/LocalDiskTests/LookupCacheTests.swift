@@ -2,7 +2,6 @@ import NFSv4
 import NIOCore
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import Linux
 @testable import LocalDisk

@@ -2,7 +2,6 @@ import Glibc
 import NFSv4
 import Testing
 
-@testable import DiskObjects
 @testable import Linux
 @testable import LocalDisk
 @testable import TestTree

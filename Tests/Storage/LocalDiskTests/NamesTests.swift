@@ -3,7 +3,6 @@ import NFSv4
 import Support
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

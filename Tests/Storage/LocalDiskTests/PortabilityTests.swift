@@ -6,7 +6,6 @@ import Support
 import TestSupport
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

@@ -6,7 +6,6 @@ import Testing
 import VFS
 
 @testable import Accounts
-@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

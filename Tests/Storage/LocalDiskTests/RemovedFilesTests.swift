@@ -4,7 +4,6 @@ import TestSupport
 import Testing
 import VFS
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

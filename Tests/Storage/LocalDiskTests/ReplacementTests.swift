@@ -3,7 +3,6 @@ import Glibc
 import NFSv4
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 @testable import TestTree

@@ -7,7 +7,6 @@ import Telemetry
 import TestSupport
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
 @testable import LocalDisk
 

@@ -1,7 +1,6 @@
 import Glibc
 import Testing
 
-@testable import DiskObjects
 @testable import LocalDisk
 @testable import TestTree
 

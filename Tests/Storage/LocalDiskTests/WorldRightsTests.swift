@@ -4,7 +4,6 @@ import Testing
 import XDR
 
 @testable import Accounts
-@testable import DiskObjects
 @testable import LocalDisk
 
 @Suite struct WorldRightsTests {

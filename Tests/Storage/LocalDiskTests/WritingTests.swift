@@ -3,7 +3,6 @@ import NFSv4
 import Testing
 import VFS
 
-@testable import DiskObjects
 @testable import Exports
 @testable import Linux
 @testable import LocalDisk

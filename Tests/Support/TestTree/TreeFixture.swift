@@ -11,7 +11,6 @@ import TestSupport
 import Testing
 import VFS
 
-@testable import DiskObjects
 @testable import Exports
 @testable import Linux
 @testable import LocalDisk

@@ -32,11 +32,10 @@ import Testing
     "Linux": [],
     "Accounts": ["Linux", "VFS"],
     "Exports": ["Linux", "VFS"],
-    "DiskObjects": ["Accounts", "Exports", "Linux", "VFS"],
-    "LocalDisk": ["Accounts", "DiskObjects", "Exports", "Linux", "VFS"],
+    "LocalDisk": ["Accounts", "Exports", "Linux", "VFS"],
     "FilerClients": ["Accounts", "Exports", "NFSClient", "RPC", "VFS"],
     "Filer": ["Accounts", "Exports", "FilerClients", "Linux", "VFS"],
-    "Backends": ["Accounts", "DiskObjects", "Exports", "Filer", "LocalDisk", "VFS"],
+    "Backends": ["Accounts", "Exports", "Filer", "LocalDisk", "VFS"],
     // Cluster
     "NodeIdentity": ["RPC"],
     "GossipCipher": [],

@@ -1,6 +1,5 @@
 import Accounts
 import CLinux
-import DiskObjects
 import Exports
 import Glibc
 import Linux

@@ -1,5 +1,4 @@
 import CLinux
-import DiskObjects
 import Exports
 import Glibc
 import Linux

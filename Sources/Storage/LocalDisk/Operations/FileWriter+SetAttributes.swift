@@ -1,5 +1,4 @@
 import Accounts
-import DiskObjects
 import Glibc
 import Linux
 import NFSv4

@@ -1,5 +1,4 @@
 import CLinux
-import DiskObjects
 import Linux
 import Support
 import Synchronization

@@ -1,6 +1,5 @@
 import Accounts
 import CLinux
-import DiskObjects
 import Glibc
 import Linux
 import NFSv4

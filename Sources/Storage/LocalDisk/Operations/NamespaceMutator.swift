@@ -1,4 +1,3 @@
-import DiskObjects
 import Exports
 import Glibc
 import Linux

@@ -1,5 +1,4 @@
 import Accounts
-import DiskObjects
 import Exports
 import Linux
 import NFSv4

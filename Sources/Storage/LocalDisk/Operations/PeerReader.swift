@@ -1,4 +1,3 @@
-import DiskObjects
 import Exports
 import Linux
 import NFSv4

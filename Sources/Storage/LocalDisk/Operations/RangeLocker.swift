@@ -1,5 +1,4 @@
 import CLinux
-import DiskObjects
 import Glibc
 import Linux
 import NFSv4

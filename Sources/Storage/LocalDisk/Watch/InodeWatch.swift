@@ -1,4 +1,3 @@
-import DiskObjects
 import Dispatch
 import Glibc
 import Linux

@@ -1,4 +1,3 @@
-import DiskObjects
 import Linux
 import NFSv4
 import Support

@@ -1,4 +1,3 @@
-import DiskObjects
 import Glibc
 import Linux
 import NFSv4

@@ -1,8 +1,8 @@
 import Glibc
 import Testing
 
-@testable import DiskObjects
 @testable import Linux
+@testable import LocalDisk
 
 @Suite struct RemoteMountTests {
   private func mount(_ magic: UInt64, _ type: String, root: FileStatus) throws -> RemoteMount {

@@ -1,7 +1,7 @@
 import Testing
 
-@testable import DiskObjects
 @testable import Linux
+@testable import LocalDisk
 
 @Suite struct FilerEntryTests {
   private func entry(

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import DiskObjects
+@testable import LocalDisk
 
 @Suite struct AccessCacheTests {
   private static let second: Int64 = 1_000_000_000

@@ -3,8 +3,8 @@ import Logging
 import TestSupport
 import Testing
 
-@testable import DiskObjects
 @testable import Exports
+@testable import LocalDisk
 
 @Suite struct PathIndexTests {
   private func entry(_ inode: UInt64, in parent: UInt64 = 100) -> PathIndex.Entry {
