@@ -67,7 +67,6 @@ let package = Package(
     .library("Sources/Storage/LocalDisk", ["Accounts", "Exports", .grdb]),
     .library("Sources/Storage/FilerClients", ["Accounts", "Exports", "NFSClient", .x509]),
     .library("Sources/Storage/Filer", ["FilerClients"]),
-    .library("Sources/Storage/Backends", ["Filer", "LocalDisk"]),
 
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
     .library("Sources/Cluster/Availability", ["Support"]),
@@ -99,12 +98,13 @@ let package = Package(
 
     .library("Sources/MDS/Etcd", ["HTTPClient"]),
     .library(
-      "Sources/MDS/Origin", ["AdminAPI", "Backends", "BlockStore", "ClusterNode", "NFSServer"]),
+      "Sources/MDS/Origin", ["AdminAPI", "BlockStore", "ClusterNode", "LocalDisk", "NFSServer"]),
     .library(
       "Sources/MDS/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
     .library("Sources/MDS/ClusterControl", ["AdminServer", "Origin"]),
     .library(
-      "Sources/MDS/MetadataServer", ["ClusterControl", "StateStorage"], .eachCall + .testable),
+      "Sources/MDS/MetadataServer", ["ClusterControl", "Filer", "StateStorage"],
+      .eachCall + .testable),
 
     .library("Sources/Peer/PeerDirectories", ["Coherence", "VFS"], .hotPath + .testable),
     .library(
@@ -163,7 +163,7 @@ let package = Package(
     .library(
       "Tests/Support/ScriptedFilers", ["FilerClients", "TestSupport"], .testable + .unoptimized),
     .library(
-      "Tests/Support/TestBackends", ["Backends", "ScriptedFilers", "TestTree"],
+      "Tests/Support/TestBackends", ["Filer", "ScriptedFilers", "TestTree"],
       .testable + .unoptimized),
     .library("Tests/Support/TestPKI", ["NodeIdentity"]),
     .library("Tests/Support/TestSessions", ["NFSClient", "NFSSessions"], .testable + .unoptimized),
@@ -198,8 +198,7 @@ let package = Package(
     .tests("Tests/NFS/RPCTests", ["RPC", "TestPKI", "TestSupport", .nioEmbedded]),
     .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
     .tests("Tests/Storage/AccountsTests", ["Accounts", "TestSupport"]),
-    .tests("Tests/Storage/BackendsTests", ["TestBackends"]),
-    .tests("Tests/Storage/ExportsTests", ["Exports"]),
+    .tests("Tests/Storage/ExportsTests", ["Exports", "TestBackends"]),
     .tests("Tests/Storage/FilerClientsTests", ["ScriptedFilers", "TestPKI"]),
     .tests("Tests/Storage/FilerTests", ["TestBackends"]),
     .tests("Tests/Storage/LinuxTests", ["Linux"]),

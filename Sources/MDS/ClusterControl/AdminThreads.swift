@@ -1,7 +1,7 @@
 import AdminAPI
 import AdminServer
-import Backends
 import Dispatch
+import Exports
 import FoundationEssentials
 import NFSv4
 import NIOCore

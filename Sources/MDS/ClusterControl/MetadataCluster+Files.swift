@@ -2,9 +2,9 @@ import Accounts
 import AdminAPI
 import AdminServer
 import Availability
-import Backends
 import ClusterWire
 import Coherence
+import Exports
 import Linux
 import LocalDisk
 import NFSServer

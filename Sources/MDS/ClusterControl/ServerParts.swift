@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import Logging
 import NFSServer
 import NFSSessions

@@ -1,7 +1,7 @@
-import Backends
 import ClusterControl
 import ClusterWire
 import Dispatch
+import Exports
 import NFSServer
 import NFSSessions
 import NFSv4

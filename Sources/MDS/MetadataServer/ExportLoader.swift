@@ -1,4 +1,3 @@
-import Backends
 import Exports
 import FilerClients
 import LocalDisk

@@ -1,6 +1,6 @@
-import Backends
 import CLinux
 import Dispatch
+import Exports
 import Glibc
 import LocalDisk
 import NFSServer

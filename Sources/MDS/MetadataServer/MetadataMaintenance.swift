@@ -1,4 +1,3 @@
-import Backends
 import ClusterControl
 import Dispatch
 import Exports

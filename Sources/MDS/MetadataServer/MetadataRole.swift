@@ -1,6 +1,5 @@
 import Accounts
 import AdminServer
-import Backends
 import ClusterControl
 import ClusterRPC
 import Exports
@@ -111,7 +110,7 @@ public struct MetadataRole: Service {
     let lock = try leadership?.lock ?? StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
     // This follows the lock, or a second MDS would disturb the first one's state at a filer.
-    let tree = ExportTree(disk)
+    let tree = ExportTree(disk: disk)
     // Without the document, the format is 1, so a full disk need not keep the server from starting.
     if !store.isShared, (try? store.read(StateFormat.documentName)) == nil {
       try? store.replace(StateFormat.documentName, with: StateFormat.document)

@@ -1,5 +1,5 @@
-import Backends
 import ClusterRPC
+import Exports
 import Kerberos
 import LocalDisk
 import NFSServer

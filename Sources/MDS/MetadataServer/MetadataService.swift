@@ -1,10 +1,10 @@
 import AdminAPI
-import Backends
 import ClusterControl
 import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Dispatch
+import Exports
 import Kerberos
 import LocalDisk
 import Logging

@@ -1,6 +1,6 @@
 import AdminAPI
-import Backends
 import ClusterRPC
+import Exports
 import LocalDisk
 import NFSServer
 import NFSSessions

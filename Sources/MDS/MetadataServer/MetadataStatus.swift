@@ -1,7 +1,8 @@
 import AdminAPI
 import AdminServer
-import Backends
 import ClusterControl
+import Exports
+import Linux
 import LocalDisk
 import NFSServer
 import NFSState

@@ -1,6 +1,6 @@
-import Backends
 import ClusterControl
 import ClusterRPC
+import Exports
 import NFSServer
 import NFSv4
 import Origin

@@ -1,7 +1,7 @@
-import Backends
 import ClusterNode
 import ClusterWire
 import Crypto
+import Exports
 import Support
 
 /// Values that the MDS derives from the exported tree to describe itself to clients and peers.

@@ -22,5 +22,5 @@ package protocol TreeObserver: AnyObject, Sendable {
     in export: ExportDefinition)
 
   /// A file that was open for writing has been closed.
-  func written(_ object: any FileObject)
+  func written(_ object: ExportedObject)
 }

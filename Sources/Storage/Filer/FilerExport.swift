@@ -316,7 +316,7 @@ package final class FilerExport: Sendable {
   /// A file may have outgrown what `serve` allows. It is checked in the background, because the
   /// caller may hold locks.
   func recordWritten(_ object: FilerObject) {
-    if definition.hasServeRules { queue.async { self.observer?.written(object) } }
+    if definition.hasServeRules { queue.async { self.observer?.written(ExportedObject(object)) } }
   }
 
   /// Releases what only the previous run needed. Call it when the grace period has ended.

@@ -69,6 +69,9 @@ package final class FilerExports: Sendable {
     }
   }
 
+  /// Whether an export is of a filer, even if it waits. Never blocks.
+  func contains(id: UInt32) -> Bool { entries.withLock { $0[id] != nil } }
+
   /// Returns the export with an ID; nil if it is not of a filer. Never blocks.
   /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if the filer lacks its directory.
   package func export(id: UInt32) throws(Nfsstat4) -> FilerExport? {

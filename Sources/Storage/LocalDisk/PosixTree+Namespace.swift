@@ -181,7 +181,7 @@ extension PosixTree: AttributeReading {
 }
 
 /// What the exports' definitions and the files' permissions allow.
-extension PosixTree {
+extension PosixTree: ExportPolicy {
   public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
     permissions.isWorldReadable(object, change: change)
   }

@@ -25,7 +25,7 @@ import VFS
 ///
 /// Modifications use the caller's identity (`CallerMode`), an open directory and a single name that
 /// is not followed. No path is walked, so no component can be swapped in a race.
-public final class PosixTree: VirtualFileSystem, Sendable {
+public final class PosixTree: Sendable {
   public typealias Object = PosixObject
   public typealias OpenFile = PosixFile
   public typealias Options = DiskOptions

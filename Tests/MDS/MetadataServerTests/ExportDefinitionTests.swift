@@ -1,4 +1,3 @@
-import Backends
 import ClusterWire
 import Origin
 import Settings

@@ -1,4 +1,3 @@
-import Backends
 import Dispatch
 import Logging
 import NFSv4

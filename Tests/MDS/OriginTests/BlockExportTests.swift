@@ -1,8 +1,8 @@
-import Backends
 import BlockCache
 import ClusterNode
 import ClusterWire
 import Crypto
+import Exports
 import Foundation
 import NFSServer
 import NFSv4

@@ -1,5 +1,4 @@
 import Availability
-import Backends
 import ClusterRPC
 import ClusterWire
 import Glibc

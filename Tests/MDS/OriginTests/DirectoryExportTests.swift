@@ -1,4 +1,3 @@
-import Backends
 import BlockCache
 import ClusterNode
 import ClusterWire

@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import NFSServer
 import NFSSessions
 import NFSState

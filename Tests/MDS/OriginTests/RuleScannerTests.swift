@@ -1,4 +1,3 @@
-import Backends
 import Dispatch
 import Glibc
 import Logging

@@ -1,7 +1,7 @@
 import NFSv4
 import Testing
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -9,7 +9,7 @@ import Testing
 @Suite struct AccessTimesTests {
   @Test("a file costs one READ a day, however many nodes report it and whatever the filer does")
   func oneReadADay() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       mds.definition.updatesAccessTimes = true
       let filer = try #require(mds.v3)
       for name in ["a", "b", "c"] { try mds.place(name, "one") }
@@ -27,7 +27,7 @@ import Testing
 
   @Test("a late report leaves an access time that a program has set, and a link is read once")
   func settingAndLinks() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       mds.definition.updatesAccessTimes = true
       let filer = try #require(mds.v3)
       try mds.place("file", "one")

@@ -3,7 +3,7 @@ import NFSv4
 import Testing
 import VFS
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -11,10 +11,10 @@ import VFS
 
 /// What the MDS infers from a filer's earlier replies.
 @Suite struct CacheTests {
-  private static let filers = [Backend.nfsv4, .nfsv3]
+  private static let filers = [BackendKind.nfsv4, .nfsv3]
 
   @Test("a rename moves what another machine has just put under the name", arguments: filers)
-  func replacedSource(backend: Backend) async throws {
+  func replacedSource(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.create("a", "old")
       #expect(try mds.read("a") == "old" && mds.read("a") == "old")
@@ -28,7 +28,7 @@ import VFS
   }
 
   @Test("removed files whose number is reused are not kept as its other handles", arguments: filers)
-  func reusedNumbers(backend: Backend) async throws {
+  func reusedNumbers(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { $0.reusedFileid = 99 }
       for _ in 0..<3 {
@@ -48,7 +48,7 @@ import VFS
   }
 
   @Test("no ended version is stored for changes within one tick", arguments: filers)
-  func changesWithinTick(backend: Backend) async throws {
+  func changesWithinTick(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { ($0.clock, $0.reusedFileid) = (.wholeSeconds, 99) }
       let file = try #require(try mds.create("f").file)
@@ -62,7 +62,7 @@ import VFS
 
   @Test("a write that alters no attribute ends a version that was shared before an eviction")
   func unalteredAfterEviction() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       func settledVersion() throws -> ContentVersion {
         try mds.waitUntil("the file settles") { try mds.tree.version(of: mds.walk("f")).isSettled }
         return try mds.tree.version(of: mds.walk("f"))
@@ -73,7 +73,7 @@ import VFS
       try mds.place("f", "one")
       mds.filer?.withTree { $0.clock = .stopped }
       let shared = try settledVersion()
-      if case .filer(let object) = try mds.walk("f").kind { object.export.objects.evict(object) }
+      if let object = try mds.walk("f").filer { object.export.objects.evict(object) }
       try mds.write("two", to: mds.open("f"))
       #expect(try settledVersion().change != shared.change)
     }
@@ -108,7 +108,7 @@ import VFS
     "peers miss no change after an NFSv3 filer's clock is set back", arguments: [false, true],
     [false, true])
   func contentsAfterSetBack(isCoarse: Bool, isFarBehind: Bool) async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       func read() throws -> String? {
         let object = try mds.walk("new")
         let version = try mds.tree.version(of: object)
@@ -129,7 +129,7 @@ import VFS
 
   @Test("no name stays missing after an NFSv3 filer's clock is set back")
   func namesAfterSetBack() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       func isFound() -> Bool { (try? mds.walk("new/f")) != nil }
       _ = try withinTick(mds, .init(type: .NF4DIR), read: isFound) { $0.add("f", in: $1) }
       #expect(isFound() == (mds.stored("new/f") != nil))
@@ -137,7 +137,7 @@ import VFS
   }
 
   @Test("a removed file leaves no name behind, although it is still open", arguments: filers)
-  func openAtRemoval(backend: Backend) async throws {
+  func openAtRemoval(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.make("d")
       let file = try mds.create("d/f").file
@@ -150,7 +150,7 @@ import VFS
 
   @Test("a file without a name is not opened at an NFSv3 filer, where nothing would keep it")
   func removedWithNFSv3() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       try mds.maintain()
       let file = try mds.create("f").object
       try mds.filer?.withTree { $0.change(try #require($0.index(of: "f"))) { $0.linkCount = 0 } }
@@ -164,7 +164,7 @@ import VFS
 
   @Test("an open file stays readable although its mode forbids a delegation")
   func refusedDelegation() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       mds.v4?.with { ($0.delegatesTimestamps, $0.tree.clock) = (true, .stopped) }
       mds.definition.filerMayDelegate = true
       let created = try mds.create("f", "one", mode: 0, as: alice)

@@ -1,10 +1,9 @@
-import Exports
 import Foundation
 import NFSv4
 import Testing
 import VFS
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -45,8 +44,8 @@ import VFS
     try mds.tree.shared.timeUntilLasting(of: [mds.walk(name)]) > .zero
   }
 
-  @Test("a young file's version expires after a read", arguments: [Backend.nfsv4, .nfsv3])
-  func expiry(backend: Backend) async throws {
+  @Test("a young file's version expires after a read", arguments: [BackendKind.nfsv4, .nfsv3])
+  func expiry(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .zero
       try addFile(age: 5, mds)
@@ -58,7 +57,7 @@ import VFS
 
   @Test("the version ends with the file's youth, and the next one survives a restart")
   func lastStep() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       try addFile(age: 57, mds)
       let (first, wasYoung) = try (read(mds), isSuspected(mds))
@@ -72,7 +71,7 @@ import VFS
 
   @Test("a restart ends the version of a young file, and so does a lock")
   func restartAndLock() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       try addFile(age: 5, mds)
       let first = try read(mds)
@@ -87,7 +86,7 @@ import VFS
 
   @Test("a delegation rules out a mapping, and is returned at once", arguments: [true, false])
   func delegation(isGranted: Bool) async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       mds.definition.filerMayDelegate = true
       mds.v4?.with { $0.grantsDelegations = isGranted }
       try addFile(age: 5, mds)
@@ -100,8 +99,9 @@ import VFS
   }
 
   @Test(
-    "the MDS's own changes raise no suspicion, and end none", arguments: [Backend.nfsv4, .nfsv3])
-  func ownChanges(backend: Backend) async throws {
+    "the MDS's own changes raise no suspicion, and end none",
+    arguments: [BackendKind.nfsv4, .nfsv3])
+  func ownChanges(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.create("made", "one")
       try mds.rename("made", to: "own")
@@ -115,7 +115,7 @@ import VFS
 
   @Test("an access time that moves shows that the filer's clock is behind")
   func slowClock() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       try addFile(age: 7205, mds)
       #expect(try !isSuspected(mds))
       mds.filer?.withTree { $0.nodes[$0.index(of: "f") ?? 0].accessed = Self.ago(7200) }

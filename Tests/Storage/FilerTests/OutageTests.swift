@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import Foundation
 import NFSv4
 import NIOCore
@@ -12,7 +12,7 @@ import VFS
 
 /// How old the state is that the MDS acts on, for peers and while its filer is out of reach.
 @Suite struct OutageTests {
-  private static let filers = [Backend.nfsv4, .nfsv3]
+  private static let filers = [BackendKind.nfsv4, .nfsv3]
   private static let bob = caller(1001, 1001, [])
 
   /// Cuts the link once the cached attributes are older than a second, and repeats an open as a
@@ -30,7 +30,7 @@ import VFS
   }
 
   @Test("a file can be opened during an outage, but not changed or locked", arguments: filers)
-  func cached(backend: Backend) async throws {
+  func cached(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       try cutOff(mds)
@@ -45,7 +45,7 @@ import VFS
   }
 
   @Test("nothing else holds a thread during an outage", arguments: filers)
-  func refusals(backend: Backend) async throws {
+  func refusals(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       try mds.place("locked", "old")
@@ -62,7 +62,7 @@ import VFS
   }
 
   @Test("what was refreshed is not served during a later outage", arguments: filers)
-  func refreshed(backend: Backend) async throws {
+  func refreshed(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       mds.filer?.withTree { tree in
@@ -77,7 +77,7 @@ import VFS
   }
 
   @Test("the end of an outage is noticed although no call needs the filer", arguments: filers)
-  func end(backend: Backend) async throws {
+  func end(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       try cutOff(mds)
@@ -94,7 +94,7 @@ import VFS
   @Test(
     "state beyond revalidate_seconds is not served, and no unknown user", arguments: filers,
     [4, 3600])
-  func tooOld(backend: Backend, seconds: Int) async throws {
+  func tooOld(backend: BackendKind, seconds: Int) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .seconds(seconds)
       try cutOff(mds)
@@ -114,7 +114,7 @@ import VFS
   }
 
   @Test("a version that was written after its directory was closed is private", arguments: filers)
-  func closedDirectory(backend: Backend) async throws {
+  func closedDirectory(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.definition.revalidateTime = .seconds(3600)
       mds.filer?.withTree { $0.add("f", .init(), in: $0.add("d", .init(type: .NF4DIR))) }

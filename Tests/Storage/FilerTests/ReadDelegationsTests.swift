@@ -1,10 +1,9 @@
-import Exports
 import Foundation
 import NFSv4
 import Testing
 import VFS
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -16,7 +15,7 @@ import VFS
     grants: Bool, changed: Nfstime4 = ScriptedTree.longAgo,
     _ body: @Sendable (BackendFixture, _ names: [String]) throws -> Void
   ) async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       let names = (0..<80).map(String.init)
       mds.definition.filerMayDelegate = true
       mds.definition.revalidateTime = .zero

@@ -1,10 +1,9 @@
-import Exports
 import NFSv4
 import NIOCore
 import Testing
 import VFS
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -24,8 +23,8 @@ import VFS
 
   @Test(
     "a verdict on a pack holds only if the filer gives it for every file",
-    arguments: [Backend.limitedNFSv4, .limitedNFSv3])
-  func pack(backend: Backend) async throws {
+    arguments: [BackendKind.limitedNFSv4, .limitedNFSv3])
+  func pack(backend: BackendKind) async throws {
     try await backend.run { mds in
       addTwins(to: mds)
       let (root, files) = try (mds.walk(""), ["a", "b", "c"].map { try mds.walk($0) })
@@ -47,8 +46,8 @@ import VFS
 
   @Test(
     "a file that looks public is not read for everyone if the anonymous user is denied",
-    arguments: [Backend.limitedNFSv4, .limitedNFSv3])
-  func anonymousDenied(backend: Backend) async throws {
+    arguments: [BackendKind.limitedNFSv4, .limitedNFSv3])
+  func anonymousDenied(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { tree in
         var node = ScriptedTree.Node(data: bytes("one"), mode: 0o644)

@@ -1,9 +1,8 @@
-import Exports
 import NFSv4
 import NIOCore
 import Testing
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
@@ -12,8 +11,9 @@ import Testing
 /// What an export keeps across reloads, restarts and upgrades.
 @Suite struct StoredStateTests {
   @Test(
-    "a hidden name of version 0.2.0 is removed when its file is closed", arguments: Backend.filers)
-  func hiddenName(backend: Backend) async throws {
+    "a hidden name of version 0.2.0 is removed when its file is closed",
+    arguments: BackendKind.filers)
+  func hiddenName(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place(".nfs1f", "one")
       let objects = try ["", ".nfs1f"].map { try #require(mds.walk($0).filer) }
@@ -37,8 +37,9 @@ import Testing
   }
 
   @Test(
-    "a reload that names the filer differently keeps the open files", arguments: [Backend.nfsv4])
-  func otherName(backend: Backend) async throws {
+    "a reload that names the filer differently keeps the open files", arguments: [BackendKind.nfsv4]
+  )
+  func otherName(backend: BackendKind) async throws {
     try await backend.run { mds in
       let file = try #require(mds.create("f", "one").file)
       try mds.remove("f")
@@ -51,7 +52,7 @@ import Testing
 
   @Test("a reload with settings that do not work keeps the previous ones, and says so")
   func unusedSettings() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       let file = try #require(mds.create("f", "one").file)
       mds.definition.filer?.tls = .init(ca: "/missing", certificate: nil, key: nil)
       #expect(try mds.tree.reload([mds.definition]).withdrawn == 0)

@@ -1,24 +1,24 @@
-import Exports
 import NFSv4
 import NIOCore
 import Testing
 import VFS
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import ScriptedFilers
 @testable import TestBackends
 @testable import TestTree
 
 /// What the vendors of commercial filers document, as the MDS sees it through the whole back end.
-/// The contract in BackendsTests also runs on filers with their limits.
+/// The contract in ExportsTests also runs on filers with their limits.
 @Suite struct VendorTests {
   private let range = LockRange(offset: 0, count: 10)
 
   // MARK: Versions
 
-  @Test("a settled file keeps its handle and version across a restart", arguments: Backend.filers)
-  func lastingVersion(backend: Backend) async throws {
+  @Test(
+    "a settled file keeps its handle and version across a restart", arguments: BackendKind.filers)
+  func lastingVersion(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", longText)
       let handle = try mds.walk("f").handle
@@ -31,8 +31,9 @@ import VFS
     }
   }
 
-  @Test("direct writes of one size within a tick get different versions", arguments: Backend.filers)
-  func coarseTimestamps(backend: Backend) async throws {
+  @Test(
+    "direct writes of one size within a tick get different versions", arguments: BackendKind.filers)
+  func coarseTimestamps(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { $0.clock = .wholeSeconds }
       let versions = try (0..<4).map { step in
@@ -45,8 +46,8 @@ import VFS
 
   @Test(
     "a write that alters no attribute ends the version, also for the next run",
-    arguments: Backend.filers)
-  func unalteredAttributes(backend: Backend) async throws {
+    arguments: BackendKind.filers)
+  func unalteredAttributes(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { $0.clock = .stopped }
       try mds.place("f", "0")
@@ -65,7 +66,7 @@ import VFS
 
   @Test("owners with names are mapped in both directions, and an unknown one is nobody")
   func namedOwners() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       var named = attributesWith { $0.owner = .id(1) }
       try mds.tree.nameOwners(in: &named)
       let (known, unknown) = (try #require(named.owner), OwnerName.name(bytes("x@example.org")))
@@ -87,7 +88,7 @@ import VFS
   enum Presentation: CaseIterable {
     case nfsv4, posix, unreadable, tooLong, emptyLists, noneInNFSv4, noneInNFSv3
 
-    var backend: Backend {
+    var backend: BackendKind {
       switch self {
       case .nfsv4, .unreadable, .tooLong: .nfsv4
       case .posix, .emptyLists: .nfsv3
@@ -134,8 +135,8 @@ import VFS
 
   @Test(
     "if the filer squashes root, peers get a private file as a user who has read it",
-    arguments: Backend.filers)
-  func backgroundUser(backend: Backend) async throws {
+    arguments: BackendKind.filers)
+  func backgroundUser(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { tree in
         tree.squashesRoot = true
@@ -150,8 +151,8 @@ import VFS
 
   @Test(
     "if the filer admits root, the MDS finds and reads a group's file before any member",
-    arguments: Backend.filers)
-  func admittedRoot(backend: Backend) async throws {
+    arguments: BackendKind.filers)
+  func admittedRoot(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { tree in
         let directory = tree.add("d", .init(type: .NF4DIR, mode: 0o750))
@@ -169,7 +170,7 @@ import VFS
 
   @Test("an export starts although only root and a group get the attributes of its directory")
   func guardedRoot() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       mds.v4?.with { server in
         server.guardsAttributes = true
         server.tree.nodes[ScriptedTree.root].mode = 0o770
@@ -186,7 +187,7 @@ import VFS
 
   @Test("a listing goes on although its cookie verifier is forgotten or outdated")
   func cookieVerifier() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       mds.v4?.with { $0.checksVerifiers = true }
       for number in 10..<40 { try mds.place("\(number)", "") }
       let all = try mds.list()
@@ -205,8 +206,9 @@ import VFS
 
   // MARK: Snapshots, junctions and referrals
 
-  @Test("a snapshot's files keep their contents despite equal fileids", arguments: Backend.filers)
-  func snapshots(backend: Backend) async throws {
+  @Test(
+    "a snapshot's files keep their contents despite equal fileids", arguments: BackendKind.filers)
+  func snapshots(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { tree in
         let directory = tree.add("d", .init(type: .NF4DIR, mode: 0o777))
@@ -235,8 +237,9 @@ import VFS
     }
   }
 
-  @Test("a junction is another file system, which only crossmnt enters", arguments: Backend.filers)
-  func junctions(backend: Backend) async throws {
+  @Test(
+    "a junction is another file system, which only crossmnt enters", arguments: BackendKind.filers)
+  func junctions(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", "outer")
       mds.filer?.withTree { tree in
@@ -260,8 +263,8 @@ import VFS
     }
   }
 
-  @Test("the next run finds the parent of junctions with one fileid", arguments: Backend.filers)
-  func equalJunctions(backend: Backend) async throws {
+  @Test("the next run finds the parent of junctions with one fileid", arguments: BackendKind.filers)
+  func equalJunctions(backend: BackendKind) async throws {
     try await backend.run { mds in
       mds.filer?.withTree { tree in
         let first = tree.add("j", .init(type: .NF4DIR, mode: 0o777, fsid: 78))
@@ -278,7 +281,7 @@ import VFS
 
   @Test("a referral is refused and reported, and its neighbours are served")
   func referral() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       mds.v4?.with { _ = $0.add("away", .init(type: .NF4DIR, refusal: .NFS4ERR_MOVED)) }
       try mds.place("f", "one")
       #expect(try mds.list().map { $0.attributes.rdattrError == .NFS4ERR_ACCESS } == [true, false])
@@ -290,9 +293,9 @@ import VFS
   // MARK: Faults
 
   @Test(
-    "a change is made once despite DELAY, JUKEBOX and lost replies", arguments: Backend.filers,
+    "a change is made once despite DELAY, JUKEBOX and lost replies", arguments: BackendKind.filers,
     [false, true])
-  func once(backend: Backend, losesReplies: Bool) async throws {
+  func once(backend: BackendKind, losesReplies: Bool) async throws {
     try await backend.run { mds in
       let steps: [(NfsOpnum4, String, () throws -> Void)] = [
         (.OP_CREATE, "MKDIR", { try mds.make("d") }),
@@ -324,8 +327,8 @@ import VFS
 
   @Test(
     "another node that takes over the address keeps locks only with a grace period",
-    arguments: Backend.filers, [true, false])
-  func takeover(backend: Backend, hasGrace: Bool) async throws {
+    arguments: BackendKind.filers, [true, false])
+  func takeover(backend: BackendKind, hasGrace: Bool) async throws {
     try await backend.run { mds in
       let file = try #require(try mds.create("f", "one").file)
       let holder = try mds.locking.makeLockHolder(on: file, owner: 1)
@@ -345,8 +348,9 @@ import VFS
     }
   }
 
-  @Test("handles, versions and locks outlast a new address of the filer", arguments: Backend.filers)
-  func newAddress(backend: Backend) async throws {
+  @Test(
+    "handles, versions and locks outlast a new address of the filer", arguments: BackendKind.filers)
+  func newAddress(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", "one")
       let handle = try mds.walk("f").handle
@@ -367,9 +371,9 @@ import VFS
 
   /// All processes of a user on a client share one open, whose access therefore changes.
   @Test(
-    "a shared lock is reclaimed through an open with other access", arguments: Backend.filers,
+    "a shared lock is reclaimed through an open with other access", arguments: BackendKind.filers,
     [true, false])
-  func otherAccess(backend: Backend, wasWriting: Bool) async throws {
+  func otherAccess(backend: BackendKind, wasWriting: Bool) async throws {
     try await backend.run { mds in
       try mds.place("f", "one")
       let before = try mds.open("f", wasWriting ? [.read, .write] : .read)
@@ -388,7 +392,7 @@ import VFS
 
   @Test("an upgrade does not conceal the loss of a shared lock")
   func lostUpgrade() async throws {
-    try await Backend.nfsv4.run { mds in
+    try await BackendKind.nfsv4.run { mds in
       try mds.place("f", "one")
       let holder = try mds.locking.makeLockHolder(on: mds.open("f", .read), owner: 1)
       #expect(try holder.lock(range, isExclusive: false) == nil)
@@ -399,8 +403,8 @@ import VFS
     }
   }
 
-  @Test("an upgrade does not conceal that a lock has lapsed", arguments: Backend.filers)
-  func lapsedUpgrade(backend: Backend) async throws {
+  @Test("an upgrade does not conceal that a lock has lapsed", arguments: BackendKind.filers)
+  func lapsedUpgrade(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", "")
       let (reading, file) = try (mds.open("f", .read), mds.open("f"))
@@ -422,7 +426,7 @@ import VFS
 
   @Test("locks work once a late lock service has registered, without a restart of the MDS")
   func lateLockService() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       mds.v3?.with { $0.missingPrograms = [100_021] }
       try mds.place("f", "one")
       let file = try mds.open("f")
@@ -437,7 +441,7 @@ import VFS
 
   @Test("a filer without locks has them refused and reported, unless they are local")
   func noLocks() async throws {
-    try await Backend.nfsv3.run { mds in
+    try await BackendKind.nfsv3.run { mds in
       mds.v3?.with { $0.missingPrograms = [100_021] }
       try mds.place("f", "one")
       func lock() throws -> RangeConflict? {

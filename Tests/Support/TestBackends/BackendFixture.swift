@@ -1,4 +1,3 @@
-import Exports
 import Foundation
 import NFSv4
 import NIOCore
@@ -6,7 +5,7 @@ import TestSupport
 import Testing
 import VFS
 
-@testable import Backends
+@testable import Exports
 @testable import Filer
 @testable import LocalDisk
 @testable import ScriptedFilers
@@ -51,7 +50,7 @@ final class BackendFixture {
         key: disk.key, store: disk.store, accounts: disk.accounts, problems: disk.problems,
         environment: v3?.environment ?? .standard
       ) { nil }
-      let tree = ExportTree(disk, filers)
+      let tree = ExportTree(root: DiskBackend(disk), mounted: [FilerBackend(filers)])
       running = tree
       try waitUntil("the export has started") {
         if !tree.exports.isEmpty { return true }

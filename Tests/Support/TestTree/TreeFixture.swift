@@ -97,6 +97,11 @@ final class TreeFixture: Sendable {
   }
 }
 
+extension ExportTree {
+  /// Serves only local directories.
+  package convenience init(_ disk: PosixTree) { self.init(root: DiskBackend(disk), mounted: []) }
+}
+
 extension ExportDefinition {
   /// Creates an export with one entry, which admits every host by default.
   public init(

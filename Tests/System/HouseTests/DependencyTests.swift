@@ -35,7 +35,6 @@ import Testing
     "LocalDisk": ["Accounts", "Exports", "Linux", "VFS"],
     "FilerClients": ["Accounts", "Exports", "NFSClient", "RPC", "VFS"],
     "Filer": ["Accounts", "Exports", "FilerClients", "Linux", "VFS"],
-    "Backends": ["Accounts", "Exports", "Filer", "LocalDisk", "VFS"],
     // Cluster
     "NodeIdentity": ["RPC"],
     "GossipCipher": [],
@@ -65,7 +64,7 @@ import Testing
     // MDS
     "Etcd": ["HTTPClient"],
     "Origin": [
-      "AdminAPI", "Availability", "Backends", "BlockCache", "BlockStore", "ClusterNode",
+      "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode",
       "ClusterRPC", "ClusterWire",
       "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSState", "Placement", "RPC",
       "Swarm", "VFS",
@@ -75,7 +74,7 @@ import Testing
       "NFSState", "Settings",
     ],
     "ClusterControl": [
-      "Accounts", "AdminAPI", "AdminServer", "Availability", "Backends", "ClusterRPC",
+      "Accounts", "AdminAPI", "AdminServer", "Availability", "ClusterRPC",
       "ClusterWire",
       "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSSessions", "NFSState",
       "NodeIdentity", "Origin", "Placement", "RPC", "Settings", "Swarm", "VFS",

@@ -1,6 +1,6 @@
 import AdminAPI
 import AdminServer
-import Backends
+import Exports
 import LocalDisk
 import NFSv4
 import ONCRPC

@@ -1,6 +1,6 @@
 import AdminAPI
 import AdminServer
-import Backends
+import Exports
 import Kerberos
 import Settings
 import Telemetry

@@ -1,7 +1,7 @@
 import AdminAPI
 import AdminServer
-import Backends
 import ClusterWire
+import Exports
 import FoundationEssentials
 import NFSv4
 import Origin

@@ -1,6 +1,6 @@
 import AdminServer
-import Backends
 import ClusterWire
+import Exports
 import NFSServer
 import NFSState
 import NFSv4

@@ -1,6 +1,6 @@
-import Backends
 import ClusterRPC
 import ClusterWire
+import Exports
 import Logging
 import NFSServer
 import NFSState

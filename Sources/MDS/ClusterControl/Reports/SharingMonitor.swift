@@ -1,5 +1,4 @@
 import AdminAPI
-import Backends
 import ClusterRPC
 import ClusterWire
 import Exports

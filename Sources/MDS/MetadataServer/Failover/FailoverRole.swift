@@ -1,5 +1,4 @@
 import AdminServer
-import Backends
 import ClusterControl
 import Etcd
 import Exports

@@ -1,6 +1,5 @@
 import AdminAPI
 import Availability
-import Backends
 import ClusterNode
 import ClusterRPC
 import ClusterWire

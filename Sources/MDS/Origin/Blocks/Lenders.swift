@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import Support
 
 /// Remembers which peer last fetched each digest, so that the next one can borrow the data from it.

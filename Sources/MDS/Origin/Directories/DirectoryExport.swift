@@ -1,9 +1,9 @@
-import Backends
 import ClusterNode
 import ClusterWire
 import Coherence
 import Dispatch
 import Exports
+import Linux
 import LocalDisk
 import NFSServer
 import NFSv4

@@ -1,8 +1,8 @@
-import Backends
 import ClusterWire
 import Coherence
 import Crypto
 import Exports
+import Linux
 import LocalDisk
 import NFSServer
 import NFSv4

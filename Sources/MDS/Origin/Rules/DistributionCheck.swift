@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import Linux
 import NFSv4
 import NIOCore

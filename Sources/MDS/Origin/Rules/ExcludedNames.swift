@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import NFSv4
 import Support
 

@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import LocalDisk
 import Logging
 import Support

@@ -1,4 +1,3 @@
-import Backends
 import Exports
 import Linux
 import LocalDisk
@@ -182,7 +181,7 @@ extension ServeRules: TreeObserver {
   }
 
   /// If the file has outgrown the size limit for peers, the check records it as excluded.
-  package func written(_ object: any FileObject) { _ = ExportedObject(object).map(isSelected) }
+  package func written(_ object: ExportedObject) { _ = isSelected(object) }
 }
 
 extension ServeRules: ServePolicy {

@@ -1,3 +1,4 @@
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -224,7 +225,7 @@ final class FileOpener: Sendable {
   ) {
     // Commit data from a request that outlived CLOSE or that opened the file only for itself.
     if isUncommitted { try? storage.synchronize(descriptor) }
-    if access.contains(.write) { events.observer?.written(object) }
+    if access.contains(.write) { events.observer?.written(ExportedObject(object)) }
     guard let last = cache.objects.withLock({ $0.unpin(object, for: access) }) else { return }
     removedFiles.release(last)
   }

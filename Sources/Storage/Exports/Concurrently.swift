@@ -1,5 +1,4 @@
 import Dispatch
-import Exports
 import Support
 import Synchronization
 
@@ -38,7 +37,7 @@ package func concurrently(_ jobs: [@Sendable () -> Void]) {
 }
 
 /// The same for a job whose result is needed, and for others beside it.
-func concurrently<Value: Sendable>(
+package func concurrently<Value: Sendable>(
   beside others: [@Sendable () -> Void], _ job: @escaping @Sendable () -> Value
 ) -> Value {
   let result = TableLock<Value?>(nil)

@@ -1,5 +1,3 @@
-import Exports
-import Filer
 import NFSv4
 import Support
 import Synchronization
@@ -96,7 +94,8 @@ package struct TreeSurvey: Sendable {
 
   /// Visits an object, and returns the steps to those of its entries that need further calls.
   private func take(_ step: Step, within: [String]?, _ findings: TableLock<Findings>) -> [Step] {
-    guard let (object, path) = try? paths.follow(step.path), case .filer(let found) = object.kind,
+    guard let (object, path) = try? paths.follow(step.path),
+      let backend = paths.tree.backends.mounted(of: object),
       step.names != nil
         || within?.contains(where: { PathResolver.isPath(path, within: $0) }) ?? true
     else { return [] }
@@ -109,8 +108,8 @@ package struct TreeSurvey: Sendable {
     }
     var types: [[UInt8]: NfsFtype4?] = [:]
     if limit > 0,
-      let listing = try? found.export.names.survey(
-        found, limit: limit, needs: { step.names?.contains($0) ?? true })
+      let listing = try? backend.survey(
+        object, limit: limit, needs: { step.names?.contains($0) ?? true })
     {
       types = listing.types
       findings.withLock { findings in

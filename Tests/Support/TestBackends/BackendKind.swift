@@ -5,7 +5,7 @@ import Testing
 @testable import ScriptedFilers
 
 /// The kinds of storage that the MDS can export.
-enum Backend: CaseIterable, CustomTestStringConvertible {
+enum BackendKind: CaseIterable, CustomTestStringConvertible {
   case localDisk, nfsv4, nfsv3
   /// NFSv4.1 with the longest handles, five operations in a COMPOUND, short transfers of 64 KiB, no
   /// anonymous stateid, no ACLs, and timestamps in whole seconds.

@@ -1,9 +1,8 @@
 import Dispatch
 import Glibc
-import Linux
 import Synchronization
 
-/// Watches directories or files with inotify(7), except on a network file system. Thread-safe.
+/// Watches directories or files with inotify(7). Thread-safe.
 public final class InodeWatch: Sendable {
   /// The events of interest. The end of a watched object is always one.
   public enum Purpose: Sendable {
@@ -19,20 +18,20 @@ public final class InodeWatch: Sendable {
   }
 
   /// An event as inotify(7) reports it.
-  struct Event {
+  package struct Event {
     fileprivate let mask: UInt32
     /// The entry that it concerns; empty for the watched object. Valid only within `readEvents`.
-    let name: Slice<UnsafeMutableRawBufferPointer>
+    package let name: Slice<UnsafeMutableRawBufferPointer>
 
     /// Whether the event has any of these bits.
-    func has(_ bits: Int32) -> Bool { mask & UInt32(bits) != 0 }
+    package func has(_ bits: Int32) -> Bool { mask & UInt32(bits) != 0 }
   }
 
   /// Keeps one object watched until it is released.
   public final class Watch: Sendable {
     private let owner: InodeWatch
     private let number: Int32
-    let token: UInt64
+    package let token: UInt64
 
     fileprivate init(owner: InodeWatch, number: Int32, token: UInt64) {
       self.owner = owner
@@ -86,7 +85,7 @@ public final class InodeWatch: Sendable {
   private static let pauseMicroseconds: UInt32 = 20_000
 
   /// The number of watches that the server's user may have, in all its programs.
-  static var userLimit: Int {
+  package static var userLimit: Int {
     Linux.line(at: "/proc/sys/fs/inotify/max_user_watches").flatMap { Int($0) } ?? 8192
   }
 
@@ -124,15 +123,8 @@ public final class InodeWatch: Sendable {
 
   /// Starts to watch an object. Do not call it on an event loop.
   /// - Parameter token: the value that `takeChanged` returns for it.
-  /// - Returns: nil if the object is on a network file system, on FUSE or in an image.
   /// - Throws: ``Refusal`` if inotify fails, as at `fs.inotify.max_user_watches`.
-  public func add(_ object: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
-    guard case .file(let file) = object.backing else { return nil }
-    return try add(file, token: token)
-  }
-
-  func add(_ file: PosixObject.File, token: UInt64) throws(Refusal) -> Watch? {
-    guard file.mount.reportsChanges, !file.mount.traits.isImage else { return nil }
+  package func add(_ object: Descriptor, token: UInt64) throws(Refusal) -> Watch {
     // Hold the lock, because the kernel may return a watch that another thread is removing.
     let (number, code) = table.withLock { table -> (Int32, Int32) in
       if table.instance == nil {
@@ -140,7 +132,7 @@ public final class InodeWatch: Sendable {
         guard number >= 0 else { return (-1, errno) }
         table.start(Descriptor(number))
       }
-      let path = "/proc/self/fd/\(file.descriptor.number)"
+      let path = "/proc/self/fd/\(object.number)"
       let number = inotify_add_watch(table.instance?.number ?? -1, path, events)
       guard number >= 0 else { return (-1, errno) }
       if table.tokens[number] == nil, table.tokens.count >= table.limit {
@@ -153,7 +145,7 @@ public final class InodeWatch: Sendable {
       table.tokens[number, default: []].append(token)
       return (number, 0)
     }
-    withExtendedLifetime(file) {}
+    withExtendedLifetime(object) {}
     if code == ENOSPC {
       throw Refusal(reason: "the share of fs.inotify.max_user_watches is used up")
     }
@@ -186,7 +178,7 @@ public final class InodeWatch: Sendable {
 
   /// Passes the pending events to `body` in order, once for each token of their object.
   /// - Returns: false if events were dropped, or arrive faster than they can be read.
-  func readEvents(_ body: (UInt64, Event) -> Void) -> Bool {
+  package func readEvents(_ body: (UInt64, Event) -> Void) -> Bool {
     guard let instance = table.withLock({ $0.instance }) else { return true }
     return withUnsafeTemporaryAllocation(byteCount: 64 << 10, alignment: 4) { bytes in
       var isComplete = true

@@ -1,6 +1,4 @@
-import Exports
-import Filer
-import LocalDisk
+import Linux
 import NFSv4
 import NIOCore
 import Support
@@ -16,12 +14,11 @@ package struct SharedFiles: Sendable {
   package typealias Part = (object: ExportedObject, version: ContentVersion, range: Range<UInt64>)
 
   let tree: ExportTree
-  private var disk: PosixTree { tree.disk }
-  private var reader: PeerReader { PeerReader(tree.disk) }
+  private var backends: BackendTable { tree.backends }
 
   /// How long an object's version lasts at most, where programs may be able to set its ctime.
   package func versionLifetime(of object: ExportedObject) -> Duration? {
-    object.disk.flatMap { disk.versionLifetime(of: $0) }
+    backends.backend(of: object).versionLifetime(of: object)
   }
 
   // MARK: Saving round trips
@@ -39,57 +36,48 @@ package struct SharedFiles: Sendable {
   package func preloading<Value, Failure>(
     _ listings: [(directory: NfsFh4, cookie: UInt64)], _ body: () throws(Failure) -> Value
   ) throws(Failure) -> Value {
-    guard let first = listings.first?.directory, let export = farFiler(tree.exportID(of: first))
+    guard let first = listings.first?.directory, case let id = tree.exportID(of: first), isFar(id)
     else { return try body() }
     let start =
       if case .since(let start) = Freshness.current { start } else { MonotonicClock.now() }
     return try Freshness.$current.withValue(.since(start)) {
-      export.names.preload(
-        listings.compactMap { handle, cookie in (try? export.object(handle)).map { ($0, cookie) } })
+      backends.mounted(ofExport: id)?.preload(listings, inExport: id)
       return Result(catching: body)
     }.get()
   }
 
   /// Fetches the expired attributes of files of one export in one batch.
   package func refresh(_ files: [NfsFh4]) {
-    guard let first = files.first,
-      let export = try? tree.filers.export(id: tree.exportID(of: first))
-    else { return }
-    export.attributes.refresh(files.compactMap { try? export.object($0) })
+    for backend in backends.mounted { backend.refresh(files) }
   }
 
   /// Invalidates what was cached before `time` of a path's object, its ancestors and its
   /// descendants. Peers, and all calls during an outage, could otherwise still be answered from it.
   package func invalidate(_ path: String, seenBefore time: Instant) {
-    for export in tree.filers.served { export.invalidate(path, seenBefore: time) }
+    for backend in backends.mounted { backend.invalidate(path, seenBefore: time) }
   }
 
   /// Whether an export is of a filer to which a round trip costs more than a few further requests.
   /// Never blocks.
-  package func isFar(_ export: UInt32) -> Bool { farFiler(export) != nil }
-
-  private func farFiler(_ id: UInt32) -> FilerExport? {
-    (try? tree.filers.export(id: id)).flatMap { $0.traffic.meter.isFar ? $0 : nil }
+  package func isFar(_ export: UInt32) -> Bool {
+    backends.mounted.contains { $0.isFar(export) }
   }
 
   /// Returns for how long an unused directory object of an export is worth keeping. Never blocks.
   package func retentionTime(inExport id: UInt32) -> Duration {
-    (try? tree.filers.export(id: id))?.retentionTime ?? .zero
+    backends.mounted(ofExport: id)?.retentionTime(inExport: id) ?? .zero
   }
 
   // MARK: Who may read
 
   /// - Throws: NFS4ERR_ACCESS for a directory of the pseudo file system, or an I/O error.
   package func status(of object: ExportedObject) throws(Nfsstat4) -> ObjectStatus {
-    switch object.kind {
-    case .disk(let object): try reader.status(of: object)
-    case .filer(let object): try object.export.attributes.status(of: object)
-    }
+    try backends.backend(of: object).status(of: object)
   }
 
   /// Whether a file has only a hidden name that `status` counts as a link. Never blocks.
   package func isRemoved(_ object: ExportedObject) -> Bool {
-    object.disk.map(reader.isRemoved) ?? false
+    backends.backend(of: object).isRemoved(object)
   }
 
   /// Returns a path below the export by which every user can read an object; nil if none is known.
@@ -98,10 +86,7 @@ package struct SharedFiles: Sendable {
   package func publicPath(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4)
     -> [UInt8]?
   {
-    guard let local = object.disk else {
-      return try names(of: object, hint: hint).first(where: \.permissionClass.isPublic)?.path
-    }
-    return try disk.visibility.publicPath(of: local, hint: hint)
+    try backends.backend(of: object).publicPath(of: object, hint: hint)
   }
 
   /// Returns the known paths of an object. A file with hard links can have a class for each.
@@ -109,10 +94,7 @@ package struct SharedFiles: Sendable {
   package func names(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4)
     -> [ClassifiedPath]
   {
-    switch object.kind {
-    case .disk(let object): try disk.visibility.names(of: object, hint: hint)
-    case .filer(let object): try object.export.visibility.names(of: object, hint: hint())
-    }
+    try backends.backend(of: object).names(of: object, hint: hint)
   }
 
   /// Returns the distinct digests of the guards of an object's path, sorted; nil if they cannot be
@@ -120,10 +102,7 @@ package struct SharedFiles: Sendable {
   /// - Throws: I/O errors.
   package func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]?
   {
-    switch object.kind {
-    case .disk(let object): try reader.guards(above: path, of: object)
-    case .filer(let object): try object.export.visibility.guards(above: path)
-    }
+    try backends.backend(of: object).guards(above: path, of: object)
   }
 
   /// Returns a caller's ACCESS bits for an object, with its permission class.
@@ -137,19 +116,12 @@ package struct SharedFiles: Sendable {
     to object: ExportedObject, with pack: [NfsFh4] = [], in directory: ExportedObject,
     for caller: Caller
   ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool) {
-    switch (object.kind, directory.kind) {
-    case (.disk(let object), .disk(let directory)):
-      return try disk.rights(to: object, in: directory, for: caller)
-    case (.filer(let object), .filer(let directory)):
-      let others = try pack.filter { $0 != object.handle }.map(object.export.object)
-      return try object.export.visibility.rights(to: [object] + others, in: directory, for: caller)
-    default: throw .NFS4ERR_ACCESS
-    }
+    try backends.backend(of: object).rights(to: object, with: pack, in: directory, for: caller)
   }
 
   /// Whether nested exports lie in a directory or include it, so that it depends on the caller.
   package func containsExports(_ directory: ExportedObject) -> Bool {
-    directory.disk.map(disk.containsExports) ?? false
+    backends.root.owns(directory) && backends.root.containsExports(directory)
   }
 
   // MARK: Checks of distributed files
@@ -157,16 +129,14 @@ package struct SharedFiles: Sendable {
   /// Returns an export's rules.
   /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if it is unknown or missing.
   package func definition(ofExport id: UInt32) throws(Nfsstat4) -> ExportDefinition {
-    if let export = try tree.filers.export(id: id) { return export.definition }
-    return try disk.registry.servedExport(id: id).definition
+    try backends.backend(ofExport: id).definition(ofExport: id)
   }
 
   /// Whether a nested export now decides on an object that had a path.
   package func belongsToNestedExport(_ handle: NfsFh4, at path: [UInt8], inExport id: UInt32)
     -> Bool
   {
-    disk.registry.export(id: id)?.hasNestedExport(at: path) == true
-      && (try? disk.objectUnchecked(handle))?.belongsToNestedExport == true
+    backends.root.belongsToNestedExport(handle, at: path, inExport: id)
   }
 
   /// Returns who may read the object at a path, if that is cheaper than resolving its handle and
@@ -175,23 +145,21 @@ package struct SharedFiles: Sendable {
   package func inspect(_ path: [UInt8], inExport id: UInt32, inode: UInt64, changed: Int64)
     throws(Nfsstat4) -> (isPublic: Bool, guards: [UInt64]?)?
   {
-    guard let export = disk.registry.export(id: id) else { return nil }
-    return try reader.inspect(path, in: export, inode: inode, changed: changed)
+    try backends.root.inspect(path, inExport: id, inode: inode, changed: changed)
   }
 
   /// Whether the file system of a filehandle is available. If not, it may return with its files.
   package func isMounted(_ handle: NfsFh4, inExport id: UInt32) -> Bool {
-    disk.registry.export(id: id).map { reader.isMounted(handle, in: $0) } ?? true
+    backends.root.isMounted(handle, inExport: id)
   }
 
   /// Calls `body` for every regular file in an export, under each name that the rules exclude.
   /// - Returns: false if it had to skip something that cannot be read, which may hold such a name.
   package func forEachExcludedFile(inExport id: UInt32, _ body: (FileID) -> Void) -> Bool {
-    if let export = disk.registry.export(id: id) {
-      return disk.scanner.forEachExcludedFile(of: export, body)
+    for backend in backends.all {
+      if let isComplete = backend.forEachExcludedFile(inExport: id, body) { return isComplete }
     }
-    guard let export = try? tree.filers.export(id: id) else { return false }
-    return export.names.forEachExcludedFile { body(FileID(hashing: $0.bytes)) }
+    return false
   }
 
   // MARK: Contents
@@ -209,40 +177,18 @@ package struct SharedFiles: Sendable {
   package func read(_ parts: [Part], isPublic: Bool = false, buffer: (Int) -> ByteBuffer) -> (
     contents: [ByteBuffer], failure: Nfsstat4?
   ) {
-    var contents: [ByteBuffer] = []
-    do throws(Nfsstat4) {
-      let remote = parts.compactMap { part -> (FilerObject, Changeid4, Range<UInt64>)? in
-        if case .filer(let object) = part.object.kind {
-          (object, part.version.change, part.range)
-        } else {
-          nil
-        }
-      }
-      for result in remote.first?.0.export.contents.read(remote, mustBePublic: isPublic) ?? [] {
-        contents.append(try result.get())
-      }
-      while contents.count < parts.count, case let next = parts[contents.count],
-        let object = next.object.disk
-      {
-        let ranges = parts[contents.count...].prefix { $0.object.disk === object }.map(\.range)
-        contents += try reader.read(ranges, of: object, version: next.version, buffer: buffer)
-      }
-    } catch {
-      return (contents, error)
-    }
-    return (contents, nil)
+    guard let first = parts.first else { return ([], nil) }
+    return backends.backend(of: first.object).read(parts, isPublic: isPublic, buffer: buffer)
   }
 
   /// Returns for how long the versions of some files may still end although nothing changes.
   package func timeUntilLasting(of objects: [ExportedObject]) -> Duration {
-    Dictionary(grouping: objects.compactMap(\.filer), by: \.exportID).values
-      .map { $0[0].export.contents.timeUntilLasting(of: $0) }.max() ?? .zero
+    backends.mounted.map { $0.timeUntilLasting(of: objects) }.max() ?? .zero
   }
 
   /// Returns the error that `read` is expected to report, without any side effect.
   package func obstacle(toReading object: ExportedObject) -> Nfsstat4? {
-    guard !object.isRemote, let file = try? object.disk.map(disk.openUnchecked) else { return nil }
-    return disk.silentChanges.obstacle(toProtecting: file)
+    backends.backend(of: object).obstacle(toReading: object)
   }
 
   /// Gives a regular file a new change attribute, because its contents may have changed.
@@ -250,10 +196,7 @@ package struct SharedFiles: Sendable {
   /// - Throws: I/O errors.
   @discardableResult
   package func endVersion(of object: ExportedObject) throws(Nfsstat4) -> Bool {
-    switch object.kind {
-    case .disk(let object): try disk.silentChanges.endVersion(of: object)
-    case .filer(let object): try object.export.attributes.endVersion(of: object)
-    }
+    try backends.backend(of: object).endVersion(of: object)
   }
 }
 
@@ -262,10 +205,7 @@ extension ExportTree {
 
   /// Returns an object's path below its export; nil if it is not known. Never blocks.
   package func relativePath(of object: ExportedObject) -> [UInt8]? {
-    switch object.kind {
-    case .disk(let object): disk.lookups.relativePath(of: object)
-    case .filer(let object): object.export.visibility.lastPath(of: object)
-    }
+    backends.backend(of: object).relativePath(of: object)
   }
 }
 
@@ -273,27 +213,7 @@ extension InodeWatch {
   /// Watches a directory; returns nil if its file system reports no changes.
   /// - Throws: why there is no watch.
   package func add(_ directory: ExportedObject, token: UInt64) throws(Refusal) -> Watch? {
-    guard let directory = directory.disk else { return nil }
-    return try add(directory, token: token)
+    guard let descriptor = directory.base.watchableDescriptor else { return nil }
+    return try add(descriptor, token: token)
   }
-}
-
-extension ExportedFile {
-  /// Whether it is of a filer, and a client that has been silent for this long must lose its locks.
-  package func hasOverdueLocks(after silence: Duration) -> Bool {
-    filer.map { $0.export.locker.isOverdue($0, after: silence) } ?? false
-  }
-
-  /// Reports that a client has lost its locks on a file of a filer.
-  /// - Returns: false for a file on a disk, which it does not report.
-  package func reportLostLock(because detail: String) -> Bool {
-    guard let filer else { return false }
-    filer.export.locker.reportLoss(on: filer.object, because: detail)
-    return true
-  }
-}
-
-extension LocalLockWaiters {
-  /// Whether a process on this host waits for a lock on a file.
-  package func wait(for file: ExportedFile) -> Bool { file.disk.map(wait) ?? false }
 }

@@ -1,4 +1,4 @@
-import Backends
+import Exports
 import NFSv4
 import NIOCore
 import Testing
@@ -11,8 +11,9 @@ import VFS
 @Suite struct ContractTests {
   // MARK: Names
 
-  @Test("a name leads to its object until it is renamed or removed", arguments: Backend.allCases)
-  func names(backend: Backend) async throws {
+  @Test(
+    "a name leads to its object until it is renamed or removed", arguments: BackendKind.allCases)
+  func names(backend: BackendKind) async throws {
     try await backend.run { mds in
       #expect(status { try mds.walk("d") } == .NFS4ERR_NOENT)
       let directory = try mds.make("d")
@@ -34,8 +35,8 @@ import VFS
     }
   }
 
-  @Test("invalid changes of names fail with the same errors", arguments: Backend.allCases)
-  func nameErrors(backend: Backend) async throws {
+  @Test("invalid changes of names fail with the same errors", arguments: BackendKind.allCases)
+  func nameErrors(backend: BackendKind) async throws {
     try await backend.run { mds in
       for path in ["full", "empty"] { try mds.make(path) }
       for path in ["f", "full/f"] { try mds.create(path) }
@@ -59,8 +60,8 @@ import VFS
     }
   }
 
-  @Test("a creation never changes an existing file", arguments: Backend.allCases)
-  func creation(backend: Backend) async throws {
+  @Test("a creation never changes an existing file", arguments: BackendKind.allCases)
+  func creation(backend: BackendKind) async throws {
     try await backend.run { mds in
       let first = try mds.create("f", mode: 0o640, how: .exclusive(7))
       #expect(
@@ -73,8 +74,8 @@ import VFS
     }
   }
 
-  @Test("a listing has each entry once, and shows every change", arguments: Backend.allCases)
-  func listing(backend: Backend) async throws {
+  @Test("a listing has each entry once, and shows every change", arguments: BackendKind.allCases)
+  func listing(backend: BackendKind) async throws {
     try await backend.run { mds in
       let names = (10..<30).map { "\($0)" }
       for name in names { try mds.place(name, name) }
@@ -88,8 +89,8 @@ import VFS
     }
   }
 
-  @Test("hard links share contents and attributes", arguments: Backend.allCases)
-  func hardLinks(backend: Backend) async throws {
+  @Test("hard links share contents and attributes", arguments: BackendKind.allCases)
+  func hardLinks(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.create("f", "one")
       try mds.link("f", as: "g")
@@ -105,8 +106,8 @@ import VFS
 
   // MARK: Attributes and rights
 
-  @Test("attributes that were set are read back at once", arguments: Backend.allCases)
-  func attributes(backend: Backend) async throws {
+  @Test("attributes that were set are read back at once", arguments: BackendKind.allCases)
+  func attributes(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.create("f", "12345")
       let time = Nfstime4(seconds: 1_000_000_000, nseconds: 0)
@@ -126,8 +127,8 @@ import VFS
 
   @Test(
     "each user has own rights, also to what is cached", .enabled(if: isRoot, "needs root"),
-    arguments: Backend.allCases)
-  func rights(backend: Backend) async throws {
+    arguments: BackendKind.allCases)
+  func rights(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.make("d", as: alice)
       let file = try mds.create("d/f", "one", mode: 0o600, as: alice).object
@@ -153,8 +154,8 @@ import VFS
 
   @Test(
     "supplementary groups count, and root is squashed", .enabled(if: isRoot, "needs root"),
-    arguments: Backend.allCases)
-  func identities(backend: Backend) async throws {
+    arguments: BackendKind.allCases)
+  func identities(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.create("f", "one", mode: 0o640)
       try mds.set("f") { $0.ownerGroup = .id(2000) }
@@ -168,8 +169,8 @@ import VFS
     }
   }
 
-  @Test("a read-only export refuses every change", arguments: Backend.allCases)
-  func readOnly(backend: Backend) async throws {
+  @Test("a read-only export refuses every change", arguments: BackendKind.allCases)
+  func readOnly(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", "one")
       mds.definition.clients[0].access = .readOnly
@@ -186,8 +187,8 @@ import VFS
 
   // MARK: Contents and versions
 
-  @Test("reads return what was written, with zeros in gaps", arguments: Backend.allCases)
-  func contents(backend: Backend) async throws {
+  @Test("reads return what was written, with zeros in gaps", arguments: BackendKind.allCases)
+  func contents(backend: BackendKind) async throws {
     try await backend.run { mds in
       let file = try #require(try mds.create("f").file)
       try mds.write(longText, to: file, at: 3)
@@ -205,8 +206,9 @@ import VFS
     }
   }
 
-  @Test("every change gives a file a version that it has never had", arguments: Backend.allCases)
-  func versions(backend: Backend) async throws {
+  @Test(
+    "every change gives a file a version that it has never had", arguments: BackendKind.allCases)
+  func versions(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", "000")
       let (object, file) = try (mds.walk("f"), mds.open("f"))
@@ -223,8 +225,9 @@ import VFS
     }
   }
 
-  @Test("every change of its entries gives a directory a new version", arguments: Backend.allCases)
-  func directoryVersions(backend: Backend) async throws {
+  @Test(
+    "every change of its entries gives a directory a new version", arguments: BackendKind.allCases)
+  func directoryVersions(backend: BackendKind) async throws {
     try await backend.run { mds in
       var seen: Set = [try mds.attributes("").change]
       let changes: [() throws -> Void] = [
@@ -240,8 +243,8 @@ import VFS
 
   @Test(
     "a new open sees a direct change, and peers cannot read the old version",
-    arguments: Backend.allCases)
-  func directChange(backend: Backend) async throws {
+    arguments: BackendKind.allCases)
+  func directChange(backend: BackendKind) async throws {
     try await backend.run { mds in
       try mds.place("f", "one")
       let object = try mds.walk("f")
@@ -256,9 +259,9 @@ import VFS
 
   @Test(
     "an open file outlasts its name, except with NFSv3, and leaves nothing behind",
-    arguments: Backend.allCases,
+    arguments: BackendKind.allCases,
     [false, true])
-  func removedFile(backend: Backend, isReplaced: Bool) async throws {
+  func removedFile(backend: BackendKind, isReplaced: Bool) async throws {
     try await backend.run { mds in
       for name in ["f", "g"] { try mds.place(name, name) }
       try mds.maintain()
@@ -283,8 +286,8 @@ import VFS
 
   // MARK: Locks and restarts
 
-  @Test("a lock excludes other owners until it is released", arguments: Backend.allCases)
-  func locks(backend: Backend) async throws {
+  @Test("a lock excludes other owners until it is released", arguments: BackendKind.allCases)
+  func locks(backend: BackendKind) async throws {
     try await backend.run { mds in
       let file = try #require(try mds.create("f").file)
       let (head, tail) = (LockRange(offset: 0, count: 10), LockRange(offset: 10, count: .max))
@@ -305,8 +308,9 @@ import VFS
     }
   }
 
-  @Test("a handle survives a restart and a rename, but not a removal", arguments: Backend.allCases)
-  func handles(backend: Backend) async throws {
+  @Test(
+    "a handle survives a restart and a rename, but not a removal", arguments: BackendKind.allCases)
+  func handles(backend: BackendKind) async throws {
     try await backend.run { mds in
       let directory = try [mds.make("d"), mds.make("d/e")].map(\.handle)
       let file = try mds.create("d/e/f", "one").object.handle

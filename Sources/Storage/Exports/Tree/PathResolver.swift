@@ -1,6 +1,3 @@
-import Exports
-import Filer
-import LocalDisk
 import NFSv4
 
 /// Resolves client-visible paths for admin requests, using the server's own permissions.
@@ -131,31 +128,21 @@ public struct PathResolver: Sendable {
     -> ExportedObject
   {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
-    return switch directory.kind {
-    case .disk(let directory):
-      try tree.entering(tree.disk.lookups.child(name, of: directory), for: nil)
-    case .filer(let directory): ExportedObject(try directory.export.names.find(name, in: directory))
-    }
+    let child = try tree.backends.backend(of: directory).child(name, of: directory)
+    return try tree.namespace.entering(child, for: nil)
   }
 
   private func childNames(of directory: ExportedObject) throws(Nfsstat4) -> [[UInt8]] {
     let names =
-      switch directory.kind {
-      case .disk(let directory): try tree.disk.lookups.childNames(of: directory)
-      case .filer(let directory):
-        if let known = listings[directory.handle] {
-          known
-        } else {
-          try directory.export.names.names(in: directory)
-        }
+      if let known = listings[directory.handle] {
+        known
+      } else {
+        try tree.backends.backend(of: directory).childNames(of: directory)
       }
     return names.sorted { $0.lexicographicallyPrecedes($1) }
   }
 
   private func text(of link: ExportedObject) throws(Nfsstat4) -> [UInt8] {
-    switch link.kind {
-    case .disk(let link): try tree.disk.lookups.text(of: link)
-    case .filer(let link): try link.export.names.readLink(link)
-    }
+    try tree.backends.backend(of: link).text(of: link)
   }
 }
