@@ -98,12 +98,12 @@ let package = Package(
 
     .library("Sources/MDS/Etcd", ["HTTPClient"]),
     .library(
-      "Sources/MDS/Origin", ["AdminAPI", "BlockStore", "ClusterNode", "LocalDisk", "NFSServer"]),
+      "Sources/MDS/Origin", ["AdminAPI", "BlockStore", "ClusterNode", "Exports", "NFSServer"]),
     .library(
-      "Sources/MDS/StateStorage", ["AdminServer", "Etcd", "LocalDisk", "NFSServer", .sqlite]),
-    .library("Sources/MDS/ClusterControl", ["AdminServer", "Origin"]),
+      "Sources/MDS/StateStorage", ["AdminServer", "Etcd", "Exports", "NFSServer", .grdb, .sqlite]),
+    .library("Sources/MDS/ClusterControl", ["Accounts", "AdminServer", "Origin"]),
     .library(
-      "Sources/MDS/MetadataServer", ["ClusterControl", "Filer", "StateStorage"],
+      "Sources/MDS/MetadataServer", ["ClusterControl", "Filer", "LocalDisk", "StateStorage"],
       .eachCall + .testable),
 
     .library("Sources/Peer/PeerDirectories", ["Coherence", "VFS"], .hotPath + .testable),
@@ -246,7 +246,10 @@ let package = Package(
     .tests("Tests/System/HouseTests", ["Support", "TestSupport", .yams]),
     .tests(
       "Tests/System/ProcessTests",
-      ["ClusterControl", "LabTraits", "LoadGenerator", "RawNFS", "StateStorage", "TestPKI"],
+      [
+        "ClusterControl", "LabTraits", "LoadGenerator", "LocalDisk", "RawNFS", "StateStorage",
+        "TestPKI",
+      ],
       exclude: ["Samples"]),
     .tests("Tests/System/SmokeTests", ["LabTraits", "LoadGenerator"]),
     .tests(

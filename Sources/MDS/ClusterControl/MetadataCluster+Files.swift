@@ -6,7 +6,6 @@ import ClusterWire
 import Coherence
 import Exports
 import Linux
-import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4

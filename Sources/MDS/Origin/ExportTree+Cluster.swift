@@ -12,17 +12,17 @@ extension ExportTree {
   /// these.
   package var serverName: [UInt8] {
     let derived = HKDF<SHA256>.deriveKey(
-      inputKeyMaterial: disk.key, info: Array("p2pnfs server name, 1".utf8), outputByteCount: 16)
+      inputKeyMaterial: key, info: Array("p2pnfs server name, 1".utf8), outputByteCount: 16)
     return derived.withUnsafeBytes { Array($0) }
   }
 
   /// The signer for blocks of exported files. Its key is stable across restarts.
-  package var blockSigner: BlockSigner { BlockSigner(secret: disk.key) }
+  package var blockSigner: BlockSigner { BlockSigner(secret: key) }
 
   /// This server's member ID in the cluster's gossip, which is stable across restarts.
   package var memberID: MemberID {
     let derived = HKDF<SHA256>.deriveKey(
-      inputKeyMaterial: disk.key, info: Array("p2pnfs member number, 1".utf8), outputByteCount: 8)
+      inputKeyMaterial: key, info: Array("p2pnfs member number, 1".utf8), outputByteCount: 8)
     return MemberID(derived.withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
   }
 

@@ -1,6 +1,7 @@
 import Dispatch
 import Glibc
 import Synchronization
+import Telemetry
 
 /// Watches directories or files with inotify(7). Thread-safe.
 public final class InodeWatch: Sendable {
@@ -203,4 +204,14 @@ public final class InodeWatch: Sendable {
       return false
     }
   }
+}
+
+extension Problem.Kind {
+  package static let directoriesUnwatched = Problem.Kind(
+    "directories_unwatched",
+    summary: """
+      a directory cannot be watched, so peers see changes on the server up to 30 s late, and \
+      writers send more requests
+      """,
+    remedy: "raise fs.inotify.max_user_watches and fs.inotify.max_user_instances on the MDS's host")
 }

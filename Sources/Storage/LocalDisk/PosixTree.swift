@@ -224,20 +224,6 @@ public final class PosixTree: Sendable {
     try portability.verify(definitions, against: (try? portability.published()) ?? [:])
   }
 
-  /// Returns, by name, the documents that a tree has left in a state directory. A tree on another
-  /// store that contains them accepts the same filehandles.
-  /// - Throws: ``StateStoreError`` if a document exists but cannot be read.
-  public static func documents(
-    inStateDirectory directory: String
-  ) throws(StateStoreError) -> [String: [UInt8]] {
-    let names = [
-      FilehandleKey.document, ExportGenerations.document, FileSystemGenerations.document,
-    ]
-    var documents: [String: [UInt8]] = [:]
-    for name in names { documents[name] = try DirectoryStateStore(directory: directory).read(name) }
-    return documents
-  }
-
   public var capabilities: FileSystemCapabilities<PosixObject, PosixFile> {
     FileSystemCapabilities(
       writing: writer, namespace: mutator, space: writer, copying: writer, xattrs: xattrs,

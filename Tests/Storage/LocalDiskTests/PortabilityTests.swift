@@ -37,7 +37,7 @@ extension TreeFixture {
     let single = try fixture.tree(fixture.definitions("export"))
     let file = try single.walk("data/f")
     let change = try single.change(of: file)
-    for (name, bytes) in try PosixTree.documents(inStateDirectory: fixture.state) {
+    for (name, bytes) in try TreeDocuments.read(inStateDirectory: fixture.state) {
       try SharedDirectory(fixture).replace(name, with: bytes)
     }
     var times: [Nfstime4?] = []

@@ -66,17 +66,17 @@ import Testing
     "Origin": [
       "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode",
       "ClusterRPC", "ClusterWire",
-      "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSState", "Placement", "RPC",
+      "Coherence", "Exports", "Linux", "NFSServer", "NFSState", "Placement", "RPC",
       "Swarm", "VFS",
     ],
     "StateStorage": [
-      "AdminAPI", "AdminServer", "Etcd", "Exports", "LocalDisk", "NFSServer", "NFSSessions",
+      "AdminAPI", "AdminServer", "Etcd", "Exports", "NFSServer", "NFSSessions",
       "NFSState", "Settings",
     ],
     "ClusterControl": [
       "Accounts", "AdminAPI", "AdminServer", "Availability", "ClusterRPC",
       "ClusterWire",
-      "Coherence", "Exports", "Linux", "LocalDisk", "NFSServer", "NFSSessions", "NFSState",
+      "Coherence", "Exports", "Linux", "NFSServer", "NFSSessions", "NFSState",
       "NodeIdentity", "Origin", "Placement", "RPC", "Settings", "Swarm", "VFS",
     ],
     // Peer

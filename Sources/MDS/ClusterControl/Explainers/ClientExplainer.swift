@@ -1,7 +1,6 @@
 import AdminAPI
 import AdminServer
 import Exports
-import LocalDisk
 import NFSv4
 import ONCRPC
 import Settings
@@ -23,7 +22,7 @@ package struct ClientExplainer: Sendable {
     self.caller = caller
     self.cluster = cluster
     let names = question.path.split(separator: "/")
-    exports = cluster.service.operations.fileSystem.disk.exports(for: caller.address)
+    exports = cluster.service.operations.fileSystem.exports(for: caller.address)
       .filter { names.starts(with: $0.pseudo.split(separator: "/")) }
       .sorted { $0.pseudo < $1.pseudo }.map(\.exportID)
   }

@@ -1,7 +1,6 @@
 import AdminAPI
 import AdminServer
 import Exports
-import LocalDisk
 import NFSServer
 import NFSState
 import NFSv4
@@ -138,7 +137,7 @@ struct MountExplainer {
     else {
       return "a new mount stays at the MDS: " + obstacle(toReferring: client, for: object)
     }
-    let exports = service.operations.fileSystem.disk.exports(for: client.host)
+    let exports = service.operations.fileSystem.exports(for: client.host)
     if exports.contains(where: { $0.pseudo == "/" }),
       !exports.contains(where: { $0.exportID == object.exportID && $0.pseudo != "/" })
     {

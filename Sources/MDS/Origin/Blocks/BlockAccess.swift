@@ -1,7 +1,6 @@
 import ClusterNode
 import ClusterWire
 import Exports
-import LocalDisk
 import Logging
 import NFSServer
 import NFSState
@@ -267,8 +266,8 @@ package final class BlockAccess: Sendable {
   /// Returns the reply to PERMIT. May block if the arguments name a file.
   func permit(_ arguments: PERMIT1args, uploader: MemberID, at host: HostAddress) -> PERMIT1reply {
     let address = server(arguments.member)?.origin ?? arguments.address
-    guard tree.disk.registry.exportIDs(forPeerAt: host).contains(arguments.export),
-      tree.disk.registry.exportIDs(forPeerAt: address).contains(arguments.export)
+    guard tree.exportIDs(forPeerAt: host).contains(arguments.export),
+      tree.exportIDs(forPeerAt: address).contains(arguments.export)
     else { return PERMIT1reply(.PERMIT1_REFUSED) }
     // A peer that accepts a request may have to fetch the blocks itself.
     func permit(_ id: UInt64) -> PERMIT1res {
@@ -311,7 +310,7 @@ package final class BlockAccess: Sendable {
     _ reply: inout KEEP1res, to arguments: KEEP1args, from member: MemberID, at host: HostAddress
   ) {
     let distributed = self.distributed
-    reply.exports = tree.disk.registry.exportIDs(keptByPeerAt: host)
+    reply.exports = tree.exportIDs(keptByPeerAt: host)
     reply.withdrawals = distributed.position
     let keeper = serveRules.holder(member, at: host, in: arguments.export)
     reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, keeper) }

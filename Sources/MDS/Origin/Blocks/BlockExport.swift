@@ -3,7 +3,6 @@ import ClusterNode
 import ClusterWire
 import Dispatch
 import Exports
-import LocalDisk
 import NFSServer
 import NFSv4
 import NIOCore

@@ -1,4 +1,3 @@
-import Backends
 import ClusterNode
 import ClusterWire
 import Coherence

@@ -4,7 +4,6 @@ import Coherence
 import Dispatch
 import Exports
 import Linux
-import LocalDisk
 import NFSServer
 import NFSv4
 import NIOCore

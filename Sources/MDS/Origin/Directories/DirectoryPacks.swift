@@ -1,4 +1,3 @@
-import Backends
 import ClusterWire
 import Coherence
 import Exports

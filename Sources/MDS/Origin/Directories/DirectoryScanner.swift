@@ -3,7 +3,6 @@ import Coherence
 import Crypto
 import Exports
 import Linux
-import LocalDisk
 import NFSServer
 import NFSv4
 import NIOCore

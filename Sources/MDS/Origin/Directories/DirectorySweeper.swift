@@ -1,7 +1,6 @@
-import Backends
 import ClusterWire
 import Coherence
-import LocalDisk
+import Exports
 import NFSServer
 import NFSv4
 import Support
@@ -91,7 +90,7 @@ struct DirectorySweeper: Sendable {
 
   /// Returns the directories that may list a mount point that has appeared or disappeared.
   private func takeRemounted() -> [UInt64] {
-    let exports = operations.fileSystem.disk.monitor.takeExportsWithChangedMounts()
+    let exports = operations.fileSystem.takeExportsWithChangedMounts()
     guard !exports.isEmpty else { return [] }
     let (all, building) = objects.withTable { ($0.distributed.map(\.value), $0.building) }
     return building

@@ -1,7 +1,7 @@
-import Backends
 import ClusterWire
 import Coherence
 import Dispatch
+import Exports
 import NFSServer
 import NFSv4
 import Support

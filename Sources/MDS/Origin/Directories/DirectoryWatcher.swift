@@ -1,7 +1,6 @@
-import Backends
 import ClusterWire
 import Coherence
-import LocalDisk
+import Exports
 import NFSServer
 import NFSv4
 import Support

@@ -1,6 +1,6 @@
-import Backends
 import ClusterWire
 import Coherence
+import Exports
 import NFSServer
 import NFSv4
 import Support

@@ -1,5 +1,4 @@
 import Exports
-import LocalDisk
 import Logging
 import Support
 import Synchronization
@@ -86,7 +85,7 @@ package final class RuleScanner: Sendable {
   private func walkOnce(_ serveRules: ServeRules) -> Bool {
     let names = serveRules.excludedNames.withLock { $0 }
     let exports = serveRules.tree.exports.filter(\.definition.hasServeRules)
-    let problems = serveRules.tree.disk.problems
+    let problems = serveRules.tree.problems
     var files: [UInt64] = []
     var complete: Set<UInt32> = []
     for export in exports {

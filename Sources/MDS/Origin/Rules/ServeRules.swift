@@ -1,6 +1,5 @@
 import Exports
 import Linux
-import LocalDisk
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -32,8 +31,8 @@ public final class ServeRules: Sendable {
   /// Loads the list of distributed files, and becomes the tree's observer.
   package init(_ tree: ExportTree) {
     self.tree = tree
-    distributed = DistributedFiles(store: tree.disk.store, problems: tree.disk.problems)
-    tree.disk.events.observer = self
+    distributed = DistributedFiles(store: tree.store, problems: tree.problems)
+    tree.observer = self
   }
 
   package var tableSizes: [TableSize] {

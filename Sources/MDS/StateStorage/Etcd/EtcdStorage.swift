@@ -1,7 +1,6 @@
 import Etcd
 import Exports
 import Glibc
-import LocalDisk
 import Logging
 import NFSState
 import Synchronization
@@ -155,7 +154,7 @@ package struct EtcdStorage: Sendable {
         "etcd has no state under \(store.prefix), although this MDS was in a cluster; check "
           + "failover.cluster, restore etcd, or empty \(directory) to start a new cluster")
     }
-    var documents = try PosixTree.documents(inStateDirectory: directory)
+    var documents = try TreeDocuments.read(inStateDirectory: directory)
     let isImport = !documents.isEmpty
     guard isImport || !isResuming else {
       throw StateStoreError(

@@ -37,7 +37,7 @@ package final class ExportGenerations: Sendable {
     }
   }
 
-  package static let document = "exports.json"
+  package static let document = TreeDocuments.exportGenerations
   private let store: any StateStore
   private let logger: Logger
   /// The entries by export ID. The lock is held while the document is written, which is rare.

@@ -123,7 +123,7 @@ package final class FileSystemGenerations: Sendable {
     var ended: [UInt64: EndedVersions] = [:]
   }
 
-  package static let document = "generations.json"
+  package static let document = TreeDocuments.fileSystemGenerations
   private let store: any StateStore
   private let bootID: String?
   private let logger: Logger

@@ -280,13 +280,3 @@ final class NameWatch: Sendable {
     }
   }
 }
-
-extension Problem.Kind {
-  package static let directoriesUnwatched = Problem.Kind(
-    "directories_unwatched",
-    summary: """
-      a directory cannot be watched, so peers see changes on the server up to 30 s late, and \
-      writers send more requests
-      """,
-    remedy: "raise fs.inotify.max_user_watches and fs.inotify.max_user_instances on the MDS's host")
-}
