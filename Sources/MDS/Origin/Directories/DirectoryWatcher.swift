@@ -1,6 +1,7 @@
 import ClusterWire
 import Coherence
 import Exports
+import Linux
 import NFSServer
 import NFSv4
 import Support

@@ -1,3 +1,4 @@
+import ClusterRPC
 import ClusterWire
 import Logging
 import NFSSessions
