@@ -17,13 +17,13 @@ import Testing
       ("member protocol", "Wire/ClusterWire/BlockProtocol", "bounds[1] :"),
       ("gossip", "Cluster/Membership/SwimDatagram", "let format"),
       ("filehandles", "Storage/Exports/Filehandle", "let version"),
-      ("state", "Daemon/StateStorage/StateFormat", "let current"),
-      ("recovery database", "Daemon/StateStorage/Local/SQLiteRecoveryStore", "let schemaVersion"),
-      ("distributed files", "Daemon/Origin/Rules/DistributedFiles", "let formatVersion"),
+      ("state", "MDS/StateStorage/StateFormat", "let current"),
+      ("recovery database", "MDS/StateStorage/Local/SQLiteRecoveryStore", "let schemaVersion"),
+      ("distributed files", "MDS/Origin/Rules/DistributedFiles", "let formatVersion"),
       ("cache segments", "Cluster/BlockCache/SegmentHeader", "let formatVersion"),
       ("cache records", "Cluster/BlockCache/RecordHeader", "let formatVersion"),
       ("cache checkpoints", "Cluster/BlockCache/SegmentCheckpoint", "let formatVersion"),
-      ("mount journal", "Daemon/PeerNFS/Mounts/MountStore", "let magic"),
+      ("mount journal", "Peer/PeerNFS/Mounts/MountStore", "let magic"),
     ])
   func formats(name: String, file: String, declaration: String) throws {
     let lines = try Repository.text("Sources/\(file).swift").split(separator: "\n")
