@@ -80,7 +80,7 @@ public final class PosixObject: FileObject {
   let idleReader = Mutex<Descriptor?>(nil)
   /// The last result of `AccessControl.isWorldReadable`, and the version that it is for.
   let worldReadable = Mutex<(change: Changeid4, isReadable: Bool)?>(nil)
-  let visibility = Mutex(Visibility.Memo())
+  let visibility = Mutex(DiskVisibility.Memo())
 
   /// The export's ID; 0 for the pseudo file system.
   public var exportID: UInt32 {

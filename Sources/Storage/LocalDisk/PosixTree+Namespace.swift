@@ -233,15 +233,12 @@ extension PosixTree: ExportPolicy {
     let access = Access4(rawValue: try access(to: object, wanted: wanted.rawValue, for: caller))
     let (value, isReachable) = try visibility.classify(
       file, status,
-      at: object.handle == directory.handle ? above : Visibility.path(ofEntryIn: above),
+      at: object.handle == directory.handle ? above : DiskVisibility.path(ofEntryIn: above),
       for: permissions.identity(of: caller, on: file))
     guard try host.status(of: file.descriptor).changed == status.changed else {
       throw .NFS4ERR_DELAY
     }
-    let isReadable =
-      object.type == .NF4DIR
-      ? access.isSuperset(of: [.READ, .LOOKUP]) : !access.isDisjoint(with: [.READ, .EXECUTE])
-    return (value, access, isReachable && isReadable)
+    return (value, access, isReachable && Visibility.allowsReading(access, of: object.type))
   }
 
   /// Returns the exports that admit an address, except those that an enclosing one hides from it.

@@ -57,7 +57,7 @@ public final class PosixTree: Sendable {
 
   let options: Options
   package let store: any StateStore
-  package let visibility: Visibility
+  package let visibility: DiskVisibility
   package let events: TreeEvents
   package let problems: ProblemTracker
   package let host: HostFiles
@@ -161,7 +161,7 @@ public final class PosixTree: Sendable {
     changes = ChangeTracker(host: host, options: options, problems: problems)
     let storage = StableStorage(host: host)
     self.store = store
-    visibility = Visibility(host: host, key: key)
+    visibility = DiskVisibility(host: host, key: key)
     events = TreeEvents(visibility: visibility)
     let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
     mountTracker = MountTracker(

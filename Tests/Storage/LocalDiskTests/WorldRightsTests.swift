@@ -1,3 +1,4 @@
+import Exports
 import NFSv4
 import NIOCore
 import Testing

@@ -327,8 +327,8 @@ package struct FilerContents {
   private func requirePublic(_ object: FilerObject, wasReadByAll: Bool) throws(Nfsstat4) {
     let (common, seen) = (export.commonRights, object.lastSeen)
     _ = try object.acl(seen)
-    if wasReadByAll, common.presumed(object, seen) & CommonRights.read != 0 { return }
-    guard try common.confirm(object, seen) & CommonRights.read == 0 else { return }
+    if wasReadByAll, common.presumed(object, seen).contains(.read) { return }
+    guard try !common.confirm(object, seen).contains(.read) else { return }
     object.ancestors.first?.state.withLock { $0.hasExceptions = true }
     throw .NFS4ERR_STALE
   }

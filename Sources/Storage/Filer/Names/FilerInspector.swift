@@ -67,7 +67,7 @@ package struct FilerInspector {
     let isHere = seen.status.fsid == directory.inode.key.fsid
     // What the MDS learns about a file's rights later changes its class or its pack.
     let traits =
-      UInt64(export.commonRights.presumed(object, seen))
+      UInt64(export.commonRights.presumed(object, seen).rawValue)
       + (object.state.withLock { $0.isDistinct } ? 8 : 0)
     let state = object.change(seen) ^ traits << 60
     return EntryObservation(

@@ -43,7 +43,7 @@ package final class FilerObject: FileObject {
     /// The ACL is nil if the filer does not show it.
     var acl: (value: [Nfsace4]?, epoch: UInt64)?
     /// The result of `CommonRights.confirm`, with the `FilerExport.rulesNumber` of that time.
-    var commonRights: (bits: UInt32, epoch: UInt64, rules: Int)?
+    var commonRights: (rights: WorldRights, epoch: UInt64, rules: Int)?
     /// Whether the filer has refused everybody an entry of this directory that looked public.
     var hasExceptions = false
     /// Whether some user's rights to it have differed from those to files that look alike.

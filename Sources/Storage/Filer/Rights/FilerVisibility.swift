@@ -1,4 +1,3 @@
-import Crypto
 import Exports
 import NFSv4
 import NIOCore
@@ -7,11 +6,9 @@ import Support
 import VFS
 import XDR
 
-/// Finds the paths and the permission classes of a filer's objects.
+/// Finds the paths and the `CommonRights` of a filer's objects, and applies `Visibility` to them.
 ///
-/// An object is *public* if every user of the export may read it and search all directories from
-/// the export's root to one of its names. A directory that not every user may search *guards* the
-/// objects below it. Each state of each object is a class of its own.
+/// Each state of each object is a class of its own.
 package struct FilerVisibility {
   private static let slash = UInt8(ascii: "/")
   /// Longer chains of parents are cycles that renames at the filer have left in the cache.
@@ -74,23 +71,20 @@ package struct FilerVisibility {
 
   /// Returns the paths that lead to an object now, each with the directories on it.
   private func paths(of object: FilerObject, hint: [UInt8]?) throws(Nfsstat4)
-    -> [(path: [UInt8], above: [FilerObject])]
+    -> [(path: [UInt8], found: [FilerObject])]
   {
-    var found: [(path: [UInt8], above: [FilerObject])] = []
-    func check(_ paths: [[UInt8]]) throws(Nfsstat4) {
-      for path in paths where !found.contains(where: { $0.path == path }) {
-        guard let trail = try trail(path), trail.last === object else { continue }
-        found.append((path, trail.dropLast()))
-      }
+    func directories(on path: [UInt8]) throws(Nfsstat4) -> [FilerObject]? {
+      guard let trail = try trail(path), trail.last === object else { return nil }
+      return Array(trail.dropLast())
     }
-    try check(lastPaths(of: object) + (hint.map { [$0] } ?? []))
+    let found = try Visibility.names(among: lastPaths(of: object) + [hint], resolve: directories)
     guard found.isEmpty else { return found }
     // After a restart or a rename at the filer, only a directory can say where it is.
     let above = object.state.withLock { $0.locations.first?.directory }
     let start =
       object.type == .NF4DIR ? object : above.flatMap { export.objects.cached(remote: $0) }
-    if let start, (try? locate(start)) != nil { try check(lastPaths(of: object)) }
-    return found
+    guard let start, (try? locate(start)) != nil else { return [] }
+    return try Visibility.names(among: lastPaths(of: object), resolve: directories)
   }
 
   /// Finds the names of a directory and of those above it.
@@ -161,21 +155,22 @@ package struct FilerVisibility {
   private func guards(_ directories: [FilerObject], before others: [FilerObject] = [])
     throws(Nfsstat4) -> [UInt64]
   {
-    Set(try guards(among: directories, before: others).map(\.digest)).sorted()
+    Visibility.guards(try guards(among: directories, before: others).map(\.digest))
   }
 
   private func guards(among directories: [FilerObject], before others: [FilerObject] = [])
     throws(Nfsstat4) -> [(directory: FilerObject, digest: UInt64)]
   {
     let common = export.commonRights
-    let mayBeOpen = directories.allSatisfy {
-      common.presumed($0, $0.lastSeen) & CommonRights.search != 0
+    let mayBeOpen = directories.allSatisfy { directory in
+      !Visibility.isGuard { _ in common.presumed(directory, directory.lastSeen) }
     }
     common.prepare(directories + (mayBeOpen ? others : []))
     var found: [(directory: FilerObject, digest: UInt64)] = []
     for directory in directories {
       let seen = try directory.snapshot(since: since)
-      guard try common.confirm(directory, seen) & CommonRights.search == 0 else { continue }
+      let rights: WorldRights = try common.confirm(directory, seen)
+      guard Visibility.isGuard(worldRights: { _ in rights }) else { continue }
       // A guard keeps its digest when its entries change, or all classes below it would change too.
       let status = seen.status
       let numbers = [xxh3Hash64(directory.remote.bytes, seed: 0)]
@@ -189,10 +184,9 @@ package struct FilerVisibility {
   func classify(_ object: FilerObject, _ seen: FilerObject.Snapshot, below guards: [UInt64])
     -> PermissionClass
   {
-    let needed = CommonRights.read | (object.type == .NF4DIR ? CommonRights.search : 0)
-    let isPublic =
-      guards.isEmpty && !export.definition.requiresKerberos
-      && export.commonRights.presumed(object, seen) & needed == needed
+    let isPublic: Bool = Visibility.isPublic(
+      isDirectory: object.type == .NF4DIR, below: guards, in: export.definition,
+      worldRights: { _ in export.commonRights.presumed(object, seen) })
     let id = digest(
       [object.identity(in: seen.status), isPublic ? 1 : 0] + guards, seen.status, acl: nil)
     return PermissionClass(id: id, isPublic: isPublic)
@@ -206,9 +200,7 @@ package struct FilerVisibility {
     status.owner.encode(to: &encoder)
     status.group.encode(to: &encoder)
     encoder.array(acl ?? []) { $0.encode(to: &$1) }
-    var hmac = export.hmac
-    encoder.finishContiguous().withUnsafeReadableBytes { hmac.update(data: $0) }
-    return max(1, hmac.finalize().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
+    return Visibility.digest(of: encoder.finishContiguous(), with: export.hmac)
   }
 
   /// See `SharedFiles.rights`.
@@ -221,12 +213,12 @@ package struct FilerVisibility {
     guard let first = objects.first, directory.export === export else { throw .NFS4ERR_ACCESS }
     let user = try export.user(caller)
     askTogether(about: objects, in: directory, as: user)
-    guard var above = try paths(of: directory, hint: nil).first?.above else {
+    guard var above = try paths(of: directory, hint: nil).first?.found else {
       throw .NFS4ERR_ACCESS
     }
     if first !== directory { above.append(directory) }
     let guards = try guards(among: above)
-    let digests = Set(guards.map(\.digest)).sorted()
+    let digests = Visibility.guards(guards.map(\.digest))
     func classify() throws(Nfsstat4) -> PermissionClass {
       PermissionClass(
         uniting: try objects.map { object throws(Nfsstat4) in
@@ -253,11 +245,7 @@ package struct FilerVisibility {
       }
       throw .NFS4ERR_DELAY
     }
-    let access = all[0]
-    let isReadable =
-      first.type == .NF4DIR
-      ? access.isSuperset(of: [.READ, .LOOKUP]) : !access.isDisjoint(with: [.READ, .EXECUTE])
-    return (value, access, isReachable && isReadable)
+    return (value, all[0], isReachable && Visibility.allowsReading(all[0], of: first.type))
   }
 
   /// Sends the calls that `rights` needs in one round trip. At a far filer, it adds those that a

@@ -166,8 +166,6 @@ public final class Export: Sendable {
   /// Whether at least some clients may write.
   package var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
 
-  package var requiresKerberos: Bool { rules.withLock { $0 }.definition.requiresKerberos }
-
   package var updatesAccessTimes: Bool { rules.withLock { $0 }.definition.updatesAccessTimes }
 
   /// The identity under which a caller's requests are carried out.

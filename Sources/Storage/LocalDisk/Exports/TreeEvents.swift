@@ -9,10 +9,10 @@ package final class TreeEvents: Sendable {
     weak var observer: (any TreeObserver)?
   }
 
-  private let visibility: Visibility
+  private let visibility: DiskVisibility
   private let reference = Mutex(Reference())
 
-  package init(visibility: Visibility) { self.visibility = visibility }
+  package init(visibility: DiskVisibility) { self.visibility = visibility }
 
   /// The observer, which is not retained.
   package var observer: (any TreeObserver)? {

@@ -186,7 +186,7 @@ package struct PosixInspector {
     _ permissions: Permissions, of object: PosixObject, _ entry: PosixObject.File,
     _ status: FileStatus
   ) throws(Nfsstat4) -> EntryClass {
-    let name = object === directory ? path : Visibility.path(ofEntryIn: path)
+    let name = object === directory ? path : DiskVisibility.path(ofEntryIn: path)
     guard let value = try tree.visibility.classify(permissions, entry, status, at: name)
     else { throw .NFS4ERR_ACCESS }
     let mask = Bitmap4(attributes: [FATTR4.ACL])

@@ -3,6 +3,7 @@ import Exports
 import Glibc
 import Linux
 import NFSv4
+import NIOCore
 import XDR
 
 /// An object's extended attributes, with the values of those that can affect its permissions.
@@ -93,11 +94,11 @@ package struct Permissions: Hashable, Sendable {
 
   /// Returns the input of a digest.
   /// - Parameter guards: the digests of the directories above the object.
-  package func encoded(below guards: [UInt64]) -> [UInt8] {
+  package func encoded(below guards: [UInt64]) -> ByteBuffer {
     var encoder = XDREncoder()
     encoder.opaque(Array("permissions".utf8))
     for list in [numbers, guards] { encoder.array(list) { $1.uint64($0) } }
     encoder.array(attributes) { $1.opaque($0) }
-    return Array(encoder.finishContiguous().readableBytesView)
+    return encoder.finishContiguous()
   }
 }

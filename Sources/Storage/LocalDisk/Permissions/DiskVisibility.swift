@@ -7,17 +7,12 @@ import ONCRPC
 import Support
 import Synchronization
 
-/// Decides which objects are *public*: every user of the export may read the object and search all
-/// directories from the export's root to one of its names. All other objects are *private*, and
-/// so is everything in an export that requires Kerberos.
-///
-/// A directory that not every user may search *guards* the objects below it. An object's
-/// ``PermissionClass`` consists of its own `Permissions` and those of its guards.
+/// Finds the paths and the `Permissions` of a disk's objects, and applies `Visibility` to them.
 ///
 /// Changes to the object itself and changes by clients take effect immediately. Changes that local
 /// processes make to the directories above it take effect within a second, which is before peers
 /// can fetch anything that was written after them.
-package final class Visibility: Sendable {
+package final class DiskVisibility: Sendable {
   /// Cached results are valid while this value stays the same.
   struct Stamp: Hashable, Sendable {
     var second: Int64
@@ -92,8 +87,8 @@ package final class Visibility: Sendable {
   package func isPublic(
     _ object: Descriptor, _ status: FileStatus, at path: [UInt8], in export: Export
   ) throws(Nfsstat4) -> Bool {
-    guard try guards(above: path, in: export) == [] else { return false }
-    return try isWorldReadable(object, status, export)
+    guard let guards = try guards(above: path, in: export) else { return false }
+    return try isPublic(object, status, below: guards, in: export)
   }
 
   private func leads(_ path: [UInt8], to status: FileStatus, in export: Export) throws(Nfsstat4)
@@ -126,15 +121,14 @@ package final class Visibility: Sendable {
     }
     let permissions = try permissions(of: file.descriptor, status, file.export, file.mount)
     let local = file.export.relativePath(of: file.descriptor, host.procFD)
-    var names: [ClassifiedPath] = []
-    for case let path? in [local, memo.otherPath, hint()] {
-      guard !names.contains(where: { $0.path == path }),
-        try leads(path, to: status, in: file.export),
-        let value = try classify(permissions, file, status, at: path)
-      else { continue }
-      names.append(ClassifiedPath(path: path, permissionClass: value))
+    let found: [(path: [UInt8], found: PermissionClass)] = try Visibility.names(
+      among: [local, memo.otherPath, hint()]
+    ) { path throws(Nfsstat4) in
+      guard try leads(path, to: status, in: file.export) else { return nil }
+      return try classify(permissions, file, status, at: path)
     }
-    object.visibility.withLock { [names] in $0.names = (stamp, status.changed, names) }
+    let names: [ClassifiedPath] = found.map(ClassifiedPath.init)
+    object.visibility.withLock { $0.names = (stamp, status.changed, names) }
     return names
   }
 
@@ -152,7 +146,7 @@ package final class Visibility: Sendable {
   package func classify(
     _ file: PosixObject.File, _ status: FileStatus, at path: [UInt8], for identity: CallerIdentity
   ) throws(Nfsstat4) -> (PermissionClass, isReachable: Bool) {
-    var guards = Set<UInt64>()
+    var guards: [UInt64] = []
     var isReachable = true
     // Start at the top, because a remote file system may let only this user pass a guard.
     for above in Self.directories(above: path).reversed() {
@@ -165,10 +159,10 @@ package final class Visibility: Sendable {
         isReachable = false
       }
       guard try guardDigest(of: opened, file.export) == digest else { throw .NFS4ERR_DELAY }
-      guards.insert(digest)
+      guards.append(digest)
     }
     let permissions = try permissions(of: file.descriptor, status, file.export, file.mount)
-    return (try classify(permissions, file, status, below: guards.sorted()), isReachable)
+    return (try classify(permissions, file, status, below: Visibility.guards(guards)), isReachable)
   }
 
   private func classify(
@@ -177,7 +171,7 @@ package final class Visibility: Sendable {
   ) throws(Nfsstat4) -> PermissionClass {
     PermissionClass(
       id: digest(permissions, below: guards),
-      isPublic: guards.isEmpty ? try isWorldReadable(file.descriptor, status, file.export) : false)
+      isPublic: try isPublic(file.descriptor, status, below: guards, in: file.export))
   }
 
   private func permissions(
@@ -187,15 +181,16 @@ package final class Visibility: Sendable {
   }
 
   private func digest(_ permissions: Permissions, below guards: [UInt64]) -> UInt64 {
-    var hmac = hmac
-    hmac.update(data: permissions.encoded(below: guards))
-    return max(1, hmac.finalize().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
+    Visibility.digest(of: permissions.encoded(below: guards), with: hmac)
   }
 
   /// Returns the digest of a directory's permissions; nil if every user may search it.
   private func guardDigest(of directory: Descriptor, _ export: Export) throws(Nfsstat4) -> UInt64? {
     let status = try host.status(of: directory)
-    if try allowsEveryUser(X_OK, directory, status, export) { return nil }
+    let isGuard: Bool = try Visibility.isGuard { wanted throws(Nfsstat4) in
+      try worldRights(among: wanted, directory, status, export)
+    }
+    guard isGuard else { return nil }
     return digest(try permissions(of: directory, status, export, nil), below: [])
   }
 
@@ -221,8 +216,8 @@ package final class Visibility: Sendable {
     for key in unknown.reversed() {
       guard let opened = try open(key.path, in: export) else { return nil }
       do throws(Nfsstat4) {
-        if let digest = try guardDigest(of: opened, export), !guards.contains(digest) {
-          guards = (guards + [digest]).sorted()
+        if let digest = try guardDigest(of: opened, export) {
+          guards = Visibility.guards(guards + [digest])
         }
       } catch {
         // The server of a network file system may not show the ACL of a private directory.
@@ -247,29 +242,27 @@ package final class Visibility: Sendable {
     }
   }
 
-  private func isWorldReadable(_ object: Descriptor, _ status: FileStatus, _ export: Export)
-    throws(Nfsstat4) -> Bool
-  {
-    if export.requiresKerberos { return false }
-    return try allowsEveryUser(status.isDirectory ? R_OK | X_OK : R_OK, object, status, export)
-  }
-
-  /// - Parameter wanted: a combination of `R_OK` and `X_OK`.
-  private func allowsEveryUser(
-    _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus, _ export: Export
+  private func isPublic(
+    _ object: Descriptor, _ status: FileStatus, below guards: [UInt64], in export: Export
   ) throws(Nfsstat4) -> Bool {
-    let rules = export.definition.clients
-    // The anonymous users are the export's only users.
-    if rules.allSatisfy({ $0.squash == .all }) {
-      for user in Set(rules.map { CallerIdentity(.none, $0) }) {
-        guard try allows(user, wanted, descriptor, status) else { return false }
-      }
-      return true
+    try Visibility.isPublic(isDirectory: status.isDirectory, below: guards, in: export.definition) {
+      wanted throws(Nfsstat4) in
+      try worldRights(among: wanted, object, status, export)
     }
-    return try WorldRights(of: descriptor, status, in: export, host).isSuperset(
-      of: WorldRights(rawValue: wanted))
   }
 
+  private func worldRights(
+    among wanted: WorldRights, _ object: Descriptor, _ status: FileStatus, _ export: Export
+  ) throws(Nfsstat4) -> WorldRights {
+    try Visibility.worldRights(among: wanted, in: export.definition, hasHiddenRules: false) {
+      () throws(Nfsstat4) in
+      try WorldRights(of: object, status, in: export, host)
+    } granted: { user throws(Nfsstat4) in
+      try allows(user, Int32(wanted.rawValue), object, status) ? wanted : []
+    }
+  }
+
+  /// - Parameter wanted: a combination of `R_OK` and `X_OK`, which are the bits of a mode.
   private func allows(
     _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus
   ) throws(Nfsstat4) -> Bool {

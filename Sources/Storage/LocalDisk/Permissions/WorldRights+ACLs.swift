@@ -1,25 +1,15 @@
 import Accounts
-import Glibc
+import Exports
 import Linux
 import NFSv4
 import NIOCore
 import XDR
 
-/// The rights that an object's mode and ACLs give to every user. This is the one definition of
-/// "world-readable", on which public files, signed grants and directory objects all rely.
-struct WorldRights: OptionSet, Sendable {
-  let rawValue: Int32
-
-  static let read = WorldRights(rawValue: R_OK)
-  /// The right to execute a file or to search a directory.
-  static let execute = WorldRights(rawValue: X_OK)
-}
-
 extension WorldRights {
   /// - Parameter acls: the extended attributes in the `system` namespace, where Linux shows every
   ///   kind of ACL. One that is unknown or malformed leaves no rights.
   init(mode: UInt32, acls: [String: [UInt8]]) {
-    self.init(rawValue: Int32(mode >> 6 & mode >> 3 & mode & 0o5))
+    self.init(mode: mode)
     for (name, value) in acls {
       switch name {
       // A default ACL applies only to new entries, and `nfs4_acl` includes the other two.
@@ -35,7 +25,7 @@ extension WorldRights {
   init(of file: Descriptor, _ status: FileStatus, in export: Export, _ host: HostFiles)
     throws(Nfsstat4)
   {
-    self.init(mode: UInt32(status.mode), acls: [:])
+    self.init(mode: UInt32(status.mode))
     // An ACL can only remove rights, and that of a private object may be unreadable.
     guard !isEmpty, status.type != .NF4LNK else { return }
     do throws(Nfsstat4) {
@@ -53,7 +43,7 @@ extension WorldRights {
   private static func ofPosixACL(_ encoded: [UInt8]) -> WorldRights {
     guard let acl = PosixACL(encoded: encoded) else { return [] }
     return WorldRights(
-      rawValue: Int32((acl.users + acl.groups).reduce(acl.group) { $0 & $1.rights }))
+      rawValue: UInt32((acl.users + acl.groups).reduce(acl.group) { $0 & $1.rights }))
   }
 
   private static func ofNFS4ACL(_ encoded: [UInt8]) -> WorldRights {
@@ -61,6 +51,6 @@ extension WorldRights {
     let entries = try? decoder.array(limit: Nfsace4.countLimit) { d throws(XDRError) in
       try Nfsace4(from: &d)
     }
-    return WorldRights(rawValue: Int32(entries?.rightsOfEveryone ?? 0))
+    return WorldRights(rawValue: entries?.rightsOfEveryone ?? 0)
   }
 }
