@@ -125,7 +125,7 @@ extension PosixTree: NamespaceReading {
     else { return nil }
     let changed = try host.liveStatus(of: directory, file).changed
     // Another change within the same clock tick would have the same ctime.
-    return HostClock.realtimeNanoseconds &- changed < AccessCache<LookupKey, NfsFh4>.tick
+    return HostClock.realtimeNanoseconds &- changed < ClockTick.fineNanoseconds
       ? nil : changed
   }
 

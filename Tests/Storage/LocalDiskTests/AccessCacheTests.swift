@@ -1,3 +1,4 @@
+import Linux
 import Testing
 
 @testable import LocalDisk
@@ -34,7 +35,7 @@ import Testing
   @Test("a result for an object that changed just now, or in the future, is not cached")
   func tick() {
     var replies = AccessCache<Int, String>(limit: 3)
-    for changed in [Self.now - AccessCache<Int, String>.tick + 1, Self.now, Self.now + 1] {
+    for changed in [Self.now - ClockTick.fineNanoseconds + 1, Self.now, Self.now + 1] {
       replies.insert("yes", for: 1, changed: changed, now: Self.now)
       #expect(replies.value(for: 1, changed: changed, now: Self.now) == nil)
     }

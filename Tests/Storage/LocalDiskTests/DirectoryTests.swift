@@ -21,7 +21,7 @@ import Testing
     // stopped, so check that it really has passed, and change the directory again.
     var lateCount = 0
     while let early = try tree.listingVersion(of: root, for: rootCaller) {
-      try #require(HostClock.realtimeNanoseconds - early >= AccessCache<LookupKey, NfsFh4>.tick)
+      try #require(HostClock.realtimeNanoseconds - early >= ClockTick.fineNanoseconds)
       lateCount += 1
       try #require(lateCount < 100, "the listing always had a version")
       try tree.make("late \(lateCount)")

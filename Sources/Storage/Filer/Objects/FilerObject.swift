@@ -251,8 +251,7 @@ package final class FilerObject: FileObject {
     guard export.client.facts.version == .v3, export.versions.mayBeCurrent(snapshot.status) else {
       return nil
     }
-    // A tick takes at most 10 ms on Linux and 16 ms on Windows. FAT counts in steps of two seconds.
-    return snapshot.firstSeen + .milliseconds(snapshot.status.isCoarse ? 2000 : 20)
+    return snapshot.firstSeen + ClockTick.limit(forNanoseconds: snapshot.status.changed.nseconds)
   }
 
   /// Waits for up to 20 ms. Call it before reading anything that all nodes will share for as long

@@ -23,9 +23,14 @@ package struct RemoteClock: Sendable {
 
   /// Whether the clock may still show a ctime, however far it is behind this machine's.
   package func mayShow(_ changed: SettlingClock.Time, uptime: Instant) -> Bool {
-    let tickEnd = changed.nanoseconds == 0 ? 2.1 : Double(changed.nanoseconds) / 1e9 + 0.1
+    let tickEnd = Double(changed.nanoseconds) / 1e9 + Self.coarseStep(of: changed) + 0.1
     return Double(changed.seconds) + tickEnd > origins[0] + uptime.sinceOrigin / .seconds(1)
       * Self.rate
+  }
+
+  /// Without nanoseconds, the file system may count in steps of this many seconds.
+  private static func coarseStep(of changed: SettlingClock.Time) -> Double {
+    changed.nanoseconds == 0 ? Double(ClockTick.coarseSeconds) : 0
   }
 
   /// Records a ctime, and returns whether the clock has certainly left it behind.
@@ -38,8 +43,7 @@ package struct RemoteClock: Sendable {
     let elapsed = seconds * Self.rate
     let index = age < -0.5 ? 1 : 0
     origins[index] = max(origins[index], time - elapsed)
-    // Without nanoseconds, the file system may count in steps of up to two seconds.
-    let wait = Double(SettlingClock.settlingNanoseconds) / 1e9 + (changed.nanoseconds == 0 ? 2 : 0)
+    let wait = Double(SettlingClock.settlingNanoseconds) / 1e9 + Self.coarseStep(of: changed)
     let settledFor = max(age - Self.skewLimit, origins[index] + elapsed - time - wait)
     var first = seconds
     if let known = sightings[object] {

@@ -16,8 +16,6 @@ import Support
 package struct AccessCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   /// The default lifetime of an entry. All times in this type are in nanoseconds.
   static var usualLifetime: Int64 { 1_000_000_000 }
-  /// Twice the longest clock tick that Linux can be built with.
-  package static var tick: Int64 { 20_000_000 }
 
   private struct Entry: Sendable {
     var changed: Int64
@@ -53,7 +51,7 @@ package struct AccessCache<Key: Hashable & Sendable, Value: Sendable>: Sendable 
   /// Caches a result that was obtained after `now`.
   /// - Parameter changed: the object's ctime, read before the result.
   package mutating func insert(_ value: Value, for key: Key, changed: Int64, now: Int64) {
-    guard now &- changed >= Self.tick else { return }
+    guard now &- changed >= ClockTick.fineNanoseconds else { return }
     entries[key] = Entry(changed: changed, insertedAt: now, value: value)
   }
 }

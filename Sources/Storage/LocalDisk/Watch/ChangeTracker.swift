@@ -102,8 +102,9 @@ final class ChangeTracker: Sendable {
   /// a client that lists it meanwhile lists it again. ``NameWatch`` covers clients' own changes.
   private func mayRepeat(_ status: FileStatus, _ mount: FileSystemMount) -> Bool {
     let now = HostClock.coarse
-    // Without nanoseconds, the file system may count in steps of two seconds.
-    guard status.ctime.nanoseconds != 0 else { return status.ctime.seconds >= now.seconds &- 2 }
+    guard status.ctime.nanoseconds != 0 else {
+      return status.ctime.seconds >= now.seconds &- ClockTick.coarseSeconds
+    }
     guard (status.ctime.seconds, status.ctime.nanoseconds) >= now else { return false }
     return !Self.hasFineTimestamps || !mount.traits.hasMultigrainTimestamps
   }
