@@ -26,7 +26,7 @@ package final class FilerExport: Sendable {
   let entries = EntryCache()
   let verdicts = Verdicts()
   let readers: KnownReaders
-  let versions: Versions
+  let versions: FilerVersions
   let lockedNames: LockedNames
   /// The number of files that clients have open.
   let openCount = Atomic(0)
@@ -100,7 +100,7 @@ package final class FilerExport: Sendable {
         generation: Self.generation(of: root, at: address, client),
         longHandles: try LongHandles(
           store: store, document: "filer-handles-\(suffix)", problems: problems))
-      versions = try Versions(
+      versions = try FilerVersions(
         watcher: watcher, store: store, document: "filer-versions-\(suffix)", problems: problems)
       leftovers = try LeftoverNames(store: store, document: "filer-hidden-\(suffix)")
       rootFSID = root.fsid

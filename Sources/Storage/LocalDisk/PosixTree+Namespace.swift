@@ -145,7 +145,7 @@ extension PosixTree: AttributeReading {
   {
     var attributes = try attributeReader.attributes(
       of: object, mask: mask, asLastSeen: object.isRemote)
-    if object.isRemote { attributes.change = RemoteMount.transientChange() }
+    if object.isRemote { attributes.change = RemoteChange.transient() }
     return attributes
   }
 

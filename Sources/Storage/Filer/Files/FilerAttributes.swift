@@ -295,7 +295,8 @@ package struct FilerAttributes {
       }
       return ((), nil)
     }
-    return ChangeInfo4(atomic: false, before: Versions.transient(), after: Versions.transient())
+    return ChangeInfo4(
+      atomic: false, before: RemoteChange.transient(), after: RemoteChange.transient())
   }
 }
 

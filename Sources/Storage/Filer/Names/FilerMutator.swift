@@ -41,7 +41,7 @@ package struct FilerMutator {
       }
       do throws(Nfsstat4) {
         let existing = try export.names.lookup(name, in: directory, as: user, since: nil)
-        let change = ChangeInfo4(atomic: false, before: 0, after: Versions.transient())
+        let change = ChangeInfo4(atomic: false, before: 0, after: RemoteChange.transient())
         return Created(
           object: existing, file: nil, attributesSet: Bitmap4(), directoryChange: change)
       } catch {
@@ -284,7 +284,7 @@ package struct FilerMutator {
   private func finish(
     _ effect: Effect, in directory: FilerObject, before: FilerObject.Snapshot?, _ begun: Ticket
   ) -> ChangeInfo4 {
-    let earlier = before.map(directory.change) ?? Versions.transient()
+    let earlier = before.map(directory.change) ?? RemoteChange.transient()
     let atomic = effect.change.atomic
     export.entries.doubt(effect.names.map(\.name), in: directory, isOwnChange: true)
     // If case is ignored, another spelling of the name may be cached as missing.
@@ -297,7 +297,7 @@ package struct FilerMutator {
     guard let ticket = directory.inode.endChange(begun, isModified: true),
       let found = effect.change.attributes,
       let after = try? directory.absorb(found, ticket, keepsEpoch: isOnlyChange)
-    else { return ChangeInfo4(atomic: false, before: earlier, after: Versions.transient()) }
+    else { return ChangeInfo4(atomic: false, before: earlier, after: RemoteChange.transient()) }
     if let before, let atomic, atomic.before != before.status.change {
       directory.state.withLock { $0.changedByOthersAt = begun.sentAt }
     }

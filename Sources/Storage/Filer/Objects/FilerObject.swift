@@ -19,7 +19,7 @@ package final class FilerObject: FileObject {
     /// Whether every later change will alter the attributes.
     var isSettled = false
     /// The change attribute until then. No earlier state has had it.
-    var transient = Versions.transient()
+    var transient = RemoteChange.transient()
     /// Changes with the object, except for the MDS's own atomic changes of a directory's entries.
     var epoch = Ticket.next()
     /// When the call was sent whose reply began the epoch.

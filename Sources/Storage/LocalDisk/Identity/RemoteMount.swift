@@ -1,4 +1,5 @@
 import CLinux
+import Exports
 import Linux
 import NFSv4
 import Support
@@ -21,8 +22,6 @@ package final class RemoteMount: Sendable {
   private let traits: FileSystemTraits
   /// How long a version lasts while the ctime is in doubt.
   private let lifetimeSeconds = Atomic<Int64>(1)
-  /// It starts at the current time, so that no earlier process has used its values.
-  private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
   init(_ traits: FileSystemTraits, root: FileStatus, lifetime: Duration) {
     // Cluster file systems keep their caches coherent.
@@ -50,6 +49,9 @@ package final class RemoteMount: Sendable {
   }
 
   /// Whether every later change of an object will have another ctime.
+  ///
+  /// statx(2) hides a server's own change attribute, and two changes can share a ctime. Until an
+  /// object has settled, it therefore looks changed each time, and clients cache nothing of it.
   package func isSettled(_ status: FileStatus, now: SettlingClock.Time) -> Bool {
     let changed = (status.ctime.seconds, status.ctime.nanoseconds)
     let uptime = MonotonicClock.now()
@@ -66,20 +68,11 @@ package final class RemoteMount: Sendable {
   /// Returns the change attribute of a settled object, without the generation.
   ///
   /// A server may keep the ctime of a file that grows, so the size counts too, and so does the time
-  /// if the version expires. Their hash adds less than a second, which keeps the versions of
-  /// different ctimes in order.
+  /// if the version expires.
   package func settledChange(of status: FileStatus, now: SettlingClock.Time) -> Changeid4 {
     let period = expires(status) ? now.seconds / lifetimeSeconds.load(ordering: .relaxed) : 0
     let size = status.type == .NF4REG ? status.size : 0
     let mixed = size &* 0x9e37_79b9_7f4a_7c15 &+ UInt64(bitPattern: period) &* 0xc2b2_ae3d_27d4_eb4f
-    return status.change &+ (mixed >> 34)
-  }
-
-  /// Returns a change attribute that has never been reported, and is higher than any ctime.
-  ///
-  /// statx(2) hides a server's own change attribute, and two changes can share a ctime. Until an
-  /// object has settled, it therefore looks changed each time, and clients cache nothing of it.
-  package static func transientChange() -> Changeid4 {
-    1 << 62 | lastTransient.wrappingAdd(1, ordering: .relaxed).newValue
+    return RemoteChange.settled(ctime: status.change, hash: mixed)
   }
 }

@@ -1,4 +1,5 @@
 import CLinux
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -13,7 +14,7 @@ import VFS
 /// change that would leave the attribute the same advances the mtime by a nanosecond if the mtime
 /// is in the same tick, and otherwise waits for the next tick. Changes by local processes within
 /// one coarse tick share a value; see `ContentVersion.isSettled` and `mayRepeat`. On a remote
-/// mount, an object has a `RemoteMount.transientChange` until it has settled.
+/// mount, an object has a `RemoteChange.transient` until it has settled.
 final class ChangeTracker: Sendable {
   private let host: HostFiles
   private let options: PosixTree.Options
@@ -59,7 +60,7 @@ final class ChangeTracker: Sendable {
   private func changeTime(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
     if let remote = mount.remote {
       return isSettled(status, mount)
-        ? remote.settledChange(of: status, now: options.now()) : RemoteMount.transientChange()
+        ? remote.settledChange(of: status, now: options.now()) : RemoteChange.transient()
     }
     return inFlight.seen(status.change(mount.timeGrain), InodeKey(status))
   }
@@ -144,7 +145,7 @@ final class ChangeTracker: Sendable {
     // Each status of a remote file could flush what has been written to it.
     guard mount.remote == nil else {
       let change = ChangeInfo4(
-        atomic: false, before: RemoteMount.transientChange(), after: RemoteMount.transientChange())
+        atomic: false, before: RemoteChange.transient(), after: RemoteChange.transient())
       return (try body(), change)
     }
     let done = try changing(InodeKey(try host.status(of: descriptor)), descriptor, mount, body)

@@ -10,8 +10,8 @@ import Telemetry
 /// Computes the change attributes under which clients and peers cache a filer's objects.
 ///
 /// That of a settled object depends only on what the filer reports, so caches outlast a restart of
-/// the MDS. It is the ctime plus a hash of less than a second, which keeps versions in order.
-final class Versions: Sendable {
+/// the MDS. See `RemoteChange`.
+final class FilerVersions: Sendable {
   /// The versions whose contents have changed although their attributes have not.
   private struct Ended: Codable {
     /// How often the state with each `FilerStatus.fingerprint` has ended.
@@ -28,8 +28,6 @@ final class Versions: Sendable {
 
   /// The document is rewritten as a whole. When it is full, peers check all their files again.
   private static let endedLimit = 4096
-  /// It starts at the current time, so that no earlier process has used its values.
-  private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
 
   let writeBack = WriteBackClock()
   private let current: Mutex<ReadDelegations>
@@ -72,11 +70,6 @@ final class Versions: Sendable {
     return current.withLock { exchange(&$0, with: delegations) }.watcher
   }
 
-  /// Returns a change attribute that has never been reported, and is higher than any settled one.
-  static func transient() -> Changeid4 {
-    1 << 62 | lastTransient.wrappingAdd(1, ordering: .relaxed).newValue
-  }
-
   /// Whether the filer's clock had left an object's ctime behind when the call was sent.
   func isSettled(_ status: FilerStatus, sentAt: Instant) -> Bool {
     let (now, uptime) = (HostClock.coarse, MonotonicClock.now())
@@ -108,7 +101,8 @@ final class Versions: Sendable {
     var bytes = ByteBuffer()
     let token = delegations.token(of: object, seen)
     bytes.writeMultipleIntegers(fingerprint, count, period, token)
-    return seen.status.packedChangeTime &+ xxh3Hash64(bytes, seed: 0) >> 34
+    return RemoteChange.settled(
+      ctime: seen.status.packedChangeTime, hash: xxh3Hash64(bytes, seed: 0))
   }
 
   /// Gives an object with these attributes another change attribute. Call `save` afterwards.
