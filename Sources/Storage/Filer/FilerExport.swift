@@ -25,7 +25,7 @@ package final class FilerExport: Sendable {
   let objects: ObjectTable
   let entries = EntryCache()
   let verdicts = Verdicts()
-  let readers: KnownReaders
+  let readers: BackgroundCallers
   let versions: FilerVersions
   let lockedNames: LockedNames
   /// The number of files that clients have open.
@@ -89,7 +89,8 @@ package final class FilerExport: Sendable {
     let lockedNames = LockedNames(LockJournal("filer-locked-names-\(suffix)", in: store))
     options.describe = { lockedNames[$0] }
     let rule = definition.clients.first ?? ClientOptions()
-    readers = KnownReaders(anonymous: AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID))
+    readers = BackgroundCallers(
+      anonymous: AuthsysParms(uid: rule.anonymousUID, gid: rule.anonymousGID))
     let client = try options.connect()
     var watcher: (any FilerClient)?
     do throws(StorageError) {
@@ -133,7 +134,7 @@ package final class FilerExport: Sendable {
     return UInt32(truncatingIfNeeded: stableHash(directory + "\(root.fileid)".utf8))
   }
 
-  private static func describeRoot(of client: any FilerClient, as readers: KnownReaders)
+  private static func describeRoot(of client: any FilerClient, as readers: BackgroundCallers)
     throws(StorageError) -> (FilerStatus, limits: FileAttributes)
   {
     do throws(Nfsstat4) {
@@ -367,7 +368,7 @@ package final class FilerExport: Sendable {
     entries.expire(now: now)
     recentOpens.withLock { $0.expire(now: now) }
     verdicts.expire(keptFor: retentionTime, now: now)
-    readers.expire(keptFor: retentionTime, now: now)
+    readers.known.expire(keptFor: retentionTime, now: now)
     versions.expire(now: now)
     sweepSoon()
   }
@@ -376,7 +377,7 @@ package final class FilerExport: Sendable {
     versions.tableSizes + [
       TableSize("filer_objects", objects.count), TableSize("filer_names", entries.count),
       TableSize("filer_long_handles", objects.longHandleCount),
-      TableSize("filer_verdicts", verdicts.count), TableSize("known_readers", readers.count),
+      TableSize("filer_verdicts", verdicts.count), readers.known.tableSize,
       TableSize("filer_hidden_files", leftovers.count),
       TableSize("filer_locked_names", lockedNames.count),
       TableSize("filer_used_files", accessTimes.count),

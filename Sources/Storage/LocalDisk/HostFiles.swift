@@ -1,8 +1,8 @@
+import Exports
 import Glibc
 import Linux
 import NFSv4
 import Support
-import Synchronization
 
 /// Opens exported objects and reads their status, reporting failures as NFS status codes.
 ///
@@ -12,7 +12,7 @@ package final class HostFiles: Sendable {
   package let callers: CallerMode
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
-  package let readers = Mutex(KnownReaders())
+  package let readers: KnownReaders<CallerIdentity> = KnownReaders(keyLimit: 16_384, userLimit: 8)
 
   package init(
     procFD: Descriptor, callers: CallerMode, cache: DescriptorCache, removedFiles: RemovedFiles
@@ -107,7 +107,16 @@ package final class HostFiles: Sendable {
     _ identity: CallerIdentity, of descriptor: Descriptor, on mount: FileSystemMount?
   ) {
     guard mount?.remote != nil, let status = try? lastSeenStatus(of: descriptor) else { return }
-    readers.withLock { $0.record(identity, for: status) }
+    readers.record(identity, under: Self.readerKeys(of: status))
+  }
+
+  /// Only directories have keys of their own.
+  private static func readerKeys(of status: FileStatus) -> [KnownReaders<CallerIdentity>.Key] {
+    (status.isDirectory ? [status.ino, 0] : [0]).map {
+      KnownReaders.Key(
+        device: status.device, owner: .id(status.uid), group: .id(status.gid),
+        mode: UInt32(status.mode), fileid: $0)
+    }
   }
 
   /// Runs `body` as the server and, while it is refused, as each of the object's `KnownReaders`.
@@ -125,7 +134,7 @@ package final class HostFiles: Sendable {
     }
     if serverFirst, let result = try attempt(as: nil) { return result }
     let status = try Linux.status(of: descriptor, asLastSeen: true)
-    for user in readers.withLock({ $0.users(for: status) }) {
+    for user in readers.users(under: Self.readerKeys(of: status)) {
       if let result = try attempt(as: user) { return result }
     }
     if serverFirst { throw Errno(EACCES) }

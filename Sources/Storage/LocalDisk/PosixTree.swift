@@ -248,7 +248,7 @@ public final class PosixTree: Sendable {
   /// Releases expired lookups and access checks.
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
-    host.readers.withLock { $0.expire(now: now) }
+    host.readers.expire(now: now)
     for mount in registry.exports.flatMap(\.knownMounts) { mount.remote?.expire(now: now) }
     names.expire(now: now)
     visibility.expire(now: now)
@@ -261,7 +261,7 @@ public final class PosixTree: Sendable {
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
       TableSize("remote_ctimes", mounts.compactMap(\.remote).reduce(0) { $0 + $1.sightingCount }),
       TableSize("kernel_leases", WriterWatch.leaseCount),
-      TableSize("known_readers", host.readers.withLock { $0.count }),
+      host.readers.tableSize,
       TableSize("name_locks", mutator.nameLocks.deviceCount),
       TableSize("mounts", mounts.count),
     ]

@@ -111,7 +111,7 @@ import VFS
     try await run(grants: false, changed: now) { mds, names in
       let objects = try names.map { try #require(try mds.walk($0).filer) }
       let delegations = objects[0].export.versions.delegations
-      let errors = delegations.protect(objects, as: KnownReaders.root, isOpen: false)
+      let errors = delegations.protect(objects, as: BackgroundCallers.root, isOpen: false)
       #expect(errors == objects.map { _ in nil })
       #expect(try !doVersionsLast(mds))
     }
