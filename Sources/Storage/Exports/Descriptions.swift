@@ -65,10 +65,13 @@ package struct EntryObservation {
   /// Whether any later change will alter `version`.
   package let isSettled: Bool
 
-  package init(fileid: UInt64, identity: UInt64, version: UInt64?, isSettled: Bool) {
+  /// - Parameters:
+  ///   - key: the bytes by which the back end tells the object from all others.
+  ///   - state: a number that changes with the object; nil if it is on another file system.
+  package init(fileid: UInt64, key: ByteBuffer, state: UInt64?, isSettled: Bool) {
     self.fileid = fileid
-    self.identity = identity
-    self.version = version
+    identity = xxh3Hash64(key, seed: 0) & ~1
+    version = state.map { xxh3Hash64(key, seed: $0) | 1 }
     self.isSettled = isSettled
   }
 }

@@ -64,24 +64,3 @@ extension LocalLockWaiters {
   /// Whether a process on this host waits for a lock on a file.
   package func wait(for file: ExportedFile) -> Bool { file.disk.map(wait) ?? false }
 }
-
-extension PosixInspector: BackendInspector {
-  package func entry(named name: [UInt8]) throws(Nfsstat4) -> ExportedObject {
-    ExportedObject(try object(named: name))
-  }
-
-  package func observe(entry: ExportedObject) throws(Nfsstat4) -> EntryObservation {
-    guard let object = entry.disk else { throw .NFS4ERR_ACCESS }
-    return try observe(object)
-  }
-
-  package func listedAttributes(of entry: ExportedObject, mask: Bitmap4) -> FileAttributes? { nil }
-
-  package mutating func details(ofEntry entry: ExportedObject) throws(Nfsstat4) -> EntryDetails? {
-    guard let object = entry.disk else { return nil }
-    return try details(of: object)
-  }
-
-  /// The details of an entry on a disk are always exact.
-  package func confirmPublic(entries: [ExportedObject]) {}
-}

@@ -22,24 +22,3 @@ package protocol BackendFile: AnyObject, Sendable {
   func hasOverdueLocks(after silence: Duration) -> Bool
   func reportLostLock(because detail: String) -> Bool
 }
-
-/// What a back end keeps behind a `DirectoryInspector`, which describes most of these members.
-package protocol BackendInspector {
-  var path: [UInt8] { get }
-  var classes: [EntryClass] { get }
-  var fileid: UInt64 { get }
-  var parentFileid: UInt64? { get }
-  /// Whether the directory's file system keeps access times.
-  var recordsAccessTimes: Bool { get }
-
-  func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4)
-  func entry(named name: [UInt8]) throws(Nfsstat4) -> ExportedObject
-  func observe(_ name: [UInt8]) throws(Nfsstat4) -> EntryObservation
-  func observe(entry: ExportedObject) throws(Nfsstat4) -> EntryObservation
-  /// Returns an entry's attributes from the listing; nil if they must be read as for a client.
-  /// - Throws: I/O errors.
-  func listedAttributes(of entry: ExportedObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes?
-  mutating func details(ofEntry entry: ExportedObject) throws(Nfsstat4) -> EntryDetails?
-  func confirmPublic(entries: [ExportedObject]) throws(Nfsstat4)
-  func advanceChange()
-}

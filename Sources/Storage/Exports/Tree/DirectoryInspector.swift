@@ -44,7 +44,7 @@ package struct DirectoryInspector {
   /// Looks up a name.
   /// - Throws: NFS4ERR_NOENT; I/O errors.
   package func object(named name: [UInt8]) throws(Nfsstat4) -> ExportedObject {
-    try base.entry(named: name)
+    ExportedObject(try base.object(named: name))
   }
 
   /// Observes the entry with a name.
@@ -56,7 +56,7 @@ package struct DirectoryInspector {
   /// Observes an object that was found in the directory.
   /// - Throws: I/O errors.
   package func observe(_ object: ExportedObject) throws(Nfsstat4) -> EntryObservation {
-    try base.observe(entry: object)
+    try base.observe(any: object)
   }
 
   /// Returns the attributes of such an object, which are no older than its last observation.
@@ -64,7 +64,7 @@ package struct DirectoryInspector {
   package func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
     -> FileAttributes
   {
-    if let listed = try base.listedAttributes(of: object, mask: mask) { return listed }
+    if let listed = try base.listedAttributes(ofAny: object, mask: mask) { return listed }
     return try tree.attributes(of: object, mask: mask)
   }
 
@@ -72,14 +72,14 @@ package struct DirectoryInspector {
   /// - Returns: nil for a directory of the pseudo file system.
   /// - Throws: NFS4ERR_ACCESS if its permissions cannot be read; I/O errors.
   package mutating func details(of object: ExportedObject) throws(Nfsstat4) -> EntryDetails? {
-    try base.details(ofEntry: object)
+    try base.details(ofAny: object)
   }
 
   /// Makes `details` exact about which of these entries are public. At a filer, it otherwise leaves
   /// that to the first read.
   /// - Throws: I/O errors.
   package func confirmPublic(_ objects: [ExportedObject]) throws(Nfsstat4) {
-    try base.confirmPublic(entries: objects)
+    try base.confirmPublic(any: objects)
   }
 
   /// Gives the directory a new change attribute, so that clients look its names up again.

@@ -8,7 +8,7 @@ import VFS
 ///
 /// All that it returns is at most a second older than itself, however long the reading takes. One
 /// listing therefore answers for all entries.
-package struct FilerInspector {
+package struct FilerInspector: BackendInspector {
   package let directory: FilerObject
   package let path: [UInt8]
   package private(set) var classes: [EntryClass] = []
@@ -29,6 +29,10 @@ package struct FilerInspector {
     path = found.path
     guards = (found.own, found.entries)
   }
+
+  package var fileid: UInt64 { directory.fileid }
+
+  package var recordsAccessTimes: Bool { true }
 
   package var parentFileid: UInt64? {
     directory.state.withLock { $0.locations.first }
@@ -53,6 +57,11 @@ package struct FilerInspector {
   }
 
   /// - Throws: NFS4ERR_NOENT; I/O errors.
+  package func observe(_ name: [UInt8]) throws(Nfsstat4) -> EntryObservation {
+    try observe(object(named: name))
+  }
+
+  /// - Throws: NFS4ERR_NOENT; I/O errors.
   package func observe(_ object: FilerObject) throws(Nfsstat4) -> EntryObservation {
     let seen: FilerObject.Snapshot
     do throws(Nfsstat4) {
@@ -71,16 +80,23 @@ package struct FilerInspector {
       + (object.state.withLock { $0.isDistinct } ? 8 : 0)
     let state = object.change(seen) ^ traits << 60
     return EntryObservation(
-      fileid: object.fileid, identity: xxh3Hash64(object.remote.bytes, seed: 0) & ~1,
-      version: isHere ? xxh3Hash64(object.remote.bytes, seed: state) | 1 : nil,
+      fileid: object.fileid, key: object.remote.bytes, state: isHere ? state : nil,
       isSettled: isHere && seen.isSettled && !object.isVolatile)
   }
 
   /// - Throws: I/O errors.
-  package func attributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
+  package func listedAttributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes?
+  {
+    object.isExportRoot ? nil : try attributes(of: object, mask: mask)
+  }
+
+  private func attributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
   {
     try export.attributes.attributes(of: object, mask: mask, since: since)
   }
+
+  package func advanceChange() { _ = try? export.attributes.endVersion(of: directory) }
 
   /// Asks the filer whether entries that look public are.
   /// - Throws: I/O errors.
@@ -91,7 +107,7 @@ package struct FilerInspector {
   }
 
   /// - Throws: I/O errors.
-  package mutating func details(of object: FilerObject) throws(Nfsstat4) -> EntryDetails {
+  package mutating func details(of object: FilerObject) throws(Nfsstat4) -> EntryDetails? {
     let entries = listed.withLock { exchange(&$0, with: []) }
     if !entries.isEmpty {
       let links = export.meter.isFar ? entries.filter { $0.type == .NF4LNK } : []

@@ -9,7 +9,7 @@ import VFS
 /// Reads a mounted directory in order to describe it to peers. See `DirectoryInspector`.
 ///
 /// An empty name stands for the directory itself.
-package struct PosixInspector {
+package struct PosixInspector: BackendInspector {
   package let directory: PosixObject
   /// The directory's path below the export.
   package let path: [UInt8]
@@ -105,8 +105,7 @@ package struct PosixInspector {
         && !file.mount.isAutomount(first)
       ? try tree.changes.version(first, file.mount, nil, read) : nil
     return EntryObservation(
-      fileid: file.mount.fileid(first), identity: xxh3Hash64(bytes, seed: 0) & ~1,
-      version: version.map { xxh3Hash64(bytes, seed: $0.change) | 1 },
+      fileid: file.mount.fileid(first), key: bytes, state: version?.change,
       isSettled: version?.isSettled == true)
   }
 
@@ -140,6 +139,12 @@ package struct PosixInspector {
       child, status, file.export, mount,
       seenAs: PathIndex.Location(parent: file.identity, name: name))
   }
+
+  /// A listing of a disk has no attributes.
+  package func listedAttributes(of object: PosixObject, mask: Bitmap4) -> FileAttributes? { nil }
+
+  /// The details of an entry on a disk are always exact.
+  package func confirmPublic(_ objects: [PosixObject]) {}
 
   /// Reads what peers need to know about an object. Observe it before and afterwards.
   /// - Returns: nil for a directory of the pseudo file system.
