@@ -24,7 +24,7 @@ package final class FilerExport: Sendable {
   let hmac: HMAC<SHA256>
   let objects: ObjectTable
   let entries = EntryCache()
-  let verdicts = Verdicts()
+  let accessReplies = AccessReplies()
   let readers: BackgroundCallers
   let versions: FilerVersions
   let lockedNames: LockedNames
@@ -287,7 +287,7 @@ package final class FilerExport: Sendable {
   }
 
   /// Asks the filer again for each user's rights.
-  package func invalidateRights() { verdicts.removeAll() }
+  package func invalidateRights() { accessReplies.removeAll() }
 
   /// Makes the export's objects stale, and stops it.
   func withdraw(keepsLocks: Bool) {
@@ -367,7 +367,7 @@ package final class FilerExport: Sendable {
     if isOutOfReach { probe() }
     entries.expire(now: now)
     recentOpens.withLock { $0.expire(now: now) }
-    verdicts.expire(keptFor: retentionTime, now: now)
+    accessReplies.expire(keptFor: retentionTime, now: now)
     readers.known.expire(keptFor: retentionTime, now: now)
     versions.expire(now: now)
     sweepSoon()
@@ -377,7 +377,7 @@ package final class FilerExport: Sendable {
     versions.tableSizes + [
       TableSize("filer_objects", objects.count), TableSize("filer_names", entries.count),
       TableSize("filer_long_handles", objects.longHandleCount),
-      TableSize("filer_verdicts", verdicts.count), readers.known.tableSize,
+      TableSize("filer_verdicts", accessReplies.count), readers.known.tableSize,
       TableSize("filer_hidden_files", leftovers.count),
       TableSize("filer_locked_names", lockedNames.count),
       TableSize("filer_used_files", accessTimes.count),

@@ -140,7 +140,7 @@ package struct FilerAttributes {
   package func rights(to object: FilerObject, for caller: Caller, since: Instant? = nil)
     throws(Nfsstat4) -> Access4
   {
-    let granted = try export.verdicts.rights(
+    let granted = try export.accessReplies.rights(
       of: export.user(caller), to: object, since: since)
     let rights = granted.applicable(to: object.type)
     return export.isWritable(for: caller)

@@ -146,7 +146,7 @@ package struct FilerContents {
   private func isGranted(
     _ access: FileAccess, to user: AuthsysParms, _ object: FilerObject, since: Instant
   ) throws(Nfsstat4) -> Bool {
-    let rights = try export.verdicts.rights(of: user, to: object, since: since)
+    let rights = try export.accessReplies.rights(of: user, to: object, since: since)
     // The right to execute does not cover an open for writing, which could truncate the file.
     guard access.contains(.write) else { return !rights.isDisjoint(with: [.READ, .EXECUTE]) }
     // With NFSv3 no OPEN follows, and Linux's client requires both rights.
@@ -171,7 +171,7 @@ package struct FilerContents {
     var wanted = objects.indices.filter {
       objects[$0].type == .NF4REG && versions.mayDelegate(objects[$0])
     }
-    let rights = export.verdicts.rights(
+    let rights = export.accessReplies.rights(
       of: user, to: wanted.map { objects[$0] }, since: export.recently)
     wanted = zip(wanted, rights).filter { (try? $1.get())?.contains(.READ) == true }.map(\.0)
     let replies = export.client.readDelegations(of: wanted.map { objects[$0].remote }, as: user)

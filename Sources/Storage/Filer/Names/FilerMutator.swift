@@ -89,7 +89,7 @@ package struct FilerMutator {
     }
     let object = try export.names.entry(made.attributes, named: name, in: directory, ticket)
     object.state.withLock { $0.snapshot.foreignChange = nil }
-    export.verdicts.record(made.rights, of: user, to: object, ticket)
+    export.accessReplies.record(made.rights, of: user, to: object, ticket)
     return Created(
       object: object, file: nil, attributesSet: FilerAttributes.set(made.set, of: asked),
       directoryChange: changes[0])

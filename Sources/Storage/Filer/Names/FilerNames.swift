@@ -31,7 +31,7 @@ package struct FilerNames {
       export.entries.handle(of: name, in: directory, epoch: directory.lastSeen.epoch, since: oldest)
         != nil
     {
-      guard try export.verdicts.rights(of: user, to: directory, since: since).contains(.LOOKUP)
+      guard try export.accessReplies.rights(of: user, to: directory, since: since).contains(.LOOKUP)
       else { throw .NFS4ERR_ACCESS }
       if let known = try cached(name, in: directory, since: since),
         (try? known.snapshot(since: since).status.linkCount) ?? 0 > 0
@@ -83,7 +83,7 @@ package struct FilerNames {
     do throws(Nfsstat4) {
       let (found, rights) = try export.client.lookup(name, in: directory.remote, as: user)
       let object = try entry(found, named: name, in: directory, ticket)
-      export.verdicts.record(rights, of: user, to: object, ticket)
+      export.accessReplies.record(rights, of: user, to: object, ticket)
       record([(name, object.remote)], in: directory, epoch: epoch, ticket)
       return object
     } catch {
@@ -130,7 +130,7 @@ package struct FilerNames {
   package func parent(of directory: FilerObject, for caller: Caller) throws(Nfsstat4) -> FilerObject
   {
     try directory.requireDirectory()
-    guard try export.verdicts.rights(of: export.user(caller), to: directory).contains(.LOOKUP)
+    guard try export.accessReplies.rights(of: export.user(caller), to: directory).contains(.LOOKUP)
     else {
       throw .NFS4ERR_ACCESS
     }
@@ -191,7 +191,7 @@ package struct FilerNames {
     let user = try export.user(caller)
     // The directory has been checked since the caller's last lock, and its entries must be too.
     let since = max(export.recently, directory.state.withLock { $0.pointAt })
-    let rights = try export.verdicts.rights(of: user, to: directory, since: since)
+    let rights = try export.accessReplies.rights(of: user, to: directory, since: since)
     guard rights.contains(.READ) else { throw .NFS4ERR_ACCESS }
     let needsStatus = !mask.isSubset(of: Bitmap4(attributes: [FATTR4.RDATTR_ERROR]))
     return try list(directory, after: cookie, since: since, as: user) { entry in

@@ -61,7 +61,9 @@ struct CommonRights {
     -> WorldRights
   {
     let user: AuthsysParms = AuthsysParms(uid: anonymous.uid, gid: anonymous.gid)
-    switch export.verdicts.rights(of: user, to: [object], since: .distantPast, isReader: false)[0] {
+    switch export.accessReplies.rights(
+      of: user, to: [object], since: .distantPast, isReader: false)[0]
+    {
     case .failure(.NFS4ERR_ACCESS), .failure(.NFS4ERR_PERM): return []
     case .failure(let error): throw error
     case .success(let access):
@@ -78,7 +80,8 @@ struct CommonRights {
     }
     guard !open.isEmpty, !export.isOutOfReach else { return }
     let checks = anonymousUsers.map { user -> @Sendable () -> Void in
-      { [export] in export.verdicts.rights(of: user, to: open, since: .distantPast, isReader: false)
+      { [export] in
+        export.accessReplies.rights(of: user, to: open, since: .distantPast, isReader: false)
       }
     }
     concurrently(checks + [{ FilerObject.fetchACLs(of: open) }])

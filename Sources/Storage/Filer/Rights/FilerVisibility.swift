@@ -229,7 +229,7 @@ package struct FilerVisibility {
       _ = try export.commonRights.confirm(first, first.snapshot(since: since))
     }
     let value = try classify()
-    let isReachable = try export.verdicts.rights(
+    let isReachable = try export.accessReplies.rights(
       of: user, to: guards.map(\.directory), since: since
     )
     .map { result throws(Nfsstat4) in try result.get() }.allSatisfy { $0.contains(.LOOKUP) }
@@ -264,7 +264,7 @@ package struct FilerVisibility {
       { export.commonRights.prepare(ancestors + [directory]) },
     ]
     if export.meter.isFar,
-      objects.contains(where: { export.verdicts.cached(user, $0, since: since) == nil })
+      objects.contains(where: { export.accessReplies.cached(user, $0, since: since) == nil })
     {
       if isDirectory {
         jobs.append {
@@ -280,6 +280,6 @@ package struct FilerVisibility {
       }
     }
     concurrently(
-      [{ [wanted] in export.verdicts.rights(of: user, to: wanted, since: since) }] + jobs)
+      [{ [wanted] in export.accessReplies.rights(of: user, to: wanted, since: since) }] + jobs)
   }
 }

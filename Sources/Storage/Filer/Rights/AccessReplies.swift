@@ -9,14 +9,14 @@ import Synchronization
 ///
 /// A reply holds for one user and one state of one object. Equal permissions prove nothing about
 /// another object, which may be immutable, lie in a snapshot or have an ACL that the filer hides.
-final class Verdicts: Sendable {
+final class AccessReplies: Sendable {
   private struct Key: Hashable, Sendable {
     /// The `FilerObject.Snapshot.epoch`, which no other object has.
     let epoch: UInt64
     let user: AuthsysParms
   }
 
-  private struct Verdict: Sendable {
+  private struct Reply: Sendable {
     let rights: Access4
     let sentAt: Instant
     let object: Weak<FilerObject>
@@ -25,7 +25,7 @@ final class Verdicts: Sendable {
   }
 
   private struct State: Sendable {
-    var verdicts = BoundedCache<Key, Verdict>(capacity: 262_144)
+    var replies = BoundedCache<Key, Reply>(capacity: 262_144)
     var searchedAt = Instant.distantPast
     /// The replies to calls before this `Ticket.serial` are not recorded.
     var firstSerial: UInt64 = 0
@@ -41,7 +41,7 @@ final class Verdicts: Sendable {
 
   private let state = Mutex(State())
 
-  var count: Int { state.withLock { $0.verdicts.count } }
+  var count: Int { state.withLock { $0.replies.count } }
 
   /// Returns a user's rights to an object whose attributes are no older than `since`.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
@@ -79,8 +79,8 @@ final class Verdicts: Sendable {
     guard let seen = object.cached(since: since) else { return nil }
     let key = Key(epoch: seen.epoch, user: user)
     let known = state.withLock { state in
-      state.verdicts.update(key) { $0.isNeeded = true }
-      return state.verdicts.use(key)
+      state.replies.update(key) { $0.isNeeded = true }
+      return state.replies.use(key)
     }
     guard let known else { return nil }
     let age = MonotonicClock.now() - known.sentAt
@@ -100,13 +100,13 @@ final class Verdicts: Sendable {
     let (now, own) = (MonotonicClock.now(), Set(objects.map(\.lastSeen.epoch)))
     let key = Key(epoch: first.lastSeen.epoch, user: user)
     let found = state.withLock { state -> [Weak<FilerObject>] in
-      guard let then = state.verdicts[key]?.sentAt, now - then >= Self.lifetime,
+      guard let then = state.replies[key]?.sentAt, now - then >= Self.lifetime,
         now - state.searchedAt >= Self.renewal.interval
       else { return [] }
       state.searchedAt = now
-      return state.verdicts.lazy.filter { key, verdict in
-        key.user == user && verdict.isNeeded && now - verdict.sentAt >= Self.lifetime
-          && verdict.sentAt > then - Self.lifetime && verdict.sentAt < then + Self.lifetime
+      return state.replies.lazy.filter { key, reply in
+        key.user == user && reply.isNeeded && now - reply.sentAt >= Self.lifetime
+          && reply.sentAt > then - Self.lifetime && reply.sentAt < then + Self.lifetime
           && !own.contains(key.epoch)
       }.prefix(Self.renewal.limit).map(\.value.object)
     }
@@ -116,7 +116,7 @@ final class Verdicts: Sendable {
   private func renew(_ objects: [FilerObject], of user: AuthsysParms) {
     let keys = objects.map { Key(epoch: $0.lastSeen.epoch, user: user) }
     _ = FilerMeter.$isPrefetching.withValue(true) { ask(user, objects) }
-    state.withLock { state in for key in keys { state.verdicts.update(key) { $0.isNeeded = false } }
+    state.withLock { state in for key in keys { state.replies.update(key) { $0.isNeeded = false } }
     }
   }
 
@@ -154,7 +154,7 @@ final class Verdicts: Sendable {
   ) {
     state.withLock { state in
       guard ticket.serial >= state.firstSerial else { return }
-      state.verdicts[Key(epoch: seen.epoch, user: user)] = Verdict(
+      state.replies[Key(epoch: seen.epoch, user: user)] = Reply(
         rights: rights, sentAt: ticket.sentAt, object: Weak(object))
     }
   }
@@ -164,6 +164,6 @@ final class Verdicts: Sendable {
 
   /// - Parameter time: for how long a verdict can be used during an outage, or be renewed.
   func expire(keptFor time: Duration, now: Instant) {
-    state.withLock { $0.verdicts.expire(unusedFor: max(time, Self.lifetime), now: now) }
+    state.withLock { $0.replies.expire(unusedFor: max(time, Self.lifetime), now: now) }
   }
 }
