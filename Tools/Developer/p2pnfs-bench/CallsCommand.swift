@@ -9,7 +9,7 @@ import Terminal
 extension CallLoop.Kind: ExpressibleByArgument {}
 
 /// Measures what each kind of call costs a server whose caches are warm.
-struct CallsCommand: AsyncParsableCommand {
+struct CallsCommand: BenchmarkCommand {
   enum Server: String, CaseIterable, ExpressibleByArgument, Sendable { case floor, peer, mds }
 
   static let configuration = CommandConfiguration(
@@ -36,40 +36,39 @@ struct CallsCommand: AsyncParsableCommand {
   @Option(help: "The p2pnfsd of another build, to measure instead of this one.")
   var otherDaemon: String?
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
   func validate() throws {
     try check("rounds", rounds ?? 1, 1...10_000)
     try checkOtherDaemon(otherDaemon)
   }
 
-  func run() async throws {
-    try OutputFile.check(json)
-    let costs = try await interruptible {
-      try await Network.temporary { try await measure(on: $0) }
-    }
+  /// The cost of one call, by server and kind.
+  typealias Results = [String: [String: Int]]
+
+  func measure(_ progress: ProgressLine) async throws -> Results {
+    try await Network.temporary { try await measure(on: $0, progress) }
+  }
+
+  func lines(of costs: Results) -> [String] {
     let header =
       [instructions ? "instructions per call" : "CPU ns per call"] + servers.map(\.rawValue)
     let rows = kinds.map { kind in
       [kind.rawValue] + servers.map { "\(costs[$0.rawValue]?[kind.rawValue] ?? 0)" }
     }
-    print(TextTable.lines([header] + rows).joined(separator: "\n"))
-    try writeJSON(costs, to: json)
+    return TextTable.lines([header] + rows)
   }
 
-  /// Returns the cost of one call, by server and kind.
-  private func measure(on network: Network) async throws -> [String: [String: Int]] {
+  private func measure(on network: Network, _ progress: ProgressLine) async throws -> Results {
     let cluster = try await Cluster(on: network, nodeCount: 1)
     for number in 0..<CallLoop.fileCount {
       try Data((0..<CallLoop.fileBytes).map { _ in .random(in: 0...255) })
         .write(to: URL(filePath: "\(cluster.exportPath)/\(number)"))
     }
     try await Task.sleep(for: Cluster.settlingTime)
-    var costs: [String: [String: Int]] = [:]
-    let progress = ProgressLine()
+    var costs: Results = [:]
     for server in servers {
-      progress.show("Measuring the \(server)")
+      progress.note("Measuring the \(server)")
       let dumps = "\(network.directory)/counts-\(server)"
       let daemon = try await start(server, in: cluster, dumps: dumps)
       if server == .peer { try await warm(daemon) }
@@ -80,7 +79,6 @@ struct CallsCommand: AsyncParsableCommand {
       await cluster.mds.kill()
       try? FileManager.default.removeItem(atPath: cluster.mds.configuration.stateDirectory)
     }
-    progress.clear()
     return costs
   }
 

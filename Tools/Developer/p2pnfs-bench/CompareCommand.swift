@@ -6,7 +6,7 @@ import Lab
 import Terminal
 
 /// Benchmarks the MDS and the peer against other NFS servers on this machine.
-struct CompareCommand: AsyncParsableCommand {
+struct CompareCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "compare",
     abstract: "Compare p2pnfs with another build and nfs-ganesha under the same loads.",
@@ -55,8 +55,7 @@ struct CompareCommand: AsyncParsableCommand {
   @Option(help: "The size of the peer's memory cache. (default: 256MiB; for paths, its own)")
   var memory: ByteCount?
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
   @Option(help: "Write an HTML page with charts to this file.")
   var html: String?
@@ -78,19 +77,20 @@ struct CompareCommand: AsyncParsableCommand {
     try check("other-connections", otherConnections ?? 1, 1...16)
   }
 
-  func run() async throws {
-    try OutputFile.check(json, html)
-    let report = try await interruptible { try await measure(ProgressLine()) }
-    print(report.text)
-    try writeJSON(report, to: json)
+  func measure(_ progress: ProgressLine) async throws -> ComparisonReport {
+    try OutputFile.check(html)
+    let report: ComparisonReport = try await compare(progress)
     if let html { try Data(ComparisonPage(report).html.utf8).write(to: URL(filePath: html)) }
+    return report
   }
+
+  func lines(of report: ComparisonReport) -> [String] { [report.text] }
 
   private func isWanted(_ key: String) -> Bool {
     only.isEmpty || only.contains { key.hasPrefix($0) }
   }
 
-  private func measure(_ progress: ProgressLine) async throws -> ComparisonReport {
+  private func compare(_ progress: ProgressLine) async throws -> ComparisonReport {
     var report = ComparisonReport(coreCount: ProcessInfo.processInfo.activeProcessorCount)
     if only.isEmpty || !only.allSatisfy({ $0.hasPrefix("paths") }) {
       report.metrics = try await Network.temporary { try await measureLoads(on: $0, progress) }

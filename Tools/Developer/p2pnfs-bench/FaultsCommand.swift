@@ -6,7 +6,7 @@ import Lab
 import Terminal
 
 /// Measures how failures of other machines affect the surviving clients.
-struct FaultsCommand: AsyncParsableCommand {
+struct FaultsCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "faults",
     abstract: "Measure how long readers and writers stall when peers, clients or the MDS fail.",
@@ -46,40 +46,37 @@ struct FaultsCommand: AsyncParsableCommand {
   @Option(help: "The seed for the order and moments of those faults. By default, it is random.")
   var seed: UInt64?
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
   func validate() throws {
     try check("blocks", blocks, 1024...10_000_000)
     try check("rounds", rounds, 1...1000)
   }
 
-  func run() async throws {
-    let progress = ProgressLine()
+  func measure(_ progress: ProgressLine) async throws -> [Metric] {
     let faults = self.faults.isEmpty ? FailoverFault.allCases : self.faults
     let seed = self.seed ?? UInt64.random(in: 0..<1_000_000)
-    let results = try await report(json: json) {
-      var metrics: [Metric] = []
-      if only == nil || only == .clients {
-        metrics += try await Network.temporary { network in
-          try await FaultsTestBed(on: network, progress).measure()
-        }
+    var metrics: [Metric] = []
+    if only == nil || only == .clients {
+      metrics += try await Network.temporary { network in
+        try await FaultsTestBed(on: network, progress).measure()
       }
-      if only == nil || only == .cache {
-        metrics += try await Network.temporary { network in
-          [try await FullCache.restart(on: network, blockCount: blocks, progress)]
-        }
-      }
-      if only == nil || only == .failover {
-        let result = try await FailoverRounds.run(
-          rounds, of: faults, seed: seed, otherDaemon: otherDaemon, progress)
-        for failure in result.failures.prefix(20) { progress.note(failure) }
-        metrics += result.metrics
-      }
-      return metrics
     }
-    if results.contains(where: { $0.key == FailoverRounds.violationsKey && $0.value != 0 }) {
-      throw ExitCode(1)
+    if only == nil || only == .cache {
+      metrics += try await Network.temporary { network in
+        [try await FullCache.restart(on: network, blockCount: blocks, progress)]
+      }
     }
+    if only == nil || only == .failover {
+      let result = try await FailoverRounds.run(
+        rounds, of: faults, seed: seed, otherDaemon: otherDaemon, progress)
+      for failure in result.failures.prefix(20) { progress.note(failure) }
+      metrics += result.metrics
+    }
+    return metrics
+  }
+
+  func passes(_ metrics: [Metric]) -> Bool {
+    !metrics.contains { $0.key == FailoverRounds.violationsKey && $0.value != 0 }
   }
 }

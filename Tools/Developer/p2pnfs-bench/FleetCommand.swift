@@ -7,7 +7,7 @@ import LoadGenerator
 import Terminal
 
 /// Measures what an operator of many nodes depends on.
-struct FleetCommand: AsyncParsableCommand {
+struct FleetCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "fleet",
     abstract: "Measure how faults stay local, what failover costs, and an MDS with many nodes.",
@@ -27,31 +27,28 @@ struct FleetCommand: AsyncParsableCommand {
   var otherDaemon: String?
   @Option(help: "The number of nodes.") var nodes = 5000
   @Option(help: "The number of nodes that are replaced.") var replacements = 10_000
-  @Option(help: "Write the results as JSON to this file.") var json: String?
+  @OptionGroup var output: OutputOptions
 
   func validate() throws {
     try check("nodes", nodes, 1...10_000)
     try check("replacements", replacements, 0...1_000_000)
   }
 
-  func run() async throws {
-    let progress = ProgressLine()
-    try await report(json: json) {
-      var metrics: [Metric] = []
-      for part in only.map({ [$0] }) ?? Part.allCases {
-        progress.note("Measuring: \(part.rawValue)")
-        metrics += try await Network.temporary(part == .nodes ? .loopback : .namespaces) {
-          switch part {
-          case .stall: try await stall(on: $0)
-          case .flood: try await flood(on: $0)
-          case .changes: try await changes(on: $0)
-          case .nodes:
-            try await IdleFleet(on: $0, progress).measure(nodes, replacements)
-          }
+  func measure(_ progress: ProgressLine) async throws -> [Metric] {
+    var metrics: [Metric] = []
+    for part in only.map({ [$0] }) ?? Part.allCases {
+      progress.note("Measuring: \(part.rawValue)")
+      metrics += try await Network.temporary(part == .nodes ? .loopback : .namespaces) {
+        switch part {
+        case .stall: try await stall(on: $0)
+        case .flood: try await flood(on: $0)
+        case .changes: try await changes(on: $0)
+        case .nodes:
+          try await IdleFleet(on: $0, progress).measure(nodes, replacements)
         }
       }
-      return metrics
     }
+    return metrics
   }
 
   private func stall(on network: Network) async throws -> [Metric] {

@@ -5,7 +5,7 @@ import Lab
 import Terminal
 
 /// Checks that the daemons' state and cost stay flat under a long run of ordinary jobs.
-struct SoakCommand: AsyncParsableCommand {
+struct SoakCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "soak",
     abstract:
@@ -38,8 +38,7 @@ struct SoakCommand: AsyncParsableCommand {
   @Option(help: "The MDS's limit on file descriptors.")
   var descriptors = 1024
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
   func validate() throws {
     if let files { try check("files", files, 6000...10_000_000) }
@@ -47,19 +46,17 @@ struct SoakCommand: AsyncParsableCommand {
     try check("descriptors", descriptors, 512...1_048_576)
   }
 
-  func run() async throws {
-    let progress = ProgressLine()
+  func measure(_ progress: ProgressLine) async throws -> [SoakCheck] {
     let plan = SoakPlan(
       files: files ?? (short ? 6000 : 300_000),
       revocations: revocations ?? (short ? 2000 : 100_000),
       descriptors: descriptors, isShort: short)
-    try OutputFile.check(json)
-    let checks = try await interruptible {
-      try await Network.temporary { try await SoakTestBed(plan, on: $0, progress).run() }
-    }
-    let rows = [["", "measured", "limit"]] + checks.map(\.row)
-    print(TextTable.lines(rows).joined(separator: "\n"))
-    try writeJSON(checks, to: json)
-    guard checks.allSatisfy(\.passes) else { throw ExitCode(1) }
+    return try await Network.temporary { try await SoakTestBed(plan, on: $0, progress).run() }
   }
+
+  func lines(of checks: [SoakCheck]) -> [String] {
+    TextTable.lines([["", "measured", "limit"]] + checks.map(\.row))
+  }
+
+  func passes(_ checks: [SoakCheck]) -> Bool { checks.allSatisfy(\.passes) }
 }

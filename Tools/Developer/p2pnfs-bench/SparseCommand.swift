@@ -8,7 +8,7 @@ import LoadGenerator
 import Terminal
 
 /// Measures how much a peer fetches for a client that reads small parts of large files.
-struct SparseCommand: AsyncParsableCommand {
+struct SparseCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "sparse",
     abstract: "Measure how much a cold peer fetches for reads of 4 KiB.",
@@ -29,8 +29,7 @@ struct SparseCommand: AsyncParsableCommand {
   @Option(help: "The number of further nodes.")
   var clients = 1
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
   func validate() throws {
     try check("files", files, 1...1000)
@@ -39,21 +38,18 @@ struct SparseCommand: AsyncParsableCommand {
     try check("clients", clients, 1...200)
   }
 
-  func run() async throws {
-    let progress = ProgressLine()
-    try await report(json: json) {
-      var (heads, random) = (ImportTrace(), ImportTrace())
-      for number in 1...files {
-        heads.files["\(number)"] = 4 << 20
-        heads.steps += [Self.read(page: 0, of: "\(number)"), .init(.close, "\(number)")]
-      }
-      random.files["image"] = megabytes << 20
-      var seed: UInt32 = 1
-      for _ in 1...reads {
-        random.steps.append(Self.read(page: Int(rand_r(&seed)) % (megabytes << 8), of: "image"))
-      }
-      return try await measure("heads", heads, progress) + measure("random", random, progress)
+  func measure(_ progress: ProgressLine) async throws -> [Metric] {
+    var (heads, random) = (ImportTrace(), ImportTrace())
+    for number in 1...files {
+      heads.files["\(number)"] = 4 << 20
+      heads.steps += [Self.read(page: 0, of: "\(number)"), .init(.close, "\(number)")]
     }
+    random.files["image"] = megabytes << 20
+    var seed: UInt32 = 1
+    for _ in 1...reads {
+      random.steps.append(Self.read(page: Int(rand_r(&seed)) % (megabytes << 8), of: "image"))
+    }
+    return try await measure("heads", heads, progress) + measure("random", random, progress)
   }
 
   private static func read(page: Int, of path: String) -> ImportTrace.Step {
