@@ -136,13 +136,12 @@ let package = Package(
       "Tools/Operator/p2pnfs-tune", ["Assessment", "Benchmarks", "Commands", "Reports"]),
 
     .library("Tests/Lab", ["AdminAPI", "RPC", .subprocess, .yams]),
-    .library("Tools/Developer/ImportBenchmark", ["Assessment", "Lab"]),
     .program("Tools/Developer/p2pnfs-exercise", ["CLinux", .arguments]),
     .program("Tools/Developer/p2pnfs-demo", ["Commands", "Lab"]),
     .program(
       "Tools/Developer/p2pnfs-bench",
       [
-        "Benchmarks", "BlockStore", "ClusterRPC", "Commands", "ImportBenchmark", "RawNFS",
+        "Assessment", "Benchmarks", "BlockStore", "ClusterRPC", "Commands", "Lab", "RawNFS",
         "Reports",
       ]),
     .program(

@@ -1,7 +1,7 @@
 #!/bin/bash
 # run-job.sh JOB [NAME]: runs a job of `Tools/bench jobs` in the tree of the workload "everyday".
 #
-# A job prints the same on every file system, and its time in microseconds to standard error.
+# A job prints the same on every file system, and its time in seconds to standard error.
 # NAME distinguishes what it writes from the results of other runs.
 set -euo pipefail
 shopt -s nullglob
@@ -9,7 +9,7 @@ shopt -s nullglob
 timed() {
   local start=${EPOCHREALTIME/./}
   "$@"
-  echo $((${EPOCHREALTIME/./} - start)) >&2
+  echo "$((${EPOCHREALTIME/./} - start))e-6" >&2
 }
 
 # python_loop COUNT BYTES [SETUP]: times a loop that evaluates BYTES, without the start of Python.
@@ -20,7 +20,7 @@ total, start = 0, time.monotonic()
 ${3:-}
 for n in range($1): total = zlib.crc32($2, total)
 print(total)
-print((time.monotonic() - start) * 1e6, file=sys.stderr)"
+print(time.monotonic() - start, file=sys.stderr)"
 }
 
 neighbours() {

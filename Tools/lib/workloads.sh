@@ -2,7 +2,7 @@
 #
 # A workload is a folder with the directory to export (tree) and a shell command that runs in that
 # directory (command). It may also have programs that are installed on the node (local), options
-# and a companion (see ImportWorkload.swift). Each is built once; remove its folder to build it again.
+# and a companion (see Driver/Workload.swift). Each is built once; remove its folder to build it again.
 
 export P2PNFS_WORKLOADS=${P2PNFS_WORKLOADS:-$repository/.build-import}
 source "$repository/Tools/lib/programs.sh"

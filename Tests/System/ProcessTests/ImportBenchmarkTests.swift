@@ -34,6 +34,14 @@ extension ProcessTests {
       return try JSONDecoder().decode(Report.self, from: data).runs
     }
 
+    @Test("an unknown job is rejected as a usage error")
+    func unknownJob() async throws {
+      let script: String = #""$0" jobs --jobs import nonsense 2>&1; echo "status $?""#
+      let output: String = try await ChildProcess.check(
+        ["sh", "-c", script, Daemon.program("p2pnfs-bench")])
+      #expect(output.contains("'nonsense'") && output.hasSuffix("status 64\n"), "\(output)")
+    }
+
     @Test("the benchmark counts the calls of a Linux client and its peer, and replays them")
     func counts() throws {
       let folder = FileManager.default.temporaryDirectory.path + "/import-\(UUID().uuidString)"

@@ -28,7 +28,7 @@ struct CalibrationCommand: AsyncParsableCommand {
     let scenario = try Scenario.load(
       file: folder + "/../../../Tests/Tools/SimulationTests/Scenarios/calibration.yml")
     let runs = scenario.seeds.map {
-      Simulation.StormReport(Workload(scenario, seed: $0).run(Policy()).counters)
+      Simulation.StormReport(Simulation.Workload(scenario, seed: $0).run(Policy()).counters)
     }
     let real = try await interruptible {
       try await StormCommand.parse(Self.storm).measure(ProgressLine())

@@ -2,7 +2,6 @@ import ArgumentParser
 import Benchmarks
 import Commands
 import Foundation
-import ImportBenchmark
 import Lab
 import Terminal
 

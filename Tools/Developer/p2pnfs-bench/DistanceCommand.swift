@@ -1,14 +1,14 @@
 import ArgumentParser
+import Benchmarks
 import Commands
 import Foundation
-import ImportBenchmark
 import Lab
 import Terminal
 
 extension DistanceTestBed.Setup: ExpressibleByArgument {}
 
 /// Measures jobs whose storage is at the far end of a delay line.
-struct DistanceCommand: AsyncParsableCommand {
+struct DistanceCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "distance",
     abstract: "Count round trips to storage that is far away, beside a direct mount.",
@@ -74,16 +74,25 @@ struct DistanceCommand: AsyncParsableCommand {
   @Option(help: "Write the RPCs that cross the far link without TLS to this file.")
   var trace: String?
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
-  private struct Row: Encodable {
+  struct Row: Encodable, TableEntry {
     var link: Wiretap.Conditions
     var setup: Setup
     var job: String
     var stage: Stage
     var nodes: Int
     var cost: DistanceTestBed.Cost
+
+    var label: String {
+      "\(Text.number(link.roundTripMilliseconds)) ms, \(setup), \(job), \(stage)"
+    }
+
+    /// For the job `warm`, the time divided by the time that its bytes need on the link.
+    var timeOverLink: Double? {
+      guard job == Job.warm.rawValue, let rate = link.megabitsPerSecond else { return nil }
+      return cost.seconds / (Double(DistanceJob.warmingBytes * 8) / (Double(rate) * 1e6))
+    }
   }
 
   func validate() throws {
@@ -96,48 +105,34 @@ struct DistanceCommand: AsyncParsableCommand {
     guard stages.contains(.first) else { throw ValidationError("--stages: 'first' is missing") }
   }
 
-  func run() async throws {
-    try OutputFile.check(json, trace)
-    let rows = try await interruptible {
-      try await Network.temporary { try await measure(on: $0) }
-    }
-    let header = [
-      "ms", "job", "node", "setup", "round trips", "ratio", "seconds", "ratio", "MiB", "ratio",
-      "requests", "ratio",
-    ]
-    print(
-      TextTable.lines([header] + rows.map { cells(of: $0, among: rows) }).joined(separator: "\n"))
+  func measure(_ progress: ProgressLine) async throws -> [Row] {
+    try OutputFile.check(trace)
+    return try await Network.temporary { try await measure(on: $0, progress) }
   }
 
-  /// Returns the figures of a run, each with its ratio over the direct mount. The time of `warm` is
-  /// compared with the time that its bytes need on the link.
-  private func cells(of row: Row, among rows: [Row]) -> [String] {
-    func figures(_ cost: DistanceTestBed.Cost) -> [Double] {
-      let mebibytes = Double(cost.bytes) / Double(1 << 20)
-      return [Double(cost.roundTrips), cost.seconds, mebibytes, Double(cost.filer.requests)]
-    }
-    let direct = rows.first { $0.setup == .direct && $0.link == row.link && $0.job == row.job }
-    var references = direct.map { figures($0.cost) } ?? [0, 0, 0, 0]
-    if row.job == Job.warm.rawValue, let rate = row.link.megabitsPerSecond {
-      references[1] = Double(DistanceJob.warmingBytes * 8) / (Double(rate) * 1e6)
-    }
-    let values = figures(row.cost)
-    return [
-      String(format: "%g", row.link.roundTripMilliseconds), row.job, "\(row.stage)", "\(row.setup)",
-    ]
-      + ["%.0f", "%.2f", "%.1f", "%.0f"].enumerated().flatMap { index, format in
-        [
-          String(format: format, values[index]),
-          references[index] > 0 ? String(format: "%.2f", values[index] / references[index]) : "-",
-        ]
+  func lines(of rows: [Row]) -> [String] {
+    func compared(_ title: String, _ unit: Metric.Unit, _ value: @escaping Column<Row>.Value)
+      -> [Column<Row>]
+    {
+      let ratio: Column<Row> = .ratio("over direct", value) { candidate, row in
+        candidate.setup == .direct && candidate.link == row.link && candidate.job == row.job
       }
+      return [.median(title, unit, value), ratio]
+    }
+    let columns: [[Column<Row>]] = [
+      compared("round trips", .number) { Double($0.cost.roundTrips) },
+      compared("time", .seconds, \.cost.seconds), [.median("over link", .ratio, \.timeOverLink)],
+      compared("bytes", .bytes) { Double($0.cost.bytes) },
+      compared("requests", .number) { Double($0.cost.filer.requests) },
+    ]
+    return rows.table(Array(columns.joined()))
   }
 
   private func definition(of job: Job) throws -> DistanceJob {
     switch job {
     case .import:
-      let workload = try ImportWorkload(named: "numpy-source")
-      return .importing(tree: workload.root, command: workload.command)
+      let workload = try Workload(named: "numpy-source")
+      return .importing(tree: workload.root, command: workload.jobs[0].command)
     case .list: return .listing
     case .cat: return .smallFiles
     case .dd: return .reading(mebibytes: 96)
@@ -148,7 +143,7 @@ struct DistanceCommand: AsyncParsableCommand {
     }
   }
 
-  private func measure(on network: Network) async throws -> [Row] {
+  private func measure(on network: Network, _ progress: ProgressLine) async throws -> [Row] {
     let definitions = try Job.allCases.filter(jobs.contains).map(definition)
     let stages = Stage.allCases.filter(stages.contains)
     let calls = trace == nil ? nil : CallTrace()
@@ -183,15 +178,15 @@ struct DistanceCommand: AsyncParsableCommand {
         }
         cost = try await bed.run(job, on: guests) { try calls?.take() }
       }
-      rows.append(
-        Row(
-          link: bed.link.conditions, setup: setup, job: job.name, stage: stage, nodes: guests.count,
-          cost: cost))
-      let summary =
-        "\(link.roundTripMilliseconds) ms, \(setup), \(job.name), \(stage): "
-        + String(format: "%d round trips, %.2f s", cost.roundTrips, cost.seconds)
-      printError(summary)
-      try writeJSON(rows, to: json)
+      let row: Row = Row(
+        link: bed.link.conditions, setup: setup, job: job.name, stage: stage, nodes: guests.count,
+        cost: cost)
+      let summary: String =
+        "\(row.label): \(cost.roundTrips) round trips, \(Text.seconds(cost.seconds))"
+      progress.note(summary)
+      rows.append(row)
+      // A later run can fail, so the file has the results so far.
+      try writeJSON(rows, to: output.json)
       guard let trace, let lines = try calls?.take() else { return }
       traced += "# \(summary)\n#      ms    took  sent reply\n" + lines.map { $0 + "\n" }.joined()
       try traced.write(toFile: trace, atomically: false, encoding: .utf8)

@@ -1,14 +1,11 @@
 import ArgumentParser
 import Commands
 import Foundation
-import ImportBenchmark
 import Lab
 import Terminal
 
-extension Filer.Version: ExpressibleByArgument {}
-
 /// Measures the load on a filer behind the MDS.
-struct FilerCommand: AsyncParsableCommand {
+struct FilerCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "filer",
     abstract: "Count a filer's requests behind p2pnfs, beside those of one direct mount.",
@@ -53,11 +50,10 @@ struct FilerCommand: AsyncParsableCommand {
   @Flag(help: "Instead of measuring, run lines 'GUEST COMMAND' from standard input as root.")
   var shell = false
 
-  @Option(help: "Write the results as JSON to this file.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
-  private struct Row: Encodable {
-    var name: String
+  struct Row: Encodable, TableEntry {
+    var label: String
     var value: Double
     /// The value for one direct mount.
     var direct: Double
@@ -74,35 +70,35 @@ struct FilerCommand: AsyncParsableCommand {
     try check("idle-seconds", idleSeconds, 1...3600)
   }
 
-  func run() async throws {
-    if shell { return try await runShell() }
-    try OutputFile.check(json)
-    let rows = try await interruptible {
-      let progress = ProgressLine()
-      var rows: [Row] = []
-      for part in parts {
-        for mode in part == .fscache ? [.layouts] : modes {
-          let label = part == .fscache ? "\(part)" : "\(part), \(mode)"
-          progress.note("Measuring \(label)")
-          for var row in try await measure(part, Share(nfs, mountsPeers: mode == .metadata)) {
-            progress.note("  \(row.name): \(Self.text(row.value)); direct \(Self.text(row.direct))")
-            if let counts = row.counts, let direct = row.directCounts {
-              progress.note("    \(Self.text(counts))\n    direct: \(Self.text(direct))")
-            }
-            row.name = "\(label): \(row.name)"
-            rows.append(row)
+  func run() async throws { try await shell ? runShell() : measureAndPublish() }
+
+  func measure(_ progress: ProgressLine) async throws -> [Row] {
+    var rows: [Row] = []
+    for part in parts {
+      for mode in part == .fscache ? [.layouts] : modes {
+        let title: String = part == .fscache ? "\(part)" : "\(part), \(mode)"
+        progress.note("Measuring \(title)")
+        for var row in try await measure(part, Share(nfs, mountsPeers: mode == .metadata)) {
+          progress.note(
+            "  \(row.label): \(Text.number(row.value)); direct \(Text.number(row.direct))")
+          if let counts = row.counts, let direct = row.directCounts {
+            progress.note("    \(Self.text(counts))\n    direct: \(Self.text(direct))")
           }
-          try writeJSON(rows, to: json)
+          row.label = "\(title): \(row.label)"
+          rows.append(row)
         }
+        // A later part can fail, so the file has the results so far.
+        try writeJSON(rows, to: output.json)
       }
-      return rows
     }
-    let cells = rows.map { [$0.name] + [$0.value, $0.direct, $0.value / $0.direct].map(Self.text) }
-    print(TextTable.lines([["", "measured", "direct", "ratio"]] + cells).joined(separator: "\n"))
+    return rows
   }
 
-  private static func text(_ value: Double) -> String {
-    value.isFinite ? String(format: value == value.rounded() ? "%.0f" : "%.2f", value) : "-"
+  func lines(of rows: [Row]) -> [String] {
+    rows.table([
+      .median("measured", .number, \.value), .median("direct", .number, \.direct),
+      .median("ratio", .ratio) { $0.value / $0.direct },
+    ])
   }
 
   private static func text(_ counts: Filer.Counts) -> String {
@@ -145,7 +141,7 @@ struct FilerCommand: AsyncParsableCommand {
   /// Returns the script that makes the directory `env`, and the job that uses it.
   private func environment() throws -> (files: String, job: String) {
     guard let workload else { return FilerTestBed.smallFiles(files) }
-    return ("cp -a /run/workload env", "cd env\n" + (try ImportWorkload(named: workload).command))
+    return ("cp -a /run/workload env", "cd env\n" + (try Workload(named: workload).jobs[0].command))
   }
 
   private func withBed<Value>(
@@ -157,7 +153,7 @@ struct FilerCommand: AsyncParsableCommand {
         on: network, shares: shares, nodeCount: nodeCount, delegates: delegations)
       if let workload {
         try await bed.filer.guest.mount(
-          hostDirectory: ImportWorkload(named: workload).root, at: "/run/workload")
+          hostDirectory: Workload(named: workload).root, at: "/run/workload")
       }
       try await bed.populate(files: files)
       return try await body(bed)
@@ -178,11 +174,11 @@ struct FilerCommand: AsyncParsableCommand {
       guard outputs == expected else { throw LabError("the output \(outputs) is not \(expected)") }
       rows.append(
         Row(
-          name: "\(stage), requests", value: Double(counts.requests),
+          label: "\(stage), requests", value: Double(counts.requests),
           direct: Double(direct.requests), counts: counts, directCounts: direct))
       rows += quantities.map { name, path in
         Row(
-          name: "\(stage), \(name)", value: Double(counts[keyPath: path]),
+          label: "\(stage), \(name)", value: Double(counts[keyPath: path]),
           direct: Double(direct[keyPath: path]))
       }
     }
@@ -224,7 +220,7 @@ struct FilerCommand: AsyncParsableCommand {
     let seconds = Double(idleSeconds)
     return [
       Row(
-        name: "requests a second", value: Double(counts.requests) / seconds,
+        label: "requests a second", value: Double(counts.requests) / seconds,
         direct: Double(direct.requests) / seconds, counts: counts, directCounts: direct)
     ]
   }
@@ -249,7 +245,7 @@ struct FilerCommand: AsyncParsableCommand {
       }
       try await bed.filer.mount(share.source, on: node, at: "/mnt/direct", version: nfs)
       return Row(
-        name: "seconds " + name, value: try await seconds("a", at: share.path),
+        label: "seconds " + name, value: try await seconds("a", at: share.path),
         direct: try await seconds("b", at: "/mnt/direct"))
     }
   }

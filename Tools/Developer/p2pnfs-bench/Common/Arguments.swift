@@ -1,6 +1,9 @@
 import ArgumentParser
 import Benchmarks
+import Lab
 import Terminal
+
+extension Filer.Version: ExpressibleByArgument {}
 
 extension LinkRate: ExpressibleByArgument {
   public init?(argument: String) { self.init(argument) }

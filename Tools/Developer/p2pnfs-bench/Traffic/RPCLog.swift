@@ -8,19 +8,19 @@ import Synchronization
 import XDR
 
 /// One RPC that crossed a link in clear text, in either direction and of any program.
-public struct ObservedCall: Sendable {
+struct ObservedCall: Sendable {
   /// The caller's IPv4 address.
-  public var source: String
-  public var call: RPCCall
-  public var sent: ContinuousClock.Instant
-  public var replied: ContinuousClock.Instant?
+  var source: String
+  var call: RPCCall
+  var sent: ContinuousClock.Instant
+  var replied: ContinuousClock.Instant?
   /// The logical times with which the call and its reply left. See `Wiretap`.
-  public var sentClock: Int
-  public var repliedClock: Int?
+  var sentClock: Int
+  var repliedClock: Int?
 
   /// The operations of an NFS COMPOUND, each with a decoder that is positioned at its arguments.
   /// The list ends at an operation that is not in the standard.
-  public var operations: [(number: UInt32, arguments: XDRDecoder)] {
+  var operations: [(number: UInt32, arguments: XDRDecoder)] {
     var decoder = XDRDecoder(call.arguments)
     guard call.prog == NFS4.program, call.vers == 4,
       let header = try? CompoundArguments(from: &decoder)
@@ -38,19 +38,19 @@ public struct ObservedCall: Sendable {
   }
 
   /// The filehandle of the COMPOUND's first PUTFH.
-  public var handle: NfsFh4? {
+  var handle: NfsFh4? {
     arguments(of: PUTFH.self)?.object
   }
 
   /// Returns the arguments of the COMPOUND's first operation of a type.
-  public func arguments<Op: NfsOperation>(of: Op.Type) -> Op.Arguments? {
+  func arguments<Op: NfsOperation>(of: Op.Type) -> Op.Arguments? {
     guard var decoder = operations.first(where: { $0.number == Op.opnum.rawValue })?.arguments
     else { return nil }
     return try? Op.Arguments(from: &decoder)
   }
 
   /// The name of the procedure, or of the main operations of a COMPOUND or CB_COMPOUND.
-  public var name: String {
+  var name: String {
     guard call.prog != BlockProtocol.program else {
       return "member " + Self.name(call.proc, in: BlockProtocol.Procedure.self)
     }

@@ -7,19 +7,22 @@ import Lab
 /// and the peer on its own node crosses none.
 struct DelayedLinks: Sendable {
   private let nodes: [Node]
+  private let milliseconds: Double
   private var lines: [Wiretap] = []
 
   /// Inserts the lines, without any delay. There must be at least two nodes.
+  /// - Parameter milliseconds: the round-trip time that ``calibrate()`` sets.
   /// - Throws: `LabError` if a line cannot be created.
-  init(on nodes: [Node]) async throws {
+  init(on nodes: [Node], milliseconds: Double) async throws {
     self.nodes = nodes
+    self.milliseconds = milliseconds
     for node in nodes { lines.append(try await Wiretap(on: node)) }
   }
 
   /// Sets the round-trip time, which includes the time that the lines themselves need.
   /// - Returns: the time that ping then measures for each pair of machines, in milliseconds.
   /// - Throws: `LabError` if ping fails.
-  func setRoundTrip(milliseconds: Double) async throws -> [Double] {
+  func calibrate() async throws -> [Double] {
     var delay = milliseconds
     for _ in 0..<3 {
       for line in lines { line.conditions.roundTripMilliseconds = delay / 2 }

@@ -3,20 +3,18 @@ import Lab
 import NFSv4
 
 /// Lists the RPCs that cross a `Wiretap` in clear text, to show what forms a chain of round trips.
-public final class CallTrace: Sendable {
+final class CallTrace: Sendable {
   private let log = RPCLog()
 
-  public init() {}
-
   /// The observer for the wiretap.
-  public var observer: Wiretap.Observer { { [log] in log.observe($0, at: $1) } }
+  var observer: Wiretap.Observer { { [log] in log.observe($0, at: $1) } }
 
   /// Returns a line for each call since the last use of this method: the milliseconds at which it
   /// left and until its reply left, the round trips in which it was sent and answered, and what it
   /// asked for.
   /// - Throws: `LabError` if some of the traffic could not be decoded.
   @discardableResult
-  public func take() throws -> [String] {
+  func take() throws -> [String] {
     let calls = try log.take().calls
     guard let first = calls.first else { return [] }
     // Handles are numbered in the order of their first use.

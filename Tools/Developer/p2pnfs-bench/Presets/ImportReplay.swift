@@ -1,14 +1,11 @@
 import ArgumentParser
-import Benchmarks
 import Foundation
-import ImportBenchmark
 import Lab
 import LoadGenerator
 import Logging
 import NFSv4
 import NIOCore
 import NIOPosix
-import Terminal
 
 extension ImportTrace {
   /// Converts the calls of a plain NFS client. The MDS must still be running.
@@ -24,7 +21,7 @@ extension ImportTrace {
       for path in [""] + all {
         // Skip paths that this user cannot look up: the recorded client, a squashed root, could not
         // use them either.
-        if let handle = try? session.lookup(ImportCluster.exportPath + "/" + path) {
+        if let handle = try? session.lookup(TestBed.exportPath + "/" + path) {
           paths[handle] = path
         }
       }
@@ -84,7 +81,7 @@ extension ImportTrace {
   }
 
   /// Creates the trace's tree. Files have random content; those that are never read are sparse.
-  func makeTree(at root: String) throws {
+  private func makeTree(at root: String) throws {
     let manager = FileManager.default
     let paths = directories + files.keys + links.keys
     guard !paths.contains(where: { $0.split(separator: "/").contains("..") }) else {
@@ -104,43 +101,17 @@ extension ImportTrace {
       try manager.createSymbolicLink(atPath: root + "/" + path, withDestinationPath: target)
     }
   }
-}
 
-extension ImportPlan {
-  /// Replays a trace on one node, and then on `clientCount` other nodes concurrently.
-  /// - Parameter name: the workload's name in progress messages and in the report.
-  func replay(
-    _ trace: ImportTrace, named name: String = "replay", clientCount: Int, _ progress: ProgressLine
-  ) async throws -> ImportReport {
-    try await Network.temporary { network in
-      let root = network.directory + "/export"
-      let path = network.directory + "/trace.json"
-      try trace.makeTree(at: root)
-      try JSONEncoder().encode(trace).write(to: URL(filePath: path))
-      let cluster = try await ImportCluster(on: network, nodeCount: 1 + clientCount)
-      let program = try Daemon.program("p2pnfs-bench")
-      var report = ImportReport(client: "\(clientCount) replaying at once", roundTrip: roundTrip)
-      for mode in modes where mode.hasMDS && !mode.isImage {
-        let command = [program, "replay", path, root, cluster.origin.address, mode.rawValue]
-        do {
-          try await cluster.measure(
-            stages.filter { $0.applies(to: mode) && $0 != .together }, of: name, mode, root: root,
-            roundTrip: roundTrip
-          ) { index in
-            let node = cluster.nodes[index]
-            let output = try await node.run(command + [node.name], within: .seconds(1800))
-            guard let seconds = Double(output) else { throw LabError("unexpected: \(output)") }
-            return .seconds(seconds)
-          } report: { run, _ in
-            progress.note(run.summary)
-            report.runs.append(run)
-          }
-        } catch let error as LabError {
-          report.failures.append("\(mode): \(error)")
-        }
-      }
-      return report
-    }
+  /// Creates the trace's files on a test bed, and returns a workload that replays it there.
+  func workload(named name: String, on bed: TestBed) throws -> Workload {
+    let root: String = "\(bed.origin.network.directory)/export-\(name)"
+    let path: String = root + ".json"
+    try makeTree(at: root)
+    try JSONEncoder().encode(self).write(to: URL(filePath: path))
+    // The client verifies the data itself, so the output to compare is empty.
+    var workload: Workload = Workload(name: name, root: root, command: "true")
+    workload.userspaceClient = [try Daemon.program("p2pnfs-bench"), "replay", path, root]
+    return workload
   }
 }
 
@@ -152,14 +123,14 @@ struct ReplayCommand: AsyncParsableCommand {
   /// The exported directory, with which the data is compared.
   @Argument var root: String
   @Argument var server: String
-  @Argument var mode: ImportMode
+  @Argument var mode: Mode
   @Argument var name: String
 
   func run() async throws {
     let trace = try ImportTrace(path: trace)
     let start = ContinuousClock.now
     var replay = try await TraceReplay.mount(
-      String(ImportCluster.exportPath.dropFirst()), at: ServerAddress(host: server),
+      String(TestBed.exportPath.dropFirst()), at: ServerAddress(host: server),
       as: ClientIdentity(name: name, verifier: .random(in: 1...UInt64.max)),
       usesLayouts: mode == .layouts, group: MultiThreadedEventLoopGroup.singleton,
       logger: Logger(label: name) { StreamLogHandler.standardError(label: $0) })
