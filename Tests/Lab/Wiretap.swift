@@ -49,8 +49,8 @@ public final class Wiretap: Sendable {
     }
   }
 
-  /// Receives a frame that will be delivered, and the logical time with which it left.
-  public typealias Observer = @Sendable (_ frame: ArraySlice<UInt8>, _ clock: Int) -> Void
+  /// Receives a frame that will be delivered.
+  public typealias Observer = @Sendable (_ frame: ArraySlice<UInt8>) -> Void
 
   private struct State {
     var conditions = Conditions()
@@ -210,7 +210,7 @@ public final class Wiretap: Sendable {
         freeAt += .nanoseconds(wireBytes * 8000 / rate)
       }
       let clock = dataBytes ?? 0 > 0 ? count + 1 : 0
-      observer?(bytes[Self.prefixBytes...], clock)
+      observer?(bytes[Self.prefixBytes...])
       queue.append(
         Frame(bytes: bytes, wireBytes: wireBytes, clock: clock, due: freeAt + roundTrip / 2))
     }

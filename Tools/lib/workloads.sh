@@ -9,7 +9,7 @@ source "$repository/Tools/lib/programs.sh"
 
 # The workloads that `--workloads sites` stands for.
 site_workloads=(python python-group python-acl python-writable ls directory directory-one scattered
-  cxx r node python+writes python-group+writes hdf5-repeat hdf5-many build)
+  cxx r node hdf5-repeat hdf5-many build)
 # The workloads that `--workloads jobs` stands for.
 job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap notebook log-beside log-below log-local
   script-beside script-below script-append ccache touched mount-only)
@@ -18,10 +18,10 @@ program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode uv)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 
-# need_workloads NAME[=COUNT][+writes]...: builds the workloads that are missing.
+# need_workloads NAME[=COUNT]...: builds the workloads that are missing.
 need_workloads() {
   local name folder builder count
-  for name in "${@%+writes}"; do
+  for name in "$@"; do
     folder=$P2PNFS_WORKLOADS/$name
     [ ! -s "$folder/command" ] || continue
     IFS='=' read -r builder count <<<"$name"

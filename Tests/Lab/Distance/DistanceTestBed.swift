@@ -63,12 +63,11 @@ public final class DistanceTestBed: Sendable {
   /// Boots the guests and makes the files of the jobs. The link has no delay yet.
   /// - Parameter delegates: false switches the filer's delegations off. The MDS is not told.
   /// - Throws: ``LabError`` if a guest does not come up, or a job fails on the filer.
-  public init(
-    on network: Network, jobs: [DistanceJob], nodeCount: Int, delegates: Bool = true,
-    observer: Wiretap.Observer? = nil
-  ) async throws {
+  public init(on network: Network, jobs: [DistanceJob], nodeCount: Int, delegates: Bool = true)
+    async throws
+  {
     let storage = try await network.node("storage")
-    link = try await Wiretap(on: storage, observer: observer)
+    link = try await Wiretap(on: storage)
     gateway = try await network.node("gateway")
     let cluster = try Cluster(mdsNode: gateway, nodes: await network.nodes("node", nodeCount))
     // The daemons use Linux's default congestion control if the host has it, as the guests do.
@@ -233,13 +232,11 @@ public final class DistanceTestBed: Sendable {
   // MARK: Jobs
 
   /// Runs a job on some clients at once. Its producer runs on the last client.
-  /// - Parameter starting: called when the preparations are over.
   /// - Throws: ``LabError`` if the job fails, or prints anything else than on the filer itself.
   @discardableResult
-  public func run(
-    _ job: DistanceJob, on guests: [Guest], within limit: Duration = .seconds(1800),
-    starting: () throws -> Void = {}
-  ) async throws -> Cost {
+  public func run(_ job: DistanceJob, on guests: [Guest], within limit: Duration = .seconds(1800))
+    async throws -> Cost
+  {
     let variables = "set -e; run=\(newName("run"))\n"
     let prelude = variables + "cd \(Self.path)/\(job.name)\n"
     if let script = job.preparation {
@@ -256,7 +253,6 @@ public final class DistanceTestBed: Sendable {
       """
     var results: [(Guest, CommandOutput)] = []
     var cost = try await measure {
-      try starting()
       results = try await onEach(guests) {
         ($0, try await $0.run(timed, as: Self.user, within: limit))
       }

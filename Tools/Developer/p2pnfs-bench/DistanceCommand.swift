@@ -71,9 +71,6 @@ struct DistanceCommand: BenchmarkCommand {
   @Option(help: "The read-ahead of the nodes in KiB. (default: that of 'p2pnfs join' for peers)")
   var readAhead: Int?
 
-  @Option(help: "Write the RPCs that cross the far link without TLS to this file.")
-  var trace: String?
-
   @OptionGroup var output: OutputOptions
 
   struct Row: Encodable, TableEntry {
@@ -106,8 +103,7 @@ struct DistanceCommand: BenchmarkCommand {
   }
 
   func measure(_ progress: ProgressLine) async throws -> [Row] {
-    try OutputFile.check(trace)
-    return try await Network.temporary { try await measure(on: $0, progress) }
+    try await Network.temporary { try await measure(on: $0, progress) }
   }
 
   func lines(of rows: [Row]) -> [String] {
@@ -146,17 +142,15 @@ struct DistanceCommand: BenchmarkCommand {
   private func measure(on network: Network, _ progress: ProgressLine) async throws -> [Row] {
     let definitions = try Job.allCases.filter(jobs.contains).map(definition)
     let stages = Stage.allCases.filter(stages.contains)
-    let calls = trace == nil ? nil : CallTrace()
     let bed = try await DistanceTestBed(
       on: network, jobs: definitions,
       nodeCount: max(nodes + stages.count - 1, jobs.contains(.output) ? 2 : 1),
-      delegates: delegations, observer: calls?.observer)
+      delegates: delegations)
     var options = DistanceTestBed.Options(version: nfs, revalidateSeconds: revalidateSeconds)
     options.filerDelegates = filerDelegates
     options.mountOptions = mountOptions
     options.readAheadKiB = readAhead
     var rows: [Row] = []
-    var traced = ""
 
     func run(_ job: DistanceJob, _ stage: Stage, _ setup: Setup, _ cluster: Cluster?) async throws {
       let link = bed.link.conditions
@@ -166,7 +160,6 @@ struct DistanceCommand: BenchmarkCommand {
       if job.name == Job.warm.rawValue {
         guard let cluster, stage == .first else { return }
         bed.link.conditions.megabitsPerSecond = megabits ?? 100
-        try calls?.take()
         cost = try await bed.warm(job, in: cluster)
         try await bed.run(job, on: [guests[0]])
         guests = bed.clients
@@ -176,20 +169,15 @@ struct DistanceCommand: BenchmarkCommand {
           guard !job.writes, setup != .direct else { return }
           guests = [bed.clients[stage == .second ? nodes : nodes + stages.count - 2]]
         }
-        cost = try await bed.run(job, on: guests) { try calls?.take() }
+        cost = try await bed.run(job, on: guests)
       }
       let row: Row = Row(
         link: bed.link.conditions, setup: setup, job: job.name, stage: stage, nodes: guests.count,
         cost: cost)
-      let summary: String =
-        "\(row.label): \(cost.roundTrips) round trips, \(Text.seconds(cost.seconds))"
-      progress.note(summary)
+      progress.note("\(row.label): \(cost.roundTrips) round trips, \(Text.seconds(cost.seconds))")
       rows.append(row)
       // A later run can fail, so the file has the results so far.
       try writeJSON(rows, to: output.json)
-      guard let trace, let lines = try calls?.take() else { return }
-      traced += "# \(summary)\n#      ms    took  sent reply\n" + lines.map { $0 + "\n" }.joined()
-      try traced.write(toFile: trace, atomically: false, encoding: .utf8)
     }
 
     for time in roundTrips {

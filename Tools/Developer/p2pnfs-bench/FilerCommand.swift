@@ -47,9 +47,6 @@ struct FilerCommand: BenchmarkCommand {
   @Option(help: "How long the part 'idle' waits, and then how long it counts.")
   var idleSeconds = 200
 
-  @Flag(help: "Instead of measuring, run lines 'GUEST COMMAND' from standard input as root.")
-  var shell = false
-
   @OptionGroup var output: OutputOptions
 
   struct Row: Encodable, TableEntry {
@@ -69,8 +66,6 @@ struct FilerCommand: BenchmarkCommand {
     try check("idle-files", idleFiles, 1...200_000)
     try check("idle-seconds", idleSeconds, 1...3600)
   }
-
-  func run() async throws { try await shell ? runShell() : measureAndPublish() }
 
   func measure(_ progress: ProgressLine) async throws -> [Row] {
     var rows: [Row] = []
@@ -115,7 +110,7 @@ struct FilerCommand: BenchmarkCommand {
         try await delay("after a lock", share, prefix: "flock locks/lock"),
       ]
     case .writes:
-      return try await withBed([share], files: "") { bed in
+      return try await withBed(share, files: "") { bed in
         let job = "dd if=/dev/urandom of=$(uname -n) bs=1M count=32 conv=fsync"
         return try await compare(
           job, bed, ["32 MiB": bed.clients],
@@ -124,7 +119,7 @@ struct FilerCommand: BenchmarkCommand {
     case .start, .group, .fscache, .later:
       var (script, job) = try environment()
       if part == .group { script += "; chmod -R o= env" }
-      return try await withBed([share], nodeCount: part == .later ? 2 : nodes, files: script) {
+      return try await withBed(share, nodeCount: part == .later ? 2 : nodes, files: script) {
         let proxy = part == .fscache ? try await mountThroughKernelServer($0) : nil
         let stages: KeyValuePairs<String, [Guest]> =
           part == .later
@@ -145,12 +140,12 @@ struct FilerCommand: BenchmarkCommand {
   }
 
   private func withBed<Value>(
-    _ shares: [Share], nodeCount: Int = 1, files: String,
+    _ share: Share, nodeCount: Int = 1, files: String,
     _ body: (FilerTestBed) async throws -> Value
   ) async throws -> Value {
     try await Network.temporary { network in
       let bed = try await FilerTestBed(
-        on: network, shares: shares, nodeCount: nodeCount, delegates: delegations)
+        on: network, shares: [share], nodeCount: nodeCount, delegates: delegations)
       if let workload {
         try await bed.filer.guest.mount(
           hostDirectory: Workload(named: workload).root, at: "/run/workload")
@@ -204,7 +199,7 @@ struct FilerCommand: BenchmarkCommand {
   private func idle(_ share: Share) async throws -> [Row] {
     let (files, job) = FilerTestBed.smallFiles(idleFiles)
     @Sendable func count(isDirect: Bool) async throws -> Filer.Counts {
-      try await withBed([share], files: files) { bed in
+      try await withBed(share, files: files) { bed in
         if !isDirect {
           try await bed.login.unmount(share.path)
           try await bed.start()
@@ -227,7 +222,7 @@ struct FilerCommand: BenchmarkCommand {
 
   /// Measures how long a node reads old data after a login node's edit: 0 if it never does.
   private func delay(_ name: String, _ share: Share, prefix: String = "") async throws -> Row {
-    try await withBed([share], files: "mkdir locks; echo old | tee locks/lock a b") { bed in
+    try await withBed(share, files: "mkdir locks; echo old | tee locks/lock a b") { bed in
       try await bed.start()
       let node = bed.clients[0]
       func seconds(_ file: String, at path: String) async throws -> Double {
@@ -247,27 +242,6 @@ struct FilerCommand: BenchmarkCommand {
       return Row(
         label: "seconds " + name, value: try await seconds("a", at: share.path),
         direct: try await seconds("b", at: "/mnt/direct"))
-    }
-  }
-
-  private func runShell() async throws {
-    let shares = modes.map { Share(nfs, mountsPeers: $0 == .metadata) }
-    try await withBed(shares, nodeCount: nodes, files: environment().files) { bed in
-      try await bed.start()
-      let guests = [bed.filer.guest, bed.login, bed.mds] + bed.clients
-      printError("guests \(guests.map(\.name)), mounts \(shares.map(\.path))")
-      printError("logs in \(bed.cluster.network.directory)")
-      while let line = readLine() {
-        guard let guest = guests.first(where: { line.hasPrefix($0.name + " ") }) else {
-          printError("expected the name of a guest and a command")
-          continue
-        }
-        let counts = try await bed.filer.counts {
-          let command = "exec 2>&1;" + line.dropFirst(guest.name.count)
-          printError(try await guest.run(command, within: .seconds(3600)).output)
-        }
-        printError("\(counts.requests) requests at the filer: \(Self.text(counts))")
-      }
     }
   }
 }

@@ -19,11 +19,9 @@ protocol BenchmarkCommand: AsyncParsableCommand, Sendable {
 }
 
 extension BenchmarkCommand {
-  func run() async throws { try await measureAndPublish() }
-
   func passes(_ results: Results) -> Bool { true }
 
-  func measureAndPublish() async throws {
+  func run() async throws {
     try OutputFile.check(output.json)
     let progress: ProgressLine = ProgressLine()
     let results: Results = try await interruptible {

@@ -15,8 +15,6 @@ struct Driver {
   var rounds: Int = 1
   /// The number of nodes that run the stages of an additional node, or nil for all the others.
   var additionalNodeCount: Int?
-  /// The round-trip time to the MDS in the stage `distant`.
-  var distantMilliseconds: Double = 2
   /// Whether a failure at one server is only listed in the report, so that the others still run.
   var continuesAfterFailure: Bool = false
   /// Receives each run and the RPCs on the server's link, while the server is still running.
@@ -84,7 +82,7 @@ struct Driver {
     switch stage {
     case .first, .again:
       return [Step(stage: stage, nodes: 0..<firstCount)]
-    case .cold, .warm, .distant:
+    case .cold, .warm:
       let end: Int = additionalNodeCount.map { firstCount + $0 } ?? count
       return [Step(stage: stage, nodes: firstCount..<end)]
     case .together:
@@ -160,10 +158,6 @@ struct Driver {
   ) async throws -> Run {
     let prepared: PreparedWorkload = clients[0].prepared
     let server: Server = clients[0].server
-    if step.stage == .distant {
-      bed.originLink?.conditions.roundTripMilliseconds = distantMilliseconds
-    }
-    defer { bed.originLink?.conditions = Wiretap.Conditions() }
     var run: Run = Run(
       job: job.name, server: server.name, mode: server.mode, stage: step.stage, epoch: step.epoch,
       nodeCount: Double(clients.count))

@@ -18,9 +18,6 @@ struct Report: Encodable, Sendable {
   /// The packets of the last series, if they were captured. The next capture replaces the file.
   var capturePath: String?
 
-  /// The sum over all runs and nodes.
-  var totalCost: Run.Cost { runs.reduce(Run.Cost()) { $0 + $1.cost * $1.nodeCount } }
-
   /// The conditions of the runs, and the failures.
   var notes: [String] {
     var notes: [String] = [
@@ -56,9 +53,6 @@ extension Preset {
 
   /// - Throws: `ValidationError` if a stage would not find the caches that its name promises.
   func checkStages(_ stages: [Stage]) throws {
-    guard !stages.contains(.distant) else {
-      throw ValidationError("--stages: only 'import' has the stage distant")
-    }
     guard stages.contains(.first) || !stages.contains(.again) && !stages.contains(.cold),
       stages.contains(.cold) || !stages.contains(.warm)
     else { throw ValidationError("--stages: again and cold need first, and warm needs cold") }

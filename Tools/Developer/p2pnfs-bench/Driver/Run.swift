@@ -3,22 +3,6 @@ import Terminal
 /// What one job cost in one step. If several nodes ran, counts and CPU times are divided by their
 /// number. The workload's ``Workload/Timing`` decides what they include.
 struct Run: Encodable, Sendable, TableEntry {
-  /// The RPCs and the bytes on the server's link, in both directions.
-  struct Cost: Encodable, Sendable {
-    var rpcs: Double = 0
-    var bytes: Double = 0
-
-    static func + (left: Cost, right: Cost) -> Cost {
-      Cost(rpcs: left.rpcs + right.rpcs, bytes: left.bytes + right.bytes)
-    }
-
-    static func - (left: Cost, right: Cost) -> Cost { left + right * -1 }
-
-    static func * (cost: Cost, factor: Double) -> Cost {
-      Cost(rpcs: cost.rpcs * factor, bytes: cost.bytes * factor)
-    }
-  }
-
   var job: String
   /// The ``Server/name``.
   var server: String
@@ -43,8 +27,6 @@ struct Run: Encodable, Sendable, TableEntry {
   /// The bytes on the server's link, including headers.
   var sentBytes: Double = 0
   var receivedBytes: Double = 0
-  /// What the workload's log and results cost with plain NFS. The other figures include it.
-  var writes: Cost?
 
   /// The CPU time of the MDS, or nil with the kernel's server.
   var mdsCPUSeconds: Double?
@@ -73,9 +55,8 @@ struct Run: Encodable, Sendable, TableEntry {
 
   var label: String { "\(job), \(server), " + (epoch.map { "epoch \($0)" } ?? stage.rawValue) }
   var rpcs: Double { operations.sum() }
-
-  /// The cost without ``writes``.
-  var cost: Cost { Cost(rpcs: rpcs, bytes: sentBytes + receivedBytes) - (writes ?? Cost()) }
+  /// The bytes on the server's link in both directions.
+  var linkBytes: Double { sentBytes + receivedBytes }
 
   /// One line of progress.
   var summary: String {

@@ -10,8 +10,6 @@ enum Stage: String, CaseIterable, Encodable, ExpressibleByArgument, Sendable {
   case cold
   /// The additional node runs again, with a warm cache.
   case warm
-  /// The additional node runs again, with latency added to the MDS's link.
-  case distant
   /// All nodes run at once while all caches are empty. It needs a server of its own.
   case together
 
@@ -30,7 +28,6 @@ enum Stage: String, CaseIterable, Encodable, ExpressibleByArgument, Sendable {
     case .first, .cold, .together: true
     case .again: mode == .layouts
     case .warm: mode.hasCache
-    case .distant: mode.hasMDS && !mode.isImage
     }
   }
 }

@@ -13,8 +13,7 @@ final class TestBed: Sendable {
   enum Links: Sendable {
     /// Nothing is in the links, so RPCs are not counted there.
     case plain
-    /// A relay on the server's link counts the RPCs, and adds the latency of the stage `distant`.
-    /// It costs CPU time.
+    /// A relay on the server's link counts the RPCs. It costs CPU time.
     case observed
     /// All pairs of machines have this round-trip time after ``TestBed/delayLinks()``.
     case delayed(milliseconds: Double)
@@ -41,9 +40,9 @@ final class TestBed: Sendable {
   let cluster: Cluster
   /// The client on each node.
   let guests: [Guest]
-  /// The RPCs that ``originLink`` has seen.
+  /// The RPCs that the relay on the server's link has seen.
   let originLog: RPCLog
-  let originLink: Wiretap?
+  private let originLink: Wiretap?
   private let delays: DelayedLinks?
   /// Where the guests have each directory that has been copied to them.
   private let copies: Mutex<[String: [String]]> = Mutex([:])
@@ -72,7 +71,7 @@ final class TestBed: Sendable {
       originLink = nil
       delays = nil
     case .observed:
-      originLink = try await Wiretap(on: cluster.mds.node) { log.observe($0, at: $1) }
+      originLink = try await Wiretap(on: cluster.mds.node) { log.observe($0) }
       delays = nil
     case .delayed(let milliseconds):
       originLink = nil

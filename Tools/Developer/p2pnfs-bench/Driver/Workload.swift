@@ -108,11 +108,10 @@ struct Workload: Sendable {
     jobs = [Job(name: name, command: command, reference: reference)]
   }
 
-  /// Loads a workload that Tools/lib/workloads.sh has built. If the name ends in `+writes`, the
-  /// command also writes a log and results to the export.
+  /// Loads a workload that Tools/lib/workloads.sh has built.
   /// - Throws: `LabError` if the workload has not been built or has an unknown option.
   init(named name: String) throws {
-    let folder: String = Self.folder + "/" + name.replacing(/\+writes$/, with: "")
+    let folder: String = Self.folder + "/" + name
     func text(of file: String) -> String? {
       try? String(contentsOfFile: folder + "/" + file, encoding: .utf8)
     }
@@ -130,25 +129,7 @@ struct Workload: Sendable {
       local = URL(filePath: folder + "/local").path
     }
     companion = text(of: "companion")
-    if name.hasSuffix("+writes") {
-      options.insert(.writable)
-      jobs[0].command = Self.writing(around: command)
-    }
     hasHome = options.contains(.writable)
-  }
-
-  /// What a job writes beside its program: a log while that runs, and results at the end. The
-  /// number of writes is fixed, so that their cost can be measured without the program.
-  static func writing(around command: String) -> String {
-    """
-    job=$(mktemp -d ../home/XXXXXX)
-    for line in $(seq 20); do echo $line >>$job/log; sleep 0.5; done &
-    (
-    \(command)
-    )
-    wait $!
-    seq 150000 >$job/new; sync $job/new; mv $job/new $job/results; stat -c %s $job/log $job/results
-    """
   }
 
   /// Returns a script that runs a command in the directory, with the same environment everywhere.

@@ -33,15 +33,25 @@ struct AssessCommand: BenchmarkCommand {
     var requests: Double
   }
 
+  /// The RPCs and the bytes on the server's link, as sums over all nodes and epochs.
+  struct Cost: Encodable {
+    let rpcs: Double
+    let bytes: Double
+
+    init(of runs: [Run]) {
+      rpcs = runs.map { $0.rpcs * $0.nodeCount }.reduce(0, +)
+      bytes = runs.map { $0.linkBytes * $0.nodeCount }.reduce(0, +)
+    }
+  }
+
   struct Row: Encodable, TableEntry {
     var workload: String
     var version: String
     /// The fractions by which the MDS's load is lower than that of the kernel's server.
     var predicted: Shares
     var measured: Shares
-    /// The sums over all nodes.
-    var withoutPeers: Run.Cost
-    var withPeers: Run.Cost
+    var withoutPeers: Cost
+    var withPeers: Cost
     /// The MDS's RPCs with peers, by operation.
     var operations: Counts
 
@@ -72,7 +82,7 @@ struct AssessCommand: BenchmarkCommand {
     var driver: Driver = Driver(
       bed: bed, servers: [Server(mode: .metadata)], stages: [.together], progress: progress)
     let peers: Report = try await driver.run([workload])
-    let after: Run.Cost = peers.totalCost
+    let after: Cost = Cost(of: peers.runs)
     let operations: Counts = peers.runs.reduce([:]) { sums, run in
       sums.merging(run.operations.mapValues { $0 * run.nodeCount }, uniquingKeysWith: +)
     }
@@ -80,7 +90,7 @@ struct AssessCommand: BenchmarkCommand {
     for version in versions {
       driver.servers = [Server(mode: .kernel, capturedVersion: version)]
       let kernel: Report = try await driver.run([workload])
-      let before: Run.Cost = kernel.totalCost
+      let before: Cost = Cost(of: kernel.runs)
       guard let capture = kernel.capturePath else { throw LabError("nothing was captured") }
       if let captures {
         let copy: String = "\(captures)/\(workload.name)-\(version.rawValue).pcapng"

@@ -17,7 +17,7 @@ struct ImportCommand: Preset {
   @Option(
     parsing: .upToNextOption,
     help: """
-      The workloads to run, each as NAME[=COUNT][+writes]. To Tools/bench, 'sites' means all that \
+      The workloads to run, each as NAME[=COUNT]. To Tools/bench, 'sites' means all that \
       model project and home directories, 'jobs' all that lock, log or open for writing, and \
       'programs' those of various fields that run with their defaults.
       """)
@@ -44,9 +44,6 @@ struct ImportCommand: Preset {
   @Flag(help: "In the mode metadata, mount the node's peer without a referral from the MDS.")
   var direct = false
 
-  @Option(help: "The round-trip time to the MDS in the stage 'distant', in milliseconds.")
-  var roundTrip = 2
-
   @Option(help: "Save the operations of one workload's plain NFS run in this file.")
   var record: String?
 
@@ -59,7 +56,6 @@ struct ImportCommand: Preset {
   @OptionGroup var output: OutputOptions
 
   func validate() throws {
-    try check("round-trip", roundTrip, 1...1000)
     try check("nodes", nodes, 2...16)
     try check("clients", clients, 1...200)
     if record != nil {
@@ -81,19 +77,13 @@ struct ImportCommand: Preset {
     if modes.contains(.fscache) { machines.modules.append("cachefiles") }
     return try await TestBed.temporary(machines) { bed in
       for guest in bed.guests where modes.contains(.fscache) { try await guest.startFSCache() }
-      var writes: [String: Run.Cost] = [:]
-      for workload in workloads where workload.name.hasSuffix("+writes") {
-        writes[workload.name] = try await costOfWrites(of: workload, on: bed, progress)
-      }
       var driver: Driver = makeDriver(on: bed, progress)
       driver.observer = { run, calls in
         guard record != nil, run.mode == .plain, run.stage == .cold else { return }
         let root: String = workloads[0].exported
         try writeJSON(try await ImportTrace(calls, root: root, mds: bed.origin), to: record)
       }
-      var report: Report = try await driver.run(workloads)
-      for (index, run) in report.runs.enumerated() { report.runs[index].writes = writes[run.job] }
-      return report
+      return try await driver.run(workloads)
     }
   }
 
@@ -123,30 +113,15 @@ struct ImportCommand: Preset {
 
   private func makeDriver(on bed: TestBed, _ progress: ProgressLine) -> Driver {
     Driver(
-      bed: bed, servers: servers, stages: stages, distantMilliseconds: Double(roundTrip),
-      continuesAfterFailure: true, progress: progress)
-  }
-
-  /// Returns what a workload's writes cost with plain NFS, apart from mounting and unmounting.
-  private func costOfWrites(of workload: Workload, on bed: TestBed, _ progress: ProgressLine)
-    async throws -> Run.Cost
-  {
-    let driver: Driver = Driver(
-      bed: bed, servers: [Server(mode: .plain)], stages: [.cold], progress: progress)
-    var parts: [Workload] = [workload, workload]
-    parts[0].jobs = [Workload.Job(name: "writes alone", command: Workload.writing(around: "true"))]
-    parts[1].jobs = [Workload.Job(name: "mount alone", command: "true")]
-    let runs: [Run] = try await driver.run(parts).runs
-    return runs[0].cost - runs[1].cost
+      bed: bed, servers: servers, stages: stages, continuesAfterFailure: true, progress: progress)
   }
 
   func tables(of runs: [Run]) -> [[String]] {
-    // The ratios to plain NFS leave out a job's log and results.
     let server: [Column<Run>] = [
-      .median("server RPCs", .number) { $0.rpcs.rounded() }, .over("plain", \.cost.rpcs),
+      .median("server RPCs", .number) { $0.rpcs.rounded() }, .over("plain", \.rpcs),
       .over("kernel", \.rpcs), .median("sent", .bytes, \.sentBytes), .over("kernel", \.sentBytes),
-      .median("both ways", .bytes) { $0.sentBytes + $0.receivedBytes },
-      .over("plain", \.cost.bytes), .median("MDS CPU", .seconds, \.mdsCPUSeconds),
+      .median("both ways", .bytes, \.linkBytes),
+      .over("plain", \.linkBytes), .median("MDS CPU", .seconds, \.mdsCPUSeconds),
       .over("plain", \.mdsCPUSeconds), .median("MDS peak RSS", .bytes, \.peakBytes),
     ]
     let node: [Column<Run>] = [

@@ -9,14 +9,9 @@ import XDR
 
 /// One RPC that crossed a link in clear text, in either direction and of any program.
 struct ObservedCall: Sendable {
-  /// The caller's IPv4 address.
-  var source: String
   var call: RPCCall
   var sent: ContinuousClock.Instant
   var replied: ContinuousClock.Instant?
-  /// The logical times with which the call and its reply left. See `Wiretap`.
-  var sentClock: Int
-  var repliedClock: Int?
 
   /// The operations of an NFS COMPOUND, each with a decoder that is positioned at its arguments.
   /// The list ends at an operation that is not in the standard.
@@ -144,8 +139,8 @@ final class RPCLog: Sendable {
     return traffic
   }
 
-  /// Accounts for one Ethernet frame, which left at a logical time.
-  func observe(_ frame: ArraySlice<UInt8>, at clock: Int) {
+  /// Accounts for one Ethernet frame.
+  func observe(_ frame: ArraySlice<UInt8>) {
     guard let segment = Segment(ethernetFrame: ByteBuffer(bytes: frame)),
       segment.source.address.isIPv4
     else { return }
@@ -159,13 +154,10 @@ final class RPCLog: Sendable {
         case .call(let call):
           let index = state.traffic.calls.count
           state.streams[flow]?.unanswered[call.xid] = index
-          let observed = ObservedCall(
-            source: flow.source.address.description, call: call, sent: .now, sentClock: clock)
-          state.traffic.calls.append(observed)
+          state.traffic.calls.append(ObservedCall(call: call, sent: .now))
         case .reply(let reply):
           if let index = state.streams[flow.reversed]?.unanswered.removeValue(forKey: reply.xid) {
             state.traffic.calls[index].replied = .now
-            state.traffic.calls[index].repliedClock = clock
           }
         case nil: state.traffic.malformedCount += 1
         }
