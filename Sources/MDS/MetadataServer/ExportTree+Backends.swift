@@ -5,12 +5,10 @@ import LocalDisk
 
 /// The kinds of storage that the MDS exports.
 extension ExportTree {
-  /// Serves the local directories and the filers among the definitions of `disk`.
+  /// Serves the local directories and the filers in the catalog of `disk`.
   convenience init(disk: PosixTree) {
-    let filers = FilerExports(
-      key: disk.key, store: disk.store, accounts: disk.accounts, problems: disk.problems
-    ) { [events = disk.events] in events.observer }
-    self.init(root: DiskBackend(disk), mounted: [FilerBackend(filers)])
+    let filers = FilerBackend(disk.catalog, accounts: disk.accounts)
+    self.init(disk.catalog, backends: [disk, filers], owners: disk.accounts)
   }
 
   /// Checks that this machine could take over the exports from the leader. May block.

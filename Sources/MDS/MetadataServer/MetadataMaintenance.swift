@@ -329,7 +329,7 @@ final class MetadataMaintenance: Sendable {
 
   /// Switches to a new set of exports or rules, and revokes the state that they no longer allow.
   /// - Parameter changed: the exports whose rules changed.
-  /// - Throws: the errors of `ExportRegistry.reload`, in which case nothing has changed.
+  /// - Throws: the errors of `ExportTree.reload`, in which case nothing has changed.
   func reload(_ exports: [ExportDefinition], changed: Set<UInt32>) throws(StorageError) {
     let (added, withdrawn) = try operations.fileSystem.reload(exports)
     let secureExports = operations.fileSystem.secureExports

@@ -86,10 +86,8 @@ public struct MetadataRole: Service {
     try secrets?.restore()
     let epoch = leadership?.epoch ?? 0
     var options = PosixTree.Options()
-    options.problems = problems
     options.isTrial = settings.isTrial
     options.hasLocalLocks = settings.failover?.hasLocalLocks ?? false
-    options.keytab = settings.kerberos.keytab
     let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
     options.descriptors = descriptors
     options.cachedObjectLimit = min(options.cachedObjectLimit, descriptors.cachedObjects)
@@ -101,9 +99,12 @@ public struct MetadataRole: Service {
     let exports = ExportLoader(settings, store: store, named: named)
     let disk: PosixTree
     do throws(StorageError) {
+      let accounts = NameService(problems: problems, keytab: settings.kerberos.keytab)
+      let catalog = try ExportCatalog(
+        stateDirectory: settings.stateDirectory, store: store, problems: problems)
       disk = try PosixTree(
-        exports: exports.initial, stateDirectory: settings.stateDirectory, store: store,
-        logger: logger, options: options)
+        exports: exports.initial, catalog: catalog, accounts: accounts, logger: logger,
+        options: options)
     } catch {
       throw StartError(error.description)
     }

@@ -24,7 +24,7 @@ extension MetadataService {
       }
       return
     }
-    let exports = operations.fileSystem.disk.exports(for: address)
+    let exports = operations.fileSystem.exports(for: address)
     guard !exports.isEmpty, let host = IPAddress(bytes: address) else {
       return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
     }

@@ -84,7 +84,7 @@ final class MetadataService: RPCService, ServerParts {
       serveRules: serveRules, signer: tree.blockSigner, manifests: manifests, metrics: metrics)
     origin = BlockOrigin(
       local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
-      exports: { tree.disk.registry.exportIDs(forPeerAt: $0) },
+      exports: { tree.exportIDs(forPeerAt: $0) },
       secureExports: { tree.secureExports },
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
@@ -365,7 +365,7 @@ final class MetadataService: RPCService, ServerParts {
       return
     }
     guard let principal = try? call.principal(), case .sys = principal,
-      !operations.fileSystem.disk.exports(for: connection.remoteHost).isEmpty
+      !operations.fileSystem.exports(for: connection.remoteHost).isEmpty
     else { return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK)) }
     guard let question: ChoiceDocument.Question = REPORT1.decode(call.arguments),
       question.path.utf8.count <= 4096, let cluster = hooks.withLock({ $0.cluster })

@@ -1,132 +1,108 @@
+import Accounts
 import Exports
+import FilerClients
 import NFSv4
 import NIOCore
 import Support
 import VFS
 
-/// Presents the exports of filers to `ExportTree`. Each call goes to a part of its `FilerExport`.
-package final class FilerBackend: MountedBackend {
-  package typealias Object = ExportedObject
-  package typealias OpenFile = ExportedFile
+/// The back end for the exports of filers. Each call goes to a part of its `FilerExport`.
+package final class FilerBackend: StorageBackend, SpaceManagement, ServerSideCopy,
+  NamespaceMutation, ExtendedAttributeWriting, ByteRangeLocking, FileSharing, RemoteCaching
+{
+  package typealias Object = FilerObject
+  package typealias OpenFile = FilerFile
 
   private let exports: FilerExports
+  private var table: ExportTable { exports.catalog.table }
 
-  package init(_ exports: FilerExports) { self.exports = exports }
-
-  package func owns(_ object: ExportedObject) -> Bool { object.filer != nil }
-
-  package func owns(_ file: ExportedFile) -> Bool { file.filer != nil }
-
-  private func own(_ object: ExportedObject) -> FilerObject {
-    guard let own = object.filer else { preconditionFailure("an object of another back end") }
-    return own
+  /// - Parameter catalog: already has its first definitions.
+  package init(
+    _ catalog: ExportCatalog, accounts: NameService, environment: NFSv3Environment = .standard
+  ) {
+    exports = FilerExports(catalog, accounts: accounts, environment: environment)
   }
 
-  private func own(_ file: ExportedFile) -> FilerFile {
-    guard let own = file.filer else { preconditionFailure("a file of another back end") }
-    return own
+  package var storage: StorageKind { .filer }
+  package var lifecycle: any ExportLifecycle { exports }
+  package var sharing: any FileSharing { self }
+
+  package var capabilities: FileSystemCapabilities<FilerObject, FilerFile> {
+    FileSystemCapabilities(
+      writing: self, namespace: self, space: self, copying: self, xattrs: self, locking: self)
   }
 
   /// Returns the export that a filehandle names, without verifying the handle.
-  /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if it is unknown or missing.
-  private func export(of handle: NfsFh4) throws(Nfsstat4) -> FilerExport {
-    try servedExport(id: Filehandle.exportID(claimedBy: handle) ?? 0)
+  private func export(of handle: NfsFh4) -> FilerExport? {
+    Filehandle.exportID(claimedBy: handle).flatMap(exports.export(id:))
   }
 
-  private func servedExport(id: UInt32) throws(Nfsstat4) -> FilerExport {
-    guard let export = try exports.export(id: id) else { throw .NFS4ERR_STALE }
-    return export
-  }
-
-  // MARK: Exports and maintenance
+  // MARK: Maintenance
 
   package var tableSizes: [TableSize] { exports.tableSizes }
-
-  package func hasExport(id: UInt32) -> Bool { exports.contains(id: id) }
-
-  package func export(id: UInt32) -> ExportTree.Served? {
-    (try? exports.export(id: id)).map {
-      ExportTree.Served(
-        id: id, definition: $0.definition, isResponsive: $0.isResponsive, filerTraffic: $0.traffic)
-    }
-  }
-
-  package func serves(_ definitions: [ExportDefinition]) -> Bool {
-    definitions.allSatisfy {
-      $0.filer == nil || (try? exports.export(id: $0.exportID))?.serves($0) == true
-    }
-  }
-
-  package func reload(_ definitions: [ExportDefinition]) -> (added: Int, withdrawn: Int) {
-    exports.reload(definitions)
-  }
-
-  package func isWithdrawn(_ file: ExportedFile) -> Bool { own(file).export.isWithdrawn }
-
-  package func startWaitingExports(
-    among definitions: [ExportDefinition], onStart: @escaping @Sendable () -> Void
-  ) {
-    exports.startWaiting(among: definitions, onStart: onStart)
-  }
 
   package func maintain(
     mayReclaim: Bool, hasMissedLocks: () -> Bool, isInGrace: (_ export: UInt32) -> Bool
   ) {
-    exports.expire(hasMissedLocks: hasMissedLocks) { mayReclaim || isInGrace($0) }
+    for export in exports.served {
+      if !mayReclaim, !isInGrace(export.id) { export.endGrace(hasMissedLocks: hasMissedLocks()) }
+      export.expire(now: MonotonicClock.now())
+    }
   }
 
   package func invalidateRights() {
     for export in exports.served { export.invalidateRights() }
   }
 
-  package func disconnect() {
-    exports.stop()
-  }
-
   // MARK: Names
 
-  package func root(ofExport id: UInt32) throws(Nfsstat4) -> ExportedObject {
-    guard let export = try exports.export(id: id) else { throw .NFS4ERR_DELAY }
-    return ExportedObject(try export.root())
+  package func root(of export: any BackendExport) throws(Nfsstat4) -> ExportedObject {
+    do throws(Nfsstat4) {
+      guard let export = export.filer else { throw .NFS4ERR_STALE }
+      return ExportedObject(try export.root())
+    } catch {
+      throw error == .NFS4ERR_STALE ? .NFS4ERR_NOENT : error
+    }
   }
 
-  package func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> ExportedObject {
-    let export = try export(of: handle)
-    try export.admit(caller)
+  package func resolve(_ handle: NfsFh4, in entry: ExportTable.Entry, for caller: Caller?)
+    throws(Nfsstat4) -> ExportedObject
+  {
+    guard let export = try entry.served().filer else { throw .NFS4ERR_STALE }
+    if let caller { try export.admit(caller) }
     return ExportedObject(try export.object(handle))
   }
 
-  package func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> ExportedObject {
-    ExportedObject(try export(of: handle).object(handle))
-  }
+  package func resolveCached(_ handle: NfsFh4, for caller: Caller) -> ExportedObject? { nil }
 
-  package func exportID(of handle: NfsFh4) -> UInt32 {
-    (try? export(of: handle))?.id ?? 0
-  }
-
-  package func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32? {
-    if let export = try? self.export(of: handle) {
-      return (try? export.admit(caller)).map { export.id }
+  package func defersReclaims(in entry: ExportTable.Entry, for caller: Caller) -> Bool {
+    switch entry {
+    case .served(let export): (try? export.filer?.admit(caller)) != nil
+    case .waiting(let export): !export.isMissing && export.definition.admits(caller)
     }
-    let id = Filehandle.exportID(claimedBy: handle)
-    let export = exports.waiting.first { $0.definition.exportID == id }
-    return export.flatMap { !$0.isMissing && $0.definition.admits(caller) ? id : nil }
   }
 
-  package func lookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
-    throws(Nfsstat4) -> ExportedObject
+  package func node(of object: ExportedObject) -> PseudoNode? {
+    own(object).isExportRoot ? table.node(id: object.exportID) : nil
+  }
+
+  package func nodes(in directory: ExportedObject, for caller: Caller) -> [PseudoNode]? { nil }
+
+  package func find(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
+    throws(Nfsstat4) -> LookupResult
   {
     let directory = own(directory)
-    return ExportedObject(try directory.export.names.lookup(name, in: directory, for: caller))
+    let found = try directory.export.names.lookup(name, in: directory, for: caller)
+    return .object(ExportedObject(found))
   }
 
-  package func cachedLookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
-    throws(Nfsstat4) -> ExportedObject?
+  package func findCached(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
+    -> ExportedObject?
   {
     nil
   }
 
-  package func parent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
+  package func findParent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
     -> ExportedObject
   {
     let directory = own(directory)
@@ -143,9 +119,9 @@ package final class FilerBackend: MountedBackend {
     return try link.export.names.readLink(link)
   }
 
-  package func readDirectory(
-    _ directory: ExportedObject, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
-    _ body: (DirectoryEntry) -> Bool
+  package func readEntries(
+    of directory: ExportedObject, except hidden: [[UInt8]], after cookie: UInt64, mask: Bitmap4,
+    for caller: Caller, _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
     let directory = own(directory)
     return try directory.export.names.readDirectory(
@@ -158,11 +134,13 @@ package final class FilerBackend: MountedBackend {
     nil
   }
 
+  package func wasChanged(anyOf fileids: [UInt64]) -> Bool { false }
+
   package func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4)
-    -> ExportedObject
+    -> LookupResult
   {
     let directory = own(directory)
-    return ExportedObject(try directory.export.names.find(name, in: directory))
+    return .object(ExportedObject(try directory.export.names.find(name, in: directory)))
   }
 
   package func childNames(of directory: ExportedObject) throws(Nfsstat4) -> [[UInt8]] {
@@ -180,49 +158,7 @@ package final class FilerBackend: MountedBackend {
     return object.export.visibility.lastPath(of: object)
   }
 
-  // MARK: Attributes and rules
-
-  package func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
-    -> FileAttributes
-  {
-    let object = own(object)
-    return try object.export.attributes.attributes(of: object, mask: mask, since: nil)
-  }
-
-  package func lastKnownAttributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
-    -> FileAttributes
-  {
-    let object = own(object)
-    return try object.export.attributes.attributes(
-      of: object, mask: mask, since: .seconds(Int32.min))
-  }
-
-  package func attributesAfterWrite(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
-    -> FileAttributes
-  {
-    let object = own(object)
-    return try object.export.attributes.attributesAfterWrite(of: object, mask: mask)
-  }
-
-  package func supportedAttributes(of object: ExportedObject) throws(Nfsstat4) -> Bitmap4 {
-    own(object).export.attributes.supported
-  }
-
-  package func exclusiveCreateAttributes(of object: ExportedObject) throws(Nfsstat4) -> Bitmap4 {
-    FileAttributes.exclusive(among: own(object).export.attributes.supported)
-  }
-
-  package func access(to object: ExportedObject, wanted: UInt32, for caller: Caller)
-    throws(Nfsstat4) -> UInt32
-  {
-    let object = own(object)
-    return try object.export.attributes.rights(to: object, for: caller).rawValue & wanted
-  }
-
-  package func version(of object: ExportedObject) throws(Nfsstat4) -> ContentVersion {
-    let object = own(object)
-    return try object.export.attributes.version(of: object)
-  }
+  // MARK: Rules
 
   /// A filer may apply rules that are not visible here.
   package func isWorldReadable(_ object: ExportedObject, change: UInt64) -> Bool {
@@ -233,47 +169,108 @@ package final class FilerBackend: MountedBackend {
     own(object).export.definition.rule(for: caller)
   }
 
+  package func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller)
+    -> [SecurityFlavor]
+  {
+    guard entry?.elementsEqual("..".utf8) != false, let node = node(of: object) else {
+      return own(object).export.definition.flavors(for: caller)
+    }
+    return node.following(entry)?.flavors(for: caller) ?? [.sys]
+  }
+
+  package func hasWriters(_ export: UInt32) -> Bool {
+    guard let host = exports.export(id: export)?.definition.filer?.host else {
+      return table.definition(id: export)?.isWritable == true
+    }
+    return table.definitions.contains { $0.filer?.host == host && $0.isWritable }
+  }
+
+  // MARK: Attributes
+
+  package func attributes(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
+  {
+    try attributes(of: object, mask: mask, since: nil)
+  }
+
+  package func lastKnownAttributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    try attributes(of: own(object), mask: mask, since: .seconds(Int32.min))
+  }
+
+  private func attributes(of object: FilerObject, mask: Bitmap4, since: Instant?) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    var attributes = try object.export.attributes.attributes(of: object, mask: mask, since: since)
+    if object.isExportRoot, object.export.definition.pseudo != "/" {
+      guard let node = table.node(id: object.exportID) else { throw .NFS4ERR_STALE }
+      attributes.mountedOnFileid = node.directory.fileid
+    }
+    return attributes
+  }
+
+  package func attributesAfterWrite(of object: FilerObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    try object.export.attributes.attributesAfterWrite(of: object, mask: mask)
+  }
+
+  package func supportedAttributes(of object: FilerObject) throws(Nfsstat4) -> Bitmap4 {
+    object.export.attributes.supported
+  }
+
+  package func exclusiveCreateAttributes(of object: FilerObject) throws(Nfsstat4) -> Bitmap4 {
+    FileAttributes.exclusive(among: object.export.attributes.supported)
+  }
+
+  package func access(to object: FilerObject, wanted: UInt32, for caller: Caller)
+    throws(Nfsstat4) -> UInt32
+  {
+    try object.export.attributes.rights(to: object, for: caller).rawValue & wanted
+  }
+
+  package func version(of object: FilerObject) throws(Nfsstat4) -> ContentVersion {
+    try object.export.attributes.version(of: object)
+  }
+
   // MARK: Reading files
 
   package func open(
-    _ object: ExportedObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
-  ) throws(Nfsstat4) -> ExportedFile {
-    let object = own(object)
-    return ExportedFile(
-      try object.export.contents.open(
-        object, access: access, ownerOverride: ownerOverride, for: caller))
+    _ object: FilerObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
+  ) throws(Nfsstat4) -> FilerFile {
+    try object.export.contents.open(
+      object, access: access, ownerOverride: ownerOverride, for: caller)
   }
 
-  package func openUnchecked(_ object: ExportedObject) throws(Nfsstat4) -> ExportedFile {
-    let object = own(object)
-    return ExportedFile(try object.export.contents.openUnchecked(object))
+  package func openUnchecked(_ object: FilerObject) throws(Nfsstat4) -> FilerFile {
+    try object.export.contents.openUnchecked(object)
   }
 
   package func mayUse(
-    _ file: ExportedFile, of object: ExportedObject, _ access: FileAccess, for caller: Caller
+    _ file: FilerFile, of object: FilerObject, _ access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> Bool {
-    guard let file = file.filer, owns(object) else { return false }
-    return try file.export.contents.mayUse(file, access, for: caller)
+    try file.export.contents.mayUse(file, access, for: caller)
   }
 
-  package func keepAlive(_ object: ExportedObject) -> ExportedFile {
-    let object = own(object)
-    return ExportedFile(object.export.contents.keepAlive(object))
+  package func keepAlive(_ object: FilerObject) -> FilerFile {
+    object.export.contents.keepAlive(object)
   }
 
-  package func exportID(of file: ExportedFile) -> UInt32 {
-    own(file).export.id
+  package func exportID(of file: FilerFile) -> UInt32 {
+    file.export.id
   }
 
-  package func version(of file: ExportedFile) throws(Nfsstat4) -> ContentVersion {
-    let file = own(file)
-    return try file.export.attributes.version(of: file.object)
+  package func isReplaced(_ file: FilerFile) -> Bool {
+    file.export.isWithdrawn && table.export(id: file.export.id) != nil
+  }
+
+  package func version(of file: FilerFile) throws(Nfsstat4) -> ContentVersion {
+    try file.export.attributes.version(of: file.object)
   }
 
   package func read(
-    _ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
+    _ file: FilerFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int {
-    let file = own(file)
     let bytes = try file.export.contents.read(file, at: offset, count: buffer.count)
     return bytes.withUnsafeReadableBytes {
       buffer.copyMemory(from: $0)
@@ -281,275 +278,238 @@ package final class FilerBackend: MountedBackend {
     }
   }
 
-  package func seek(_ file: ExportedFile, from offset: UInt64, to what: DataContent4)
+  package func seek(_ file: FilerFile, from offset: UInt64, to what: DataContent4)
     throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64)
   {
-    let file = own(file)
-    return try file.export.contents.seek(file, from: offset, to: what)
+    try file.export.contents.seek(file, from: offset, to: what)
   }
 
-  package func needsAccessTimeUpdate(_ file: ExportedFile) throws(Nfsstat4) -> Bool {
+  package func needsAccessTimeUpdate(_ file: FilerFile) throws(Nfsstat4) -> Bool {
     // The export notes the read, and updates the access time in the background.
-    let file = own(file)
     file.export.accessTimes.recordUse(of: file.object)
     return false
   }
 
-  package func isBeingWritten(_ file: ExportedFile) -> Bool {
-    let file = own(file)
-    return file.export.locker.hasLostLocks(on: file.object)
+  package func isBeingWritten(_ file: FilerFile) -> Bool {
+    file.export.locker.hasLostLocks(on: file.object)
   }
 
-  package func takeReadLease(on file: ExportedFile) -> ExportedFile? {
+  package func takeReadLease(on file: FilerFile) -> FilerFile? {
     nil
   }
 
   package func takeFilerLeases(
-    on objects: [ExportedObject], for caller: Caller,
+    on objects: [FilerObject], for caller: Caller,
     onEnd: @escaping @Sendable (NfsFh4, _ isLost: Bool) -> Void
-  ) -> [ExportedFile?]? {
-    let files = objects.compactMap(\.filer)
-    guard files.count == objects.count, let export = files.first?.export else { return nil }
-    return export.contents.lease(files, for: caller, onEnd: onEnd).map { $0.map(ExportedFile.init) }
+  ) -> [FilerFile?]? {
+    objects.first?.export.contents.lease(objects, for: caller, onEnd: onEnd)
   }
 
-  package func confirmLease(on file: ExportedFile) throws(Nfsstat4) -> Bool {
-    let file = own(file)
-    return try file.export.locker.confirmLease(on: file.object)
+  package func confirmLease(on file: FilerFile) throws(Nfsstat4) -> Bool {
+    try file.export.locker.confirmLease(on: file.object)
   }
 
   package func isFilerUnavailable(for file: NfsFh4) -> Bool {
-    (try? export(of: file))?.isUnavailable == true
+    export(of: file)?.isUnavailable == true
   }
 
-  package func revalidateTime(of object: ExportedObject) -> Duration? {
-    own(object).export.definition.revalidateTime
+  package func revalidateTime(of object: FilerObject) -> Duration? {
+    object.export.definition.revalidateTime
   }
 
-  package func revalidate(_ object: ExportedObject, maxAge: Duration) throws(Nfsstat4) {
-    let object = own(object)
+  package func revalidate(_ object: FilerObject, maxAge: Duration) throws(Nfsstat4) {
     try object.export.attributes.revalidate(object, maxAge: maxAge)
   }
 
-  package func openToRead(_ name: [UInt8], in directory: ExportedObject, for caller: Caller) -> (
-    ExportedObject, ExportedFile
+  package func openToRead(_ name: [UInt8], in directory: FilerObject, for caller: Caller) -> (
+    FilerObject, FilerFile
   )? {
-    let directory = own(directory)
     guard let file = try? directory.export.contents.openToRead(name, in: directory, for: caller)
     else { return nil }
-    return (ExportedObject(file.object), ExportedFile(file))
+    return (file.object, file)
   }
 
   package func prepareToOpen(_ files: [(handle: NfsFh4, caller: Caller)]) {
-    for (id, files) in Dictionary(grouping: files, by: { exportID(of: $0.handle) }) {
-      guard let export = try? exports.export(id: id) else { continue }
+    for (id, files) in Dictionary(grouping: files, by: { export(of: $0.handle)?.id ?? 0 }) {
+      guard let export = exports.export(id: id) else { continue }
       export.contents.prepareToOpen(
         files.compactMap { handle, caller in (try? export.object(handle)).map { ($0, caller) } })
     }
   }
 
-  package func closesWithoutBlocking(_ file: ExportedFile) -> Bool {
+  package func closesWithoutBlocking(_ file: FilerFile) -> Bool {
     false
   }
 
-  package func handleIfRemoved(_ file: ExportedFile) -> NfsFh4? {
-    let file = own(file)
-    return file.isRemoved ? file.object.handle : nil
+  package func handleIfRemoved(_ file: FilerFile) -> NfsFh4? {
+    file.isRemoved ? file.object.handle : nil
   }
 
   // MARK: Changes
 
-  package func isReadOnly(_ object: ExportedObject, for caller: Caller) -> Bool {
-    !own(object).export.isWritable(for: caller)
+  package func isReadOnly(_ object: FilerObject, for caller: Caller) -> Bool {
+    !object.export.isWritable(for: caller)
   }
 
-  package func isOwner(_ caller: Caller, of object: ExportedObject) throws(Nfsstat4) -> Bool {
-    let object = own(object)
-    return try object.export.attributes.isOwner(caller, of: object)
+  package func isOwner(_ caller: Caller, of object: FilerObject) throws(Nfsstat4) -> Bool {
+    try object.export.attributes.isOwner(caller, of: object)
   }
 
-  package func upgrade(_ file: ExportedFile, adding access: FileAccess, for caller: Caller)
-    throws(Nfsstat4) -> ExportedFile
+  package func upgrade(_ file: FilerFile, adding access: FileAccess, for caller: Caller)
+    throws(Nfsstat4) -> FilerFile
   {
-    let file = own(file)
-    return ExportedFile(try file.export.contents.upgrade(file, adding: access, for: caller))
+    try file.export.contents.upgrade(file, adding: access, for: caller)
   }
 
   package func setAttributes(
-    _ attributes: FileAttributes, of object: ExportedObject, through file: ExportedFile?,
+    _ attributes: FileAttributes, of object: FilerObject, through file: FilerFile?,
     for caller: Caller
   ) -> SetAttributesResult {
-    let object = own(object)
-    return object.export.attributes.set(attributes, of: object, through: file?.filer, for: caller)
+    object.export.attributes.set(attributes, of: object, through: file, for: caller)
   }
 
   package func write(
-    _ file: ExportedFile, at offset: UInt64, _ data: UnsafeRawBufferPointer, stability: StableHow4
+    _ file: FilerFile, at offset: UInt64, _ data: UnsafeRawBufferPointer, stability: StableHow4
   ) throws(Nfsstat4) -> (count: Int, committed: StableHow4) {
-    let file = own(file)
-    return try file.export.contents.write(
+    try file.export.contents.write(
       file, at: offset, ByteBuffer(bytes: data), stability: stability)
   }
 
-  package func commit(_ file: ExportedFile) throws(Nfsstat4) {
-    let file = own(file)
+  package func commit(_ file: FilerFile) throws(Nfsstat4) {
     try file.export.contents.commit(file)
   }
 
   /// The MDS acknowledges nothing as stable that a filer has not.
-  package func isAsync(_ object: ExportedObject, for caller: Caller) -> Bool {
+  package func isAsync(_ object: FilerObject, for caller: Caller) -> Bool {
     false
   }
 
-  package func isUncommitted(_ file: ExportedFile) -> Bool {
-    own(file).isUncommitted
+  package func isUncommitted(_ file: FilerFile) -> Bool {
+    file.isUncommitted
   }
 
   package var dataLossCount: UInt32 { exports.dataLossCount }
 
-  package func allocate(_ file: ExportedFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
-    let file = own(file)
+  package func allocate(_ file: FilerFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     try file.export.contents.changeSpace(of: file, at: offset, count: count, allocates: true)
   }
 
-  package func deallocate(_ file: ExportedFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
-    let file = own(file)
+  package func deallocate(_ file: FilerFile, at offset: UInt64, count: UInt64) throws(Nfsstat4) {
     try file.export.contents.changeSpace(of: file, at: offset, count: count, allocates: false)
   }
 
   package func copy(
-    from source: ExportedFile, at sourceOffset: UInt64, to target: ExportedFile,
+    from source: FilerFile, at sourceOffset: UInt64, to target: FilerFile,
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) -> UInt64 {
-    // Linux copies the data itself after this error.
-    guard let source = source.filer, let target = target.filer else { throw .NFS4ERR_NOTSUPP }
-    return try target.export.contents.copy(
+    try target.export.contents.copy(
       from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
   }
 
   package func clone(
-    from source: ExportedFile, at sourceOffset: UInt64, to target: ExportedFile,
+    from source: FilerFile, at sourceOffset: UInt64, to target: FilerFile,
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) {
-    guard let source = source.filer, let target = target.filer else { throw .NFS4ERR_XDEV }
     try target.export.contents.clone(
       from: source, at: sourceOffset, to: target, at: targetOffset, count: count)
   }
 
   package func create(
-    _ name: [UInt8], in directory: ExportedObject, _ mode: CreateMode, attributes: FileAttributes,
+    _ name: [UInt8], in directory: FilerObject, _ mode: CreateMode, attributes: FileAttributes,
     access: FileAccess, for caller: Caller
-  ) throws(Nfsstat4) -> CreateResult<ExportedObject, ExportedFile> {
-    let directory = own(directory)
-    return try directory.export.mutator.create(
-      name, in: directory, mode, attributes: attributes, access: access, for: caller
-    ).exported
+  ) throws(Nfsstat4) -> CreateResult<FilerObject, FilerFile> {
+    try directory.export.mutator.create(
+      name, in: directory, mode, attributes: attributes, access: access, for: caller)
   }
 
   package func makeNode(
-    _ type: Createtype4, named name: [UInt8], in directory: ExportedObject,
+    _ type: Createtype4, named name: [UInt8], in directory: FilerObject,
     attributes: FileAttributes, for caller: Caller
-  ) throws(Nfsstat4) -> CreateResult<ExportedObject, ExportedFile> {
-    let directory = own(directory)
-    return try directory.export.mutator.makeNode(
-      type, named: name, in: directory, attributes: attributes, for: caller
-    ).exported
+  ) throws(Nfsstat4) -> CreateResult<FilerObject, FilerFile> {
+    try directory.export.mutator.makeNode(
+      type, named: name, in: directory, attributes: attributes, for: caller)
   }
 
   package func link(
-    _ object: ExportedObject, as name: [UInt8], in directory: ExportedObject, for caller: Caller
+    _ object: FilerObject, as name: [UInt8], in directory: FilerObject, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
-    guard let object = object.filer, let directory = directory.filer else { throw .NFS4ERR_XDEV }
-    return try directory.export.mutator.link(object, as: name, in: directory, for: caller)
+    try directory.export.mutator.link(object, as: name, in: directory, for: caller)
   }
 
   package func remove(
-    _ name: [UInt8], in directory: ExportedObject, expecting expected: ExpectedEntry,
+    _ name: [UInt8], in directory: FilerObject, expecting expected: ExpectedEntry,
     for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
-    let directory = own(directory)
-    return try directory.export.mutator.remove(
+    try directory.export.mutator.remove(
       name, in: directory, expecting: expected, for: caller)
   }
 
   package func rename(
-    _ name: [UInt8], in directory: ExportedObject, to newName: [UInt8],
-    in newDirectory: ExportedObject, expecting source: ExpectedEntry,
+    _ name: [UInt8], in directory: FilerObject, to newName: [UInt8],
+    in newDirectory: FilerObject, expecting source: ExpectedEntry,
     replacing target: ExpectedEntry, for caller: Caller
   ) throws(Nfsstat4) -> RenameResult {
-    guard let directory = directory.filer, let newDirectory = newDirectory.filer else {
-      throw .NFS4ERR_XDEV
-    }
-    return try directory.export.mutator.rename(
+    try directory.export.mutator.rename(
       name, in: directory, to: newName, in: newDirectory, expecting: source, replacing: target,
       for: caller)
   }
 
-  package func extendedAttribute(_ name: [UInt8], of object: ExportedObject, for caller: Caller)
+  package func extendedAttribute(_ name: [UInt8], of object: FilerObject, for caller: Caller)
     throws(Nfsstat4) -> [UInt8]
   {
-    let object = own(object)
-    return try object.export.attributes.extendedAttribute(name, of: object, for: caller)
+    try object.export.attributes.extendedAttribute(name, of: object, for: caller)
   }
 
   package func listExtendedAttributes(
-    of object: ExportedObject, after cookie: UInt64, for caller: Caller,
+    of object: FilerObject, after cookie: UInt64, for caller: Caller,
     _ body: ([UInt8], UInt64) -> Bool
   ) throws(Nfsstat4) -> Bool {
-    let object = own(object)
-    return try object.export.attributes.listExtendedAttributes(
+    try object.export.attributes.listExtendedAttributes(
       of: object, after: cookie, for: caller, body)
   }
 
   package func setExtendedAttribute(
     _ name: [UInt8], to value: UnsafeRawBufferPointer, _ option: SetxattrOption4,
-    of object: ExportedObject, for caller: Caller
+    of object: FilerObject, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
-    let object = own(object)
-    return try object.export.attributes.setExtendedAttribute(
+    try object.export.attributes.setExtendedAttribute(
       name, to: (Array(value), option), of: object, for: caller)
   }
 
   package func removeExtendedAttribute(
-    _ name: [UInt8], of object: ExportedObject, for caller: Caller
+    _ name: [UInt8], of object: FilerObject, for caller: Caller
   ) throws(Nfsstat4) -> ChangeInfo4 {
-    let object = own(object)
-    return try object.export.attributes.setExtendedAttribute(name, to: nil, of: object, for: caller)
+    try object.export.attributes.setExtendedAttribute(name, to: nil, of: object, for: caller)
   }
 
   // MARK: Locks
 
-  package func makeLockHolder(on file: ExportedFile, owner: UInt64) throws(Nfsstat4)
+  package func makeLockHolder(on file: FilerFile, owner: UInt64) throws(Nfsstat4)
     -> any RangeLockHolder
   {
-    let file = own(file)
-    return try file.export.locker.makeLockHolder(on: file, owner: owner)
+    try file.export.locker.makeLockHolder(on: file, owner: owner)
   }
 
-  package func conflict(with range: LockRange, isExclusive: Bool, on file: ExportedFile)
+  package func conflict(with range: LockRange, isExclusive: Bool, on file: FilerFile)
     throws(Nfsstat4) -> RangeConflict?
   {
-    let file = own(file)
-    return try file.export.locker.conflict(with: range, isExclusive: isExclusive, on: file)
+    try file.export.locker.conflict(with: range, isExclusive: isExclusive, on: file)
   }
 
-  package func confirmReclaim(on file: ExportedFile, isLocked: Bool) -> Bool {
-    let file = own(file)
-    return file.export.locker.confirmReclaim(on: file, isLocked: isLocked)
+  package func confirmReclaim(on file: FilerFile, isLocked: Bool) -> Bool {
+    file.export.locker.confirmReclaim(on: file, isLocked: isLocked)
   }
 
   package func awaitsReclaims(_ file: NfsFh4) -> Bool {
     false
   }
 
-  package func separatesOwners(of file: ExportedFile) -> Bool {
-    let file = own(file)
-    return file.export.locker.separatesOwners(of: file)
+  package func separatesOwners(of file: FilerFile) -> Bool {
+    file.export.locker.separatesOwners(of: file)
   }
 
-  package func lockedFile(of holder: any RangeLockHolder, for file: ExportedFile) -> ExportedFile? {
-    let file = own(file)
-    return file.export.locker.lockedFile(of: holder, for: file).map { ExportedFile($0) }
+  package func lockedFile(of holder: any RangeLockHolder, for file: FilerFile) -> FilerFile? {
+    file.export.locker.lockedFile(of: holder, for: file)
   }
 
   // MARK: Files for peers
@@ -597,19 +557,15 @@ package final class FilerBackend: MountedBackend {
     return try object.export.visibility.rights(to: [object] + others, in: directory, for: caller)
   }
 
-  package func definition(ofExport id: UInt32) throws(Nfsstat4) -> ExportDefinition {
-    try servedExport(id: id).definition
-  }
-
-  package func forEachExcludedFile(inExport id: UInt32, _ body: (FileID) -> Void) -> Bool? {
-    guard let export = try? exports.export(id: id) else { return nil }
+  package func forEachExcludedFile(inExport id: UInt32, _ body: (FileID) -> Void) -> Bool {
+    guard let export = exports.export(id: id) else { return false }
     return export.names.forEachExcludedFile { body(FileID(hashing: $0.bytes)) }
   }
 
   package func read(_ parts: [SharedFiles.Part], isPublic: Bool, buffer: (Int) -> ByteBuffer) -> (
     contents: [ByteBuffer], failure: Nfsstat4?
   ) {
-    let remote = parts.prefix { owns($0.object) }.map {
+    let remote = parts.prefix { $0.object.storage == .filer }.map {
       part -> (FilerObject, Changeid4, Range<UInt64>) in
       (own(part.object), part.version.change, part.range)
     }
@@ -636,7 +592,7 @@ package final class FilerBackend: MountedBackend {
   // MARK: Cached state
 
   package func preload(_ listings: [(directory: NfsFh4, cookie: UInt64)], inExport id: UInt32) {
-    guard let export = try? exports.export(id: id) else { return }
+    guard let export = exports.export(id: id) else { return }
     export.names.preload(
       listings.compactMap { handle, cookie in (try? export.object(handle)).map { ($0, cookie) } })
   }
@@ -649,7 +605,7 @@ package final class FilerBackend: MountedBackend {
   }
 
   package func refresh(_ files: [NfsFh4]) {
-    guard let first = files.first, let export = try? export(of: first) else { return }
+    guard let first = files.first, let export = export(of: first) else { return }
     export.attributes.refresh(files.compactMap { try? export.object($0) })
   }
 
@@ -658,11 +614,11 @@ package final class FilerBackend: MountedBackend {
   }
 
   package func isFar(_ export: UInt32) -> Bool {
-    (try? exports.export(id: export))?.traffic.meter.isFar == true
+    exports.export(id: export)?.traffic.meter.isFar == true
   }
 
   package func retentionTime(inExport id: UInt32) -> Duration {
-    (try? exports.export(id: id))?.retentionTime ?? .zero
+    exports.export(id: id)?.retentionTime ?? .zero
   }
 
   package func timeUntilLasting(of objects: [ExportedObject]) -> Duration {

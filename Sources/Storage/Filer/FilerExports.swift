@@ -1,6 +1,5 @@
 import Accounts
 import Crypto
-import Dispatch
 import Exports
 import FilerClients
 import NFSv4
@@ -30,207 +29,116 @@ struct FilerContext: Sendable {
   }
 }
 
-/// The exports of filers that are configured, whether or not they could be started.
-package final class FilerExports: Sendable {
-  private enum Entry: Sendable {
-    case served(FilerExport)
-    case waiting(WaitingExport)
+/// Connects and disconnects the exports of filers for `ExportCatalog`.
+package final class FilerExports: ExportLifecycle {
+  /// What `dataLossCount` adds up.
+  private struct Losses {
+    var exports: [FilerExport] = []
+    /// The counts of the exports that have stopped, so that the sum never repeats a value.
+    var earlier: UInt32 = 0
   }
 
-  /// The pause between attempts to start an export that a filer has refused.
-  private static let retryInterval = Duration.seconds(5)
-
+  let catalog: ExportCatalog
   private let context: FilerContext
-  private let entries = Mutex<[UInt32: Entry]>([:])
-  /// The `dataLossCount` of the withdrawn exports, so that the sum never repeats a value.
-  private let earlierLosses = Atomic<UInt32>(0)
-  private let nextAttempt = Mutex(Instant.zero)
+  private let losses = Mutex(Losses())
 
-  /// - Parameter observer: returns the receiver of changes that affect who may read a file.
-  package init(
-    key: SymmetricKey, store: any StateStore, accounts: NameService, problems: ProblemTracker,
-    environment: NFSv3Environment = .standard,
-    observer: @escaping @Sendable () -> (any TreeObserver)?
-  ) {
+  init(_ catalog: ExportCatalog, accounts: NameService, environment: NFSv3Environment) {
+    self.catalog = catalog
+    // The catalog holds the exports, and they hold the context.
     context = FilerContext(
-      key: key, store: store, accounts: accounts, problems: problems, environment: environment,
-      observer: observer)
+      key: catalog.key.secret, store: catalog.store, accounts: accounts, problems: catalog.problems,
+      environment: environment, observer: { [weak catalog] in catalog?.observer })
+    publish(catalog.table.definitions)
   }
+
+  package var storage: StorageKind { .filer }
 
   /// The exports in service.
-  package var served: [FilerExport] {
-    entries.withLock { $0.values.compactMap { if case .served(let one) = $0 { one } else { nil } } }
+  var served: [FilerExport] { catalog.table.exports.compactMap { $0.filer } }
+
+  /// Returns the export with an ID, if it is of a filer and in service. Never blocks.
+  func export(id: UInt32) -> FilerExport? { catalog.table.export(id: id)?.filer }
+
+  /// Only the filer can tell whether it is the same directory, so `update` decides.
+  package func mayKeep(_ export: any BackendExport, for definition: ExportDefinition) -> Bool {
+    true
   }
 
-  /// The exports that have not started.
-  package var waiting: [WaitingExport] {
-    entries.withLock {
-      $0.values.compactMap { if case .waiting(let one) = $0 { one } else { nil } }
-    }
+  package func open(_ definition: ExportDefinition) -> (any BackendExport)? { nil }
+
+  package func willReload(from previous: ExportTable, to next: ExportTable) {}
+
+  package func didReload(from previous: ExportTable, to next: ExportTable) {
+    publish(next.definitions)
   }
 
-  /// Whether an export is of a filer, even if it waits. Never blocks.
-  func contains(id: UInt32) -> Bool { entries.withLock { $0[id] != nil } }
-
-  /// Returns the export with an ID; nil if it is not of a filer. Never blocks.
-  /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if the filer lacks its directory.
-  package func export(id: UInt32) throws(Nfsstat4) -> FilerExport? {
-    switch entries.withLock({ $0[id] }) {
-    case nil: return nil
-    case .served(let export): return export
-    case .waiting(let export): throw export.isMissing ? .NFS4ERR_STALE : .NFS4ERR_DELAY
-    }
-  }
-
-  /// Switches to the exports of filers among new definitions. One of the same directory keeps its
-  /// opens, locks and caches, whatever its settings. It waits for up to three seconds for new ones
-  /// to start.
-  /// - Returns: the numbers of exports added and removed.
-  package func reload(_ definitions: [ExportDefinition]) -> (added: Int, withdrawn: Int) {
-    let previous = served
-    let problems = context.problems
-    publish(definitions)
-    var next: [UInt32: Entry] = [:]
-    for definition in definitions where definition.filer != nil {
-      if let same = previous.first(where: { $0.id == definition.exportID }),
-        follows(same, to: definition)
-      {
-        same.adopt(definition)
-        next[definition.exportID] = .served(same)
-      } else {
-        next[definition.exportID] = .waiting(
-          WaitingExport(definition, reason: WaitingExport.noResponse))
-      }
-    }
-    for former in waiting {
-      problems.resolve(.exportWaiting, subject: former.definition.pseudo)
-      problems.resolve(.exportUnavailable, subject: former.definition.pseudo)
-    }
-    let withdrawn = previous.filter { if case .served = next[$0.id] { false } else { true } }
-    entries.withLock { [next] entries in
-      entries = next
-      for export in withdrawn {
-        earlierLosses.wrappingAdd(export.client.dataLossCount &+ 1, ordering: .relaxed)
-      }
-    }
-    for export in withdrawn { export.withdraw(keepsLocks: false) }
-    let new = waiting
-    let attempts = DispatchGroup()
-    for export in new {
-      attempts.enter()
-      start(export, among: definitions) { _ in attempts.leave() }
-    }
-    _ = attempts.wait(timeout: .now() + .seconds(3))
-    for export in waiting { problems.report(export.problem, for: Problem.recurrence) }
-    return (new.count, withdrawn.count)
-  }
-
-  /// Whether a running export can serve a definition.
-  private func follows(_ export: FilerExport, to definition: ExportDefinition) -> Bool {
-    guard let address = definition.filer else { return false }
+  /// An export of the same directory keeps its opens, locks and caches, whatever its settings.
+  package func update(_ export: any BackendExport, to definition: ExportDefinition) -> Bool {
+    guard let export = export.filer, let address = definition.filer else { return false }
     do {
       let isSame = try export.follow(address)
       context.problems.resolve(.filerSettingsUnused, subject: definition.pseudo)
-      return isSame
+      guard isSame else { return false }
     } catch {
       context.problems.report(
         Problem(.filerSettingsUnused, subject: definition.pseudo, detail: "\(error)"))
-      return true
     }
+    export.adopt(definition)
+    return true
   }
 
-  /// Reports the exports that cannot be served yet, and tries to start them in the background. Call
-  /// it about once a second.
-  /// - Parameter onStart: called when one has started, on a thread that may block.
-  package func startWaiting(
-    among definitions: [ExportDefinition], onStart: @escaping @Sendable () -> Void
-  ) {
-    let now = MonotonicClock.now()
-    let isDue = nextAttempt.withLock { next in
-      guard now >= next else { return false }
-      next = now + Self.retryInterval
-      return true
+  package func start(_ definition: ExportDefinition) throws(StorageError) -> any BackendExport {
+    let prefix = definition.pseudo == "/" ? "/" : definition.pseudo + "/"
+    if let inner = catalog.table.definitions.first(where: {
+      $0.pseudo != definition.pseudo && $0.pseudo.hasPrefix(prefix)
+    }) {
+      throw StorageError(
+        "the export \(inner.pseudo) lies within this export of a filer; change either 'pseudo'")
     }
-    for export in waiting {
-      context.problems.report(export.problem, for: Problem.recurrence)
-      guard isDue || export.isOutage else { continue }
-      start(export, among: definitions) { if $0 { onStart() } }
-    }
+    guard let address = definition.filer else { preconditionFailure("not an export of a filer") }
+    return try FilerExport(definition, at: address, in: context)
   }
 
-  private func start(
-    _ waiting: WaitingExport, among definitions: [ExportDefinition],
-    then done: @escaping @Sendable (_ isStarted: Bool) -> Void
-  ) {
-    let definition = waiting.definition
-    waiting.attempt { [self] () throws(StorageError) in
-      var isStarted = false
-      defer { done(isStarted) }
-      let prefix = definition.pseudo == "/" ? "/" : definition.pseudo + "/"
-      if let inner = definitions.first(where: {
-        $0.pseudo != definition.pseudo && $0.pseudo.hasPrefix(prefix)
-      }) {
-        throw StorageError(
-          "the export \(inner.pseudo) lies within this export of a filer; change either 'pseudo'")
-      }
-      guard let address = definition.filer else { return }
-      let export = try FilerExport(definition, at: address, in: context)
-      isStarted = entries.withLock { entries in
-        guard case .waiting(let current) = entries[export.id], current === waiting else {
-          return false
-        }
-        entries[export.id] = .served(export)
-        return true
-      }
-      guard isStarted else { return export.withdraw(keepsLocks: true) }
-      context.problems.resolve(.exportWaiting, subject: definition.pseudo)
-      context.problems.resolve(.exportUnavailable, subject: definition.pseudo)
-      let facts = export.client.facts
-      context.problems.logger.notice(
-        "connected to a filer",
-        metadata: [
-          "filer": "\(address)", "version": "\(facts.version.rawValue)", "acls": "\(facts.hasACLs)",
-        ])
-    }
+  package func willServe(_ export: any BackendExport) {
+    guard let export = export.filer else { return }
+    losses.withLock { $0.exports.append(export) }
   }
 
-  /// See `FileWriting.dataLossCount`.
-  package var dataLossCount: UInt32 {
-    entries.withLock { entries in
-      entries.values.reduce(earlierLosses.load(ordering: .relaxed)) { sum, entry in
-        guard case .served(let export) = entry else { return sum }
-        return sum &+ export.client.dataLossCount
-      }
-    }
+  package func didServe(_ export: any BackendExport) {
+    guard let export = export.filer else { return }
+    let facts = export.client.facts
+    context.problems.logger.notice(
+      "connected to a filer",
+      metadata: [
+        "filer": "\(export.address)", "version": "\(facts.version.rawValue)",
+        "acls": "\(facts.hasACLs)",
+      ])
   }
 
-  /// Releases what is unused. Call it about once a second. Never blocks.
-  /// - Parameter mayReclaim: whether clients may still reclaim state of the previous run in an
-  ///   export.
-  package func expire(hasMissedLocks: () -> Bool, mayReclaim: (_ export: UInt32) -> Bool) {
-    for export in served {
-      if !mayReclaim(export.id) { export.endGrace(hasMissedLocks: hasMissedLocks()) }
-      export.expire(now: MonotonicClock.now())
+  package func stop(_ export: any BackendExport, because reason: StopReason) {
+    guard let export = export.filer else { return }
+    losses.withLock { losses in
+      guard let index = losses.exports.firstIndex(where: { $0 === export }) else { return }
+      losses.exports.remove(at: index)
+      losses.earlier &+= export.client.dataLossCount &+ 1
     }
-  }
-
-  /// Ends all calls, and leaves the locks at the filers for the next run.
-  package func stop() {
-    let all = served
-    entries.withLock { entries in
-      entries = entries.mapValues { entry in
-        guard case .served(let export) = entry else { return entry }
-        earlierLosses.wrappingAdd(export.client.dataLossCount &+ 1, ordering: .relaxed)
-        return .waiting(WaitingExport(export.definition, reason: WaitingExport.noResponse))
-      }
-    }
-    for export in all {
+    switch reason {
+    case .withdrawn: export.withdraw(keepsLocks: false)
+    case .unused: export.withdraw(keepsLocks: true)
+    case .shutdown:
       // NLM ties a lock to its host, so the next leader could neither resume nor release it.
       export.stop(keepsLocks: !context.store.isShared || export.client.facts.version != .v3)
     }
   }
 
-  package var tableSizes: [TableSize] {
+  /// See `FileWriting.dataLossCount`.
+  var dataLossCount: UInt32 {
+    losses.withLock { losses in
+      losses.exports.reduce(losses.earlier) { $0 &+ $1.client.dataLossCount }
+    }
+  }
+
+  var tableSizes: [TableSize] {
     // The gauges exist even while no filer is served.
     let names = [
       "filer_delegations", "filer_hidden_files", "filer_long_handles", "filer_names",
@@ -279,13 +187,6 @@ extension FilerExports {
         "export \(pseudo): the filer's \(own) is not the directory that the leader served, "
           + "\(served); give every MDS the same 'filer' and 'filer_version'")
     }
-  }
-}
-
-extension FilerExport {
-  /// Whether it is connected as a definition says.
-  package func serves(_ other: ExportDefinition) -> Bool {
-    other.exportID == id && other.filer == address
   }
 }
 

@@ -1,7 +1,6 @@
 import Glibc
 import Linux
 import Support
-import Telemetry
 
 /// Options that are not part of the configuration file.
 public struct DiskOptions: Sendable {
@@ -15,10 +14,6 @@ public struct DiskOptions: Sendable {
   public var cachedObjectLimit = 4096
   /// The maximum number of unfinished directory listings that stay open.
   public var cachedStreamLimit = 64
-  /// Where problems are reported; nil creates a private tracker.
-  public var problems: ProblemTracker?
-  /// The path of the server's keytab; nil for the system's.
-  public var keytab: String?
   /// Whether the kernel's server exports the same files. See `FileSystemTraits.hasOtherServer`.
   public var isTrial = false
   /// Whether locks are kept from file systems that several hosts share.

@@ -5,14 +5,8 @@ import Support
 import Synchronization
 import VFS
 
-/// Either an exported object, kept usable by an open descriptor, or a directory of the pseudo file
-/// system.
+/// An exported object, kept usable by an open descriptor.
 public final class PosixObject: FileObject {
-  package enum Backing {
-    case pseudo(PseudoNode)
-    case file(File)
-  }
-
   /// A class, because every request uses it and one reference is cheaper to count than one per
   /// field.
   package final class File: Sendable {
@@ -75,72 +69,42 @@ public final class PosixObject: FileObject {
 
   public let handle: NfsFh4
   public let type: NfsFtype4
-  package let backing: Backing
+  package let backing: File
   /// The read descriptor from the last open, kept for a few seconds to make the next open cheap.
   let idleReader = Mutex<Descriptor?>(nil)
   /// The last result of `AccessControl.isWorldReadable`, and the version that it is for.
   let worldReadable = Mutex<(change: Changeid4, isReadable: Bool)?>(nil)
   let visibility = Mutex(DiskVisibility.Memo())
 
-  /// The export's ID; 0 for the pseudo file system.
-  public var exportID: UInt32 {
-    switch backing {
-    case .pseudo: 0
-    case .file(let file): file.export.id
-    }
-  }
+  public var exportID: UInt32 { backing.export.id }
 
-  /// False for an export's root and for a directory of the pseudo file system.
-  package var isBelowExportRoot: Bool {
-    guard case .file(let file) = backing else { return false }
-    return !file.isExportRoot
-  }
-
-  /// The current rules of its export; nil for a directory of the pseudo file system.
-  package var definition: ExportDefinition? {
-    guard case .file(let file) = backing else { return nil }
-    return file.export.definition
-  }
+  package var isExportRoot: Bool { backing.isExportRoot }
 
   /// See `Export.leavesToNestedExport`.
-  package var belongsToNestedExport: Bool {
-    guard case .file(let file) = backing else { return false }
-    return file.export.leavesToNestedExport(file.mount)
-  }
+  package var belongsToNestedExport: Bool { backing.export.leavesToNestedExport(backing.mount) }
 
   /// Whether the object can change without this kernel's knowledge.
-  package var isRemote: Bool {
-    guard case .file(let file) = backing else { return false }
-    return file.mount.remote != nil
-  }
+  package var isRemote: Bool { backing.mount.remote != nil }
 
   /// - Throws: the status that OPEN returns for an object that is not a regular file.
   package func regularFile() throws(Nfsstat4) -> File {
     switch type {
-    case .NF4REG: break
+    case .NF4REG: return backing
     case .NF4DIR: throw .NFS4ERR_ISDIR
     case .NF4LNK: throw .NFS4ERR_SYMLINK
     default: throw .NFS4ERR_WRONG_TYPE
     }
-    guard case .file(let file) = backing else { throw .NFS4ERR_WRONG_TYPE }
-    return file
   }
 
-  /// Nil for a directory of the pseudo file system.
-  package var fileKey: File.Key? {
-    guard case .file(let file) = backing else { return nil }
-    return File.Key(file.identity, file.mount)
-  }
+  package var fileKey: File.Key { File.Key(backing.identity, backing.mount) }
 
   /// Whether both are served by the same export and mount. Either may have been replaced.
   func hasExport(of other: PosixObject) -> Bool {
-    guard case .file(let file) = backing, case .file(let others) = other.backing else {
-      return true
-    }
-    return file.export === others.export && file.mount.kernelID == others.mount.kernelID
+    backing.export === other.backing.export
+      && backing.mount.kernelID == other.backing.mount.kernelID
   }
 
-  init(handle: NfsFh4, type: NfsFtype4, backing: Backing) {
+  init(handle: NfsFh4, type: NfsFtype4, backing: File) {
     self.handle = handle
     self.type = type
     self.backing = backing

@@ -28,7 +28,7 @@ extension PosixTree: FileReading {
   }
 
   public func keepAlive(_ object: PosixObject) -> PosixFile {
-    guard case .file(let file) = object.backing else { preconditionFailure("\(object.type)") }
+    let file = object.backing
     return PosixFile(file.descriptor, object, file, access: [], writer: nil, opener: opener)
   }
 
@@ -169,21 +169,11 @@ extension PosixTree: FileReading {
 
 extension PosixTree: LocalWriterDetection {
   public func revalidateTime(of object: PosixObject) -> Duration? {
-    guard case .file(let file) = object.backing, file.mount.remote != nil else { return nil }
-    return file.export.definition.revalidateTime
-  }
-
-  /// How long an object's version lasts at most; nil if it lasts until the object changes.
-  package func versionLifetime(of object: PosixObject) -> Duration? {
-    guard case .file(let file) = object.backing, let remote = file.mount.remote,
-      let status = try? host.lastSeenStatus(of: file.descriptor), remote.expires(status)
-    else { return nil }
-    return file.export.definition.revalidateTime
+    object.isRemote ? object.backing.export.definition.revalidateTime : nil
   }
 
   public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
-    guard case .file(let file) = object.backing else { return }
-    try host.revalidate(file, maxAge: maxAge)
+    try host.revalidate(object.backing, maxAge: maxAge)
   }
 
   public func isBeingWritten(_ file: PosixFile) -> Bool {

@@ -5,101 +5,90 @@ import NFSv4
 import Support
 import VFS
 
-extension PosixTree: NamespaceReading {
-  public func root() throws(Nfsstat4) -> PosixObject {
-    try resolver.root()
+/// Filehandles and names. `StorageBackend` describes the methods.
+extension PosixTree {
+  package func root(of export: any BackendExport) throws(Nfsstat4) -> ExportedObject {
+    guard let export = export.disk else { throw .NFS4ERR_STALE }
+    return ExportedObject(try resolver.rootObject(of: export))
   }
 
-  public func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> PosixObject {
-    try object(handle, allowedTo: caller)
-  }
-
-  public func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> PosixObject {
-    try object(handle, allowedTo: nil)
-  }
-
-  /// - Parameter caller: nil skips the export's access check.
-  private func object(
-    _ handle: NfsFh4, allowedTo caller: Caller?
-  ) throws(Nfsstat4) -> PosixObject {
+  package func resolve(_ handle: NfsFh4, in entry: ExportTable.Entry, for caller: Caller?)
+    throws(Nfsstat4) -> ExportedObject
+  {
     if let object = cache.objects.withLock({ $0.object(handle) }) {
-      if case .file(let file) = object.backing, file.isRetired {
+      if object.backing.isRetired {
         // The same pseudo path may be exported again, from another directory.
-        _ = try registry.servedExport(id: file.export.id)
+        _ = try entry.served()
       } else {
         if let caller { try permissions.checkAllowed(object, caller) }
-        return object
+        return ExportedObject(object)
       }
     }
     let filehandle = try registry.decode(handle)
-    if case .pseudo(let fileid) = filehandle.body {
-      guard let node = registry.table.node(fileid: fileid) else { throw .NFS4ERR_STALE }
-      let object = resolver.pseudoObject(node)
-      if let caller { try permissions.checkAllowed(object, caller) }
-      return object
-    }
-    let export = try registry.servedExport(id: filehandle.exportID)
+    // A reload may have replaced the entry, and with it the generation that `decode` has checked.
+    guard let export = try entry.served().disk,
+      export.generation.load(ordering: .relaxed) == filehandle.generation
+    else { throw .NFS4ERR_DELAY }
     let mount = try mountTracker.mount(id: filehandle.mountID, export)
     if let caller {
       try permissions.checkAdmitted(caller, by: export.rules(on: mount, for: caller))
     }
-    return try resolver.resolve(filehandle, handle, export) { () throws(Nfsstat4) in
+    let object = try resolver.resolve(filehandle, handle, export) { () throws(Nfsstat4) in
       guard let caller else { return nil }
       return try permissions.identity(of: caller, on: mount, of: export)
     }
+    return ExportedObject(object)
   }
 
-  public func cachedObject(
-    _ handle: NfsFh4, for caller: Caller
-  ) throws(Nfsstat4) -> PosixObject? {
+  package func resolveCached(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4)
+    -> ExportedObject?
+  {
     guard let object = cache.objects.withLock({ $0.object(handle) }),
-      case .file(let file) = object.backing,
+      case let file = object.backing,
       // A pinned object may belong to a withdrawn export that has since been replaced.
       file.mount.traits.isLocal, !file.isRetired,
       // Left to the slow path, which would otherwise count the refusal a second time.
       caller.isPrivileged || file.admits(caller)
     else { return nil }
     try permissions.checkAllowed(object, caller)
-    return object
+    return ExportedObject(object)
   }
 
-  public func exportID(of handle: NfsFh4) -> UInt32 {
-    guard let id = Filehandle.exportID(claimedBy: handle), registry.export(id: id) != nil
-    else {
-      return 0
-    }
-    return id
+  package func defersReclaims(in entry: ExportTable.Entry, for caller: Caller) -> Bool { false }
+
+  package func node(of object: ExportedObject) -> PseudoNode? { registry.node(of: own(object)) }
+
+  package func nodes(in directory: ExportedObject, for caller: Caller) -> [PseudoNode]? {
+    node(of: directory)?.children.filter { registry.covers($0, in: own(directory), for: caller) }
   }
 
-  public func lookup(
-    _ name: [UInt8], in directory: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> PosixObject {
-    try names.lookup(name, in: directory, for: caller)
+  package func find(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
+    throws(Nfsstat4) -> LookupResult
+  {
+    try names.lookup(name, in: own(directory), for: caller)
   }
 
-  public func cachedLookup(
-    _ name: [UInt8], in directory: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> PosixObject? {
-    try names.cachedLookup(name, in: directory, for: caller)
+  package func findCached(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
+    throws(Nfsstat4) -> ExportedObject?
+  {
+    try names.cachedLookup(name, in: own(directory), for: caller).map { ExportedObject($0) }
   }
 
-  public func parent(
-    of directory: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> PosixObject {
-    try names.parent(of: directory, for: caller)
+  package func findParent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
+    -> ExportedObject
+  {
+    ExportedObject(try names.parent(of: own(directory), for: caller))
   }
 
-  public func otherHandles(of object: PosixObject) -> [NfsFh4] {
-    registry.otherHandles(of: object)
+  package func otherHandles(of object: ExportedObject) -> [NfsFh4] {
+    registry.otherHandles(of: own(object))
   }
 
   /// - Throws: NFS4ERR_WRONG_TYPE if the object is not a symbolic link.
-  public func readLink(
-    _ object: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> [UInt8] {
-    guard object.type == .NF4LNK, case .file(let file) = object.backing else {
-      throw .NFS4ERR_WRONG_TYPE
-    }
+  package func readLink(_ link: ExportedObject, for caller: Caller) throws(Nfsstat4) -> [UInt8] {
+    let object = own(link)
+    let file = object.backing
+    guard object.type == .NF4LNK else { throw .NFS4ERR_WRONG_TYPE }
     try permissions.checkAllowed(object, caller)
     _ = try host.liveStatus(of: object, file)
     do throws(Errno) {
@@ -109,19 +98,21 @@ extension PosixTree: NamespaceReading {
     }
   }
 
-  public func readDirectory(
-    _ directory: PosixObject, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
-    _ body: (DirectoryEntry) -> Bool
+  package func readEntries(
+    of directory: ExportedObject, except hidden: [[UInt8]], after cookie: UInt64, mask: Bitmap4,
+    for caller: Caller, _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
-    try directoryReader.readDirectory(directory, after: cookie, mask: mask, for: caller, body)
+    try directoryReader.readDirectory(
+      own(directory), except: hidden, after: cookie, mask: mask, for: caller, body)
   }
 
-  public func listingVersion(
-    of directory: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> Int64? {
-    guard directory.type == .NF4DIR, case .file(let file) = directory.backing,
-      file.mount.traits.isLocal,
-      file.admits(caller), registry.node(of: directory)?.children.isEmpty ?? true
+  package func listingVersion(of object: ExportedObject, for caller: Caller) throws(Nfsstat4)
+    -> Int64?
+  {
+    let directory = own(object)
+    let file = directory.backing
+    guard directory.type == .NF4DIR, file.mount.traits.isLocal, file.admits(caller),
+      registry.node(of: directory)?.children.isEmpty ?? true
     else { return nil }
     let changed = try host.liveStatus(of: directory, file).changed
     // Another change within the same clock tick would have the same ctime.
@@ -140,6 +131,12 @@ extension PosixTree: AttributeReading {
     return try attributeReader.attributes(of: object, mask: mask, asLastSeen: isConstant)
   }
 
+  package func lastKnownAttributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    try attributeReader.attributes(of: own(object), mask: mask, asLastSeen: true)
+  }
+
   public func attributesAfterWrite(of object: PosixObject, mask: Bitmap4) throws(Nfsstat4)
     -> FileAttributes
   {
@@ -150,23 +147,11 @@ extension PosixTree: AttributeReading {
   }
 
   public func supportedAttributes(of object: PosixObject) throws(Nfsstat4) -> Bitmap4 {
-    guard case .file(let file) = object.backing else { return FileAttributes.provided }
-    return file.mount.supportedAttributes
+    object.backing.mount.supportedAttributes
   }
 
   public func exclusiveCreateAttributes(of object: PosixObject) throws(Nfsstat4) -> Bitmap4 {
-    guard case .file(let file) = object.backing else { return Bitmap4() }
-    return file.mount.exclusiveCreateAttributes
-  }
-
-  public func nameOwners(in attributes: inout FileAttributes) throws(Nfsstat4) {
-    try accounts.nameOwners(in: &attributes)
-  }
-
-  public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller)
-    throws(Nfsstat4)
-  {
-    try accounts.resolveOwners(in: &attributes, for: caller)
+    object.backing.mount.exclusiveCreateAttributes
   }
 
   public func access(
@@ -181,40 +166,30 @@ extension PosixTree: AttributeReading {
 }
 
 /// What the exports' definitions and the files' permissions allow.
-extension PosixTree: ExportPolicy {
-  public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
-    permissions.isWorldReadable(object, change: change)
+extension PosixTree {
+  package func isWorldReadable(_ object: ExportedObject, change: UInt64) -> Bool {
+    permissions.isWorldReadable(own(object), change: change)
   }
 
-  public func flavors(of object: PosixObject, entry: [UInt8]?, for caller: Caller)
+  package func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller)
     -> [SecurityFlavor]
   {
-    var node = registry.node(of: object)
-    if let entry { node = entry.elementsEqual("..".utf8) ? node?.parent : node?.child(entry) }
-    if case .file(let file) = object.backing {
-      // The directories on the way to a nested export belong to the enclosing one.
-      let isChild = entry?.elementsEqual("..".utf8) == false
-      if isChild ? node?.yields(to: file.export, for: caller) == true : !file.isExportRoot {
-        node = nil
-      }
+    let file = own(object).backing
+    let isChild = entry?.elementsEqual("..".utf8) == false
+    // The directories on the way to a nested export belong to the enclosing one.
+    if let node = node(of: object)?.following(entry),
+      isChild ? !node.yields(to: file.export, for: caller) : file.isExportRoot
+    {
+      return node.flavors(for: caller)
     }
-    if let node { return node.flavors(for: caller) }
-    guard case .file(let file) = object.backing else { return [.sys] }
     return file.rules(for: caller).definition.flavors(for: caller)
   }
 
-  public func clientOptions(of object: PosixObject, for caller: Caller) -> ClientOptions? {
-    guard case .file(let file) = object.backing else { return nil }
-    return file.rules(for: caller).definition.rule(for: caller)
+  package func clientOptions(of object: ExportedObject, for caller: Caller) -> ClientOptions? {
+    own(object).backing.rules(for: caller).definition.rule(for: caller)
   }
 
-  public func isLookingUp(_ address: HostAddress) -> Bool {
-    registry.definitions.contains { $0.match?(address) == .pending }
-  }
-
-  public func hasExports(for address: HostAddress) -> Bool {
-    registry.definitions.contains { $0.isClientAllowed(address) }
-  }
+  package func hasWriters(_ export: UInt32) -> Bool { registry.hasWriters(export) }
 
   /// Returns a caller's ACCESS bits for an object, with its permission class.
   /// - Parameter directory: the one that lists the object, or the object itself if it is one.
@@ -224,9 +199,8 @@ extension PosixTree: ExportPolicy {
     to object: PosixObject, in directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool) {
     let above = try PosixInspector(directory, in: self).path
-    guard case .file(let file) = object.backing, object.exportID == directory.exportID else {
-      throw .NFS4ERR_ACCESS
-    }
+    let file = object.backing
+    guard object.exportID == directory.exportID else { throw .NFS4ERR_ACCESS }
     try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     let status = try host.liveStatus(of: object, file)
     let wanted = Access4(rawValue: .max).applicable(to: object.type)
@@ -239,42 +213,5 @@ extension PosixTree: ExportPolicy {
       throw .NFS4ERR_DELAY
     }
     return (value, access, isReachable && Visibility.allowsReading(access, of: object.type))
-  }
-
-  /// Returns the exports that admit an address, except those that an enclosing one hides from it.
-  public func exports(for address: HostAddress) -> [ExportDefinition] {
-    let admitting = registry.definitions.filter { $0.isClientAllowed(address) }
-    let paths = Set(admitting.map { $0.pseudo.split(separator: "/")[...] })
-    return admitting.filter { export in
-      let names = export.pseudo.split(separator: "/")
-      return export.nesting != .outerFirst || export.filer != nil
-        || registry.export(id: export.exportID)?.isMountPoint == true
-        || !names.indices.contains { paths.contains(names[..<$0]) }
-    }
-  }
-
-  /// Whether nested exports lie in a directory or include it, so that it depends on the caller.
-  public func containsExports(_ directory: PosixObject) -> Bool {
-    directory.belongsToNestedExport || registry.node(of: directory)?.children.isEmpty == false
-  }
-
-  public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
-    registry.exportIDs {
-      $0.servesMetadata && $0.isClientAllowed(address) && $0.isPeerAllowed?(address) != false
-    }
-  }
-
-  public func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32)
-    -> Bool
-  {
-    registry.keepsRights(of: client, through: peer, in: export)
-  }
-
-  public func hasWriters(_ export: UInt32) -> Bool { registry.hasWriters(export) }
-
-  public func referralPaths(
-    of object: PosixObject, foundIn directory: PosixObject, for caller: Caller
-  ) -> ReferralPaths? {
-    registry.referralPaths(of: object, foundIn: directory, for: caller)
   }
 }

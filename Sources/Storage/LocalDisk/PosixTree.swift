@@ -1,5 +1,4 @@
 import Accounts
-import Crypto
 import Exports
 import Glibc
 import Linux
@@ -10,7 +9,7 @@ import Synchronization
 import Telemetry
 import VFS
 
-/// The exported directories of this host as one namespace (RFC 8881 §7).
+/// The back end for the exported directories of this host.
 ///
 /// A filehandle is the kernel's handle (`name_to_handle_at`) plus an HMAC. If the file system or
 /// the process's privileges do not allow kernel handles, an on-disk index is used instead. Objects
@@ -30,10 +29,8 @@ public final class PosixTree: Sendable {
   public typealias OpenFile = PosixFile
   public typealias Options = DiskOptions
 
-  /// The secret in the state store. The server derives its other persistent keys from it.
-  public let key: SymmetricKey
-  /// The exports in service.
-  public let registry: ExportRegistry
+  /// The exports of local directories.
+  public let registry: DiskExports
   /// The periodic checks of the exported file systems.
   public let monitor: ExportMonitor
   /// The file systems below the exports.
@@ -52,14 +49,12 @@ public final class PosixTree: Sendable {
   public let accounts: NameService
   /// Lists the files of an export.
   public let scanner: ExportScanner
-  /// Finds files by name, for the admin API.
-  package let lookups: ServerLookups
+  public let capabilities: FileSystemCapabilities<PosixObject, PosixFile>
 
   let options: Options
-  package let store: any StateStore
+  package let catalog: ExportCatalog
   package let visibility: DiskVisibility
   package let events: TreeEvents
-  package let problems: ProblemTracker
   package let host: HostFiles
   let changes: ChangeTracker
   let resolver: ObjectResolver
@@ -74,37 +69,25 @@ public final class PosixTree: Sendable {
   let locker: RangeLocker
   private let index: PathIndex
 
-  /// Opens the exported directories. Those that cannot be opened are left to
-  /// `ExportRegistry.startWaitingExports`.
+  /// Loads the definitions into the catalog, and opens their local directories. Those that cannot
+  /// be opened are left to `ExportTree.startWaitingExports`.
   ///
   /// - Parameters:
   ///   - exports: may be empty, in which case the root is an empty directory.
-  ///   - stateDirectory: holds the filehandle index; created with mode 0700 if missing.
-  ///   - store: holds the filehandle key and the other documents; by default the state directory.
+  ///   - catalog: has no exports yet. Its state directory also holds the filehandle index.
   ///   - logger: receives messages for the operator, which never contain file names.
-  /// - Throws: for invalid pseudo paths and an unreadable key. With a shared store, also if this
-  ///   machine cannot continue an export of the previous leader.
-  public init(
-    exports definitions: [ExportDefinition], stateDirectory: String,
-    store: (any StateStore)? = nil, logger: Logger, options: Options = Options()
+  /// - Throws: for invalid pseudo paths. With a shared store, also if this machine cannot continue
+  ///   an export of the previous leader.
+  package init(
+    exports definitions: [ExportDefinition], catalog: ExportCatalog, accounts: NameService,
+    logger: Logger, options: Options
   ) throws(StorageError) {
     self.options = options
-    let problems = options.problems ?? ProblemTracker(logger: logger)
-    self.problems = problems
-    accounts = NameService(problems: problems, keytab: options.keytab)
-    if mkdir(stateDirectory, 0o700) != 0, errno != EEXIST {
-      throw StorageError.stateDirectory(stateDirectory, Errno(errno))
-    }
-    let stateInode: InodeKey
-    do throws(Errno) {
-      let opened = try Linux.open(path: stateDirectory, flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-      stateInode = InodeKey(try Linux.status(of: opened))
-    } catch {
-      throw StorageError.stateDirectory(stateDirectory, error)
-    }
-    let store: any StateStore = store ?? DirectoryStateStore(directory: stateDirectory)
-    let handleKey = try FilehandleKey(store: store, stateDirectory: stateDirectory)
-    key = handleKey.secret
+    self.catalog = catalog
+    self.accounts = accounts
+    let problems = catalog.problems
+    let store = catalog.store
+    let key = catalog.key.secret
     let procFD: Descriptor
     do throws(Errno) {
       procFD = try Linux.open(
@@ -130,25 +113,12 @@ public final class PosixTree: Sendable {
     }
     let generations = try ExportGenerations(store: store, logger: logger)
     let fileSystemGenerations = try FileSystemGenerations(
-      store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
+      store: store, bootID: options.bootID, isFirstRun: catalog.key.isNew, inherited: inherited,
       logger: logger)
     remoteLocks = try RemoteLocks(store: store, problems: problems)
-    let table = try ExportTable(definitions) { definition in
-      // With a shared store, a published export has just responded to the comparison.
-      let obstacle = published[definition.pseudo] == nil ? obstacles[definition.exportID] : nil
-      return ExportTable.Entry(definition, obstacle: obstacle) { () throws(StorageError) in
-        let export = try Export(
-          definition: definition, options: options, generations: fileSystemGenerations)
-        try portability.verify([definition], against: [:])
-        export.generation.store(generations.generation(of: export), ordering: .relaxed)
-        return export
-      }
-    }
-    try portability.publish(table.exports)
-    generations.record(table.exports)
     // `isBeingWritten` briefly takes a lease, and the kernel sends SIGIO if that lease is broken.
     signal(SIGIO, SIG_IGN)
-    let index = PathIndex(path: stateDirectory + "/filehandles.sqlite", logger: logger)
+    let index = PathIndex(path: catalog.stateDirectory + "/filehandles.sqlite", logger: logger)
     self.index = index
     let callers = options.forcesChecking ? .checking : CallerMode.probe()
 
@@ -160,19 +130,18 @@ public final class PosixTree: Sendable {
     host = HostFiles(procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles)
     changes = ChangeTracker(host: host, options: options, problems: problems)
     let storage = StableStorage(host: host)
-    self.store = store
     visibility = DiskVisibility(host: host, key: key)
-    events = TreeEvents(visibility: visibility)
-    let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
+    events = TreeEvents(visibility: visibility, catalog: catalog)
+    let codec = FilehandleCodec(key: key, stateDirectory: catalog.stateInode, host: host)
     mountTracker = MountTracker(
       procFD: procFD, cache: cache, removedFiles: removedFiles,
       fileSystemGenerations: fileSystemGenerations, options: options, hasFailover: store.isShared,
       problems: problems, logger: logger)
-    registry = ExportRegistry(
-      table: table, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
+    registry = DiskExports(
+      catalog: catalog, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
       codec: codec, mountTracker: mountTracker, events: events,
       fileSystemGenerations: fileSystemGenerations, generations: generations,
-      portability: portability, options: options, problems: problems, logger: logger)
+      portability: portability, options: options, logger: logger)
     monitor = ExportMonitor(
       mountTracker: mountTracker, registry: registry, fileSystemGenerations: fileSystemGenerations,
       problems: problems)
@@ -182,17 +151,15 @@ public final class PosixTree: Sendable {
     scanner = ExportScanner(host: host, cache: cache, codec: codec, mountTracker: mountTracker)
     resolver = ObjectResolver(
       host: host, cache: cache, index: index, codec: codec, mountTracker: mountTracker,
-      registry: registry)
+      registry: registry, pseudo: PseudoBackend(catalog))
     permissions = AccessControl(
       host: host, registry: registry, accounts: accounts, problems: problems)
-    lookups = ServerLookups(
-      host: host, mountTracker: mountTracker, registry: registry, resolver: resolver)
     names = NameResolver(
       host: host, cache: cache, mountTracker: mountTracker, registry: registry, resolver: resolver,
       permissions: permissions)
     attributeReader = AttributeReader(
       host: host, removedFiles: removedFiles, codec: codec, mountTracker: mountTracker,
-      registry: registry, changes: changes, birth: handleKey.birth)
+      registry: registry, changes: changes)
     directoryReader = DirectoryReader(
       host: host, cache: cache, index: index, registry: registry, resolver: resolver,
       permissions: permissions, changes: changes, attributeReader: attributeReader)
@@ -210,7 +177,12 @@ public final class PosixTree: Sendable {
       host: host, permissions: permissions, changes: changes, storage: storage)
     locker = RangeLocker(
       host: host, opener: opener, hasLocalLocks: options.hasLocalLocks, remote: remoteLocks)
-    registry.start()
+    capabilities = FileSystemCapabilities(
+      writing: writer, namespace: mutator, space: writer, copying: writer, xattrs: xattrs,
+      locking: locker)
+    // With a shared store, a published export has just responded to the comparison.
+    let compared = Set(definitions.filter { published[$0.pseudo] != nil }.map(\.exportID))
+    try registry.load(definitions, obstacles: obstacles.filter { !compared.contains($0.key) })
   }
 
   /// Checks that this machine could take over the exports from the leader. Blocks on the store and
@@ -224,12 +196,6 @@ public final class PosixTree: Sendable {
     try portability.verify(definitions, against: (try? portability.published()) ?? [:])
   }
 
-  public var capabilities: FileSystemCapabilities<PosixObject, PosixFile> {
-    FileSystemCapabilities(
-      writing: writer, namespace: mutator, space: writer, copying: writer, xattrs: xattrs,
-      locking: locker)
-  }
-
   /// The change attribute of a file modified one second ago. Any change from now on gets a later
   /// one, even with a coarse kernel clock.
   public var settledChange: Changeid4 {
@@ -240,9 +206,7 @@ public final class PosixTree: Sendable {
 
   /// Evicts removed files, whose disk space is not freed while they are open here.
   public func forgetRemoved(_ objects: [PosixObject]) {
-    for object in objects {
-      if case .file(let file) = object.backing { _ = try? host.liveStatus(of: object, file) }
-    }
+    for object in objects { _ = try? host.liveStatus(of: object, object.backing) }
   }
 
   /// Releases expired lookups and access checks.
@@ -276,20 +240,18 @@ public final class PosixTree: Sendable {
   }
 }
 
-extension StorageError {
-  /// Returns an error that explains why the state directory is unusable and how to fix it.
-  fileprivate static func stateDirectory(_ path: String, _ error: Errno) -> StorageError {
-    let advice =
-      switch error.code {
-      case ENOENT: "create the directory above it, or set state_dir to another directory"
-      case EACCES, EPERM:
-        "give it to the daemon's user (uid \(geteuid())), mode 0700, or set state_dir to another"
-          + " directory"
-      case EROFS:
-        "mount the file system writable (a systemd unit needs ReadWritePaths= with the path), or"
-          + " set state_dir to another directory"
-      default: "set state_dir to a directory that only the server uses"
-      }
-    return StorageError("state_dir \(path): \(error.text): \(advice)")
+extension PosixTree: StorageBackend {
+  package var storage: StorageKind { .disk }
+  package var lifecycle: any ExportLifecycle { registry }
+  package var sharing: any FileSharing { PeerReader(self) }
+  package var dataLossCount: UInt32 { writer.dataLossCount }
+
+  package func maintain(
+    mayReclaim: Bool, hasMissedLocks: () -> Bool, isInGrace: (_ export: UInt32) -> Bool
+  ) {
+    remoteLocks.save(mayReclaim: mayReclaim)
   }
+
+  /// The cached permission checks are by identity, so they do not depend on the name service.
+  package func invalidateRights() {}
 }

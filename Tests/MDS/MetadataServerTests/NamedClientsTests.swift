@@ -98,8 +98,8 @@ import VFS
     #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.walk("e", for: root(9)) }
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.object(handle, for: root(9)) }
     #expect(problems.active.map(\.subject) == ["client 10.0.0.9"])
-    #expect(tree.registry.exportIDs(forPeerAt: root(9).address).isEmpty)
-    #expect(tree.registry.exportIDs(keptByPeerAt: root(9).address) == [export.exportID])
+    #expect(tree.exported.exportIDs(forPeerAt: root(9).address).isEmpty)
+    #expect(tree.exported.exportIDs(keptByPeerAt: root(9).address) == [export.exportID])
   }
 
   @Test(
@@ -176,7 +176,7 @@ import VFS
     ])
   func keptRights(peer: String, isKept: Bool) throws {
     let export = try export("{host: 10.0.0.1, access: rw}, {host: 10.0.0.2, \(peer)}")
-    let tree = try fixture.tree([export])
+    let tree = try fixture.tree([export]).exported
     #expect(
       tree.keepsRights(of: root(1).address, through: root(2).address, in: export.exportID) == isKept
     )
@@ -199,8 +199,8 @@ import VFS
       """)
     let tree = try fixture.tree([export])
     let callers = [1, 2, 3].map(root)
-    let top = try tree.root()
-    let offered = callers.map { tree.flavors(of: top, entry: Array("e".utf8), for: $0) }
+    let top = try tree.exported.root()
+    let offered = callers.map { tree.exported.flavors(of: top, entry: Array("e".utf8), for: $0) }
     #expect(offered == [[.krb5p, .sys], [.krb5], [.sys]])
     #expect(throws: Nfsstat4.NFS4ERR_WRONGSEC) { try tree.walk("e", for: root(2)) }
     let file = try tree.walk("e/public", for: root(1))

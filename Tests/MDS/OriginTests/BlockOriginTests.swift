@@ -52,7 +52,7 @@ private struct ServedBlocks {
     let origin = BlockOrigin(
       local: MemberID(1), locality: Locality(), policy: Policy(),
       export: BlockExport(serveRules: serveRules, signer: tree.blockSigner, metrics: metrics),
-      exports: { tree.disk.registry.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
+      exports: { tree.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
       metrics: metrics, logger: logger, clock: { .zero })
     origin.access = BlockAccess(
       operations: OriginHost().operations(serveRules), serveRules: serveRules, directories: nil,

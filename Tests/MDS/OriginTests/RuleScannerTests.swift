@@ -60,7 +60,7 @@ import Testing
     // Nothing has changed, so the version stays the same.
     scanner.walk(serveRules)
     #expect(scanner.version == first)
-    try tree.registry.reload([export(fixture) { path, _ in path != "free" }])
+    try tree.exported.reload([export(fixture) { path, _ in path != "free" }])
     scanner.walk(serveRules)
     let second = scanner.version
     #expect(second != first && refused(ids, under: serveRules) == ids)

@@ -156,7 +156,7 @@ import VFS
 
     let tree = try fixture.tree(exports)
     let serveRules = ServeRules(ExportTree(tree))
-    try tree.registry.reload(exports)
+    try tree.exported.reload(exports)
     _ = try tree.walk("other")
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("late") }
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.object(handle, for: alice) }
@@ -166,7 +166,7 @@ import VFS
 
     try fixture.shell("test -z \"$(ls -A point)\" && mount --bind export point")
     let started = DispatchSemaphore(value: 0)
-    tree.registry.startWaitingExports { started.signal() }
+    tree.exported.startWaitingExports { started.signal() }
     try #require(started.wait(timeout: .now() + 120) == .success)
     #expect(try tree.walk("late/f").handle == handle)
     #expect(tree.problems.active.isEmpty)
@@ -188,7 +188,7 @@ import VFS
     }
     #expect(keepers(at: .zero) == [1, 2])
     export.servesPrivateFiles = false
-    try tree.registry.reload([export])
+    try tree.exported.reload([export])
     #expect(keepers(at: .seconds(5)).isEmpty)
     #expect(serveRules.distributed.privateExports == [export.exportID])
   }

@@ -328,4 +328,32 @@ import VFS
       #expect(status { try tree.object(forged, for: rootCaller) } == .NFS4ERR_STALE)
     }
   }
+
+  // MARK: Reloads
+
+  @Test("a reload that fails changes nothing", arguments: BackendKind.allCases)
+  func failedReload(backend: BackendKind) async throws {
+    try await backend.run { mds in
+      let handle = try mds.create("f").object.handle
+      var readOnly = mds.definition
+      readOnly.clients[0].access = .readOnly
+      let wrong = ExportDefinition(path: "/", pseudo: "/b/../a")
+      #expect(throws: StorageError.self) { try mds.tree.reload([readOnly, wrong]) }
+      #expect(try mds.walk("f").handle == handle)
+      #expect(status { try mds.create("g") } == .NFS4_OK)
+    }
+  }
+
+  @Test("a reload keeps an export with new rules, or withdraws it", arguments: BackendKind.allCases)
+  func reload(backend: BackendKind) async throws {
+    try await backend.run { mds in
+      let handle = try mds.create("f").object.handle
+      var readOnly = mds.definition
+      readOnly.clients[0].access = .readOnly
+      #expect(try mds.tree.reload([readOnly]) == (0, 0))
+      #expect(status { try mds.create("g") } == .NFS4ERR_ROFS)
+      #expect(try mds.tree.reload([]) == (0, 1))
+      #expect(status { try mds.tree.object(handle, for: rootCaller) } == .NFS4ERR_STALE)
+    }
+  }
 }

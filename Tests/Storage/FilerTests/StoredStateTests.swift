@@ -23,7 +23,7 @@ import Testing
         "name":[46,110,102,115,49,102],"uid":1000,"gid":1000,"gids":[]}]
         """
       let document = "filer-hidden-" + String(mds.definition.exportID, radix: 16)
-      try mds.tree.disk.store.replace(document, with: Array(sample.utf8))
+      try mds.tree.store.replace(document, with: Array(sample.utf8))
       mds.stop()
       var open = try Optional(mds.open(".nfs1f"))
       try mds.maintain()
@@ -31,7 +31,7 @@ import Testing
       withExtendedLifetime(open.take()) {}
       try mds.waitUntil("the name and its record are gone") {
         try mds.maintain()
-        return try mds.storedNames.isEmpty && mds.tree.disk.store.read(document) == nil
+        return try mds.storedNames.isEmpty && mds.tree.store.read(document) == nil
       }
     }
   }

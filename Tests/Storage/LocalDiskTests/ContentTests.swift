@@ -44,7 +44,7 @@ import Testing
 
   @Test("every supported attribute is returned, for files and pseudo directories")
   func complete() throws {
-    let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/a")])
+    let tree = try fixture.tree([ExportDefinition(path: fixture.export, pseudo: "/a")]).exported
     for path in ["", "a"] {
       let attributes = try tree.attributes(
         of: try tree.walk(path), mask: FileAttributes.provided)

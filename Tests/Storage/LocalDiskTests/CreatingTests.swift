@@ -65,32 +65,44 @@ import VFS
       [
         ExportDefinition(path: fixture.export, pseudo: "/a/ro", squash: .none),
         ExportDefinition(path: fixture.export, pseudo: "/a/rw", squash: .none, isWritable: true),
-      ], mode.options)
+      ], mode.options
+    ).exported
+    let namespace = tree.capabilities.namespace
+    func create(_ name: String, _ how: CreateMode = .guarded, in path: String) -> Nfsstat4 {
+      tree.status { () throws(Nfsstat4) in
+        try namespace.create(
+          bytes(name), in: tree.walk(path), how, attributes: modeOnly(0o644), access: .write,
+          for: rootCaller)
+      }
+    }
+    func makeDirectory(_ name: String, in path: String) -> Nfsstat4 {
+      tree.status { () throws(Nfsstat4) in
+        try namespace.makeNode(
+          .dir, named: bytes(name), in: tree.walk(path), attributes: modeOnly(0o755),
+          for: rootCaller)
+      }
+    }
     for path in ["", "a", "a/ro"] {
-      #expect(create(tree, "f", in: path) == .NFS4ERR_ROFS)
+      #expect(create("f", in: path) == .NFS4ERR_ROFS)
+      #expect(makeDirectory("d", in: path) == .NFS4ERR_ROFS)
       let directory = try tree.walk(path)
-      #expect(
-        tree.status { () throws(Nfsstat4) in try tree.makeDirectory("d", in: directory) }
-          == .NFS4ERR_ROFS)
       #expect(
         tree.status { () throws(Nfsstat4) in
-          try tree.mutator.remove(bytes("f"), in: directory, expecting: .anything, for: rootCaller)
+          try namespace.remove(bytes("f"), in: directory, expecting: .anything, for: rootCaller)
         } == .NFS4ERR_ROFS)
-      #expect(
-        tree.writer.setAttributes(modeOnly(0), of: directory, through: nil, for: rootCaller).status
-          == .NFS4ERR_ROFS)
+      let change = tree.capabilities.writing.setAttributes(
+        modeOnly(0), of: directory, through: nil, for: rootCaller)
+      #expect(change.status == .NFS4ERR_ROFS)
     }
-    #expect(create(tree, "f", in: "a/rw") == .NFS4_OK)
+    #expect(create("f", in: "a/rw") == .NFS4_OK)
     // An existing name takes precedence over that error.
     for how in [CreateMode.guarded, .exclusive(1)] {
-      #expect(create(tree, "f", how, in: "a/ro") == .NFS4ERR_EXIST)
+      #expect(create("f", how, in: "a/ro") == .NFS4ERR_EXIST)
     }
-    #expect(create(tree, "f", .unchecked, in: "a/ro") == .NFS4_OK)
+    #expect(create("f", .unchecked, in: "a/ro") == .NFS4_OK)
+    #expect(create("ro", .unchecked, in: "a") == .NFS4ERR_ISDIR)
     for (path, name) in [("", "a"), ("a", "ro"), ("a/ro", "f")] {
-      let directory = try tree.walk(path)
-      #expect(
-        tree.status { () throws(Nfsstat4) in try tree.makeDirectory(name, in: directory) }
-          == .NFS4ERR_EXIST)
+      #expect(makeDirectory(name, in: path) == .NFS4ERR_EXIST)
     }
   }
 

@@ -19,7 +19,7 @@ import VFS
   @Test("an export with serve.metadata has an unlisted second path that is not referred")
   func secondPath() throws {
     let fixture = try TreeFixture()
-    let tree = try fixture.tree(exports(fixture))
+    let tree = try fixture.tree(exports(fixture)).exported
     let (root, parent) = (try tree.walk("a/env"), try tree.walk(".direct/a"))
     #expect(try tree.walk(".direct/a/env").handle == root.handle)
     #expect(try tree.walk("a").handle != parent.handle)
@@ -37,11 +37,11 @@ import VFS
   @Test("only admitted peers may serve metadata, and a reload changes the setting")
   func peers() throws {
     let fixture = try TreeFixture()
-    let tree = try fixture.tree(exports(fixture))
+    let tree = try fixture.tree(exports(fixture)).exported
     let id = try tree.walk("a/env").exportID
     let hosts: [HostAddress] = [[10, 0, 0, 7], [10, 0, 0, 8], [10, 0, 0, 9]]
     #expect(hosts.map { tree.metadataExports(forPeerAt: $0) } == [[id], [], []])
-    try tree.registry.reload(exports(fixture, metadata: false))
+    try tree.reload(exports(fixture, metadata: false))
     #expect(tree.metadataExports(forPeerAt: hosts[0]).isEmpty)
     #expect(throws: Nfsstat4.NFS4ERR_NOENT) { try tree.walk(".direct") }
   }

@@ -21,7 +21,7 @@ import Testing
     #expect(tree.otherHandles(of: inner) == [outer.handle])
     #expect(try tree.otherHandles(of: tree.walk("c")).count == 1)
 
-    try tree.registry.reload([definitions[0]])
+    try tree.exported.reload([definitions[0]])
     #expect(try tree.otherHandles(of: tree.walk("a/d/f")).isEmpty)
   }
 

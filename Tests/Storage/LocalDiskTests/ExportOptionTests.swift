@@ -64,7 +64,7 @@ import Testing
   func manageGroups() throws {
     var definition = ExportDefinition(path: fixture.export, pseudo: "/", anonymousGID: 78)
     definition.managesGroups = true
-    let export = try #require(try fixture.tree([definition]).registry.table.exports.first)
+    let export = try #require(try fixture.tree([definition]).registry.exports.first)
     var limits = NameCache<UInt32, [UInt32]>.Limits()
     limits.wait = .seconds(60)
     let problems = try fixture.tree().problems

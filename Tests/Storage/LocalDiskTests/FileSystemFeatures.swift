@@ -20,7 +20,7 @@ extension FileSystemKind {
 
   fileprivate func hasKernelHandles() throws -> Bool {
     let fixture = try TreeFixture(on: self)
-    guard case .file(let root) = try fixture.writable().root().backing else { return false }
+    let root = try fixture.writable().root().backing
     return root.mount.handleMount != nil
   }
 

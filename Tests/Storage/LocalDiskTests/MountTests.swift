@@ -100,10 +100,7 @@ import Testing
     for _ in 0..<2 {
       let (one, other) = (try tree.walk("live/d/f"), try tree.walk("backup/d/f"))
       #expect(one.handle != other.handle)
-      guard case .file(let file) = other.backing else {
-        Issue.record("the file has no descriptor")
-        return
-      }
+      let file = other.backing
       #expect(try Linux.status(of: file.descriptor).device != file.mount.device)
     }
     #expect(try tree.walk("live/d").handle != tree.walk("backup/d").handle)

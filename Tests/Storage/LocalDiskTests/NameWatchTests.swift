@@ -27,7 +27,7 @@ import Testing
         [ExportDefinition(path: fixture.export, pseudo: "/", squash: .none, isWritable: true)],
         options)
       object = try tree.walk("d")
-      guard case .file(let file) = object.backing else { throw Errno(ENOTDIR) }
+      let file = object.backing
       directory = file
     }
 

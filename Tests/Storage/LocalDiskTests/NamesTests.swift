@@ -16,7 +16,8 @@ import Testing
   func badNames(mode: Mode) throws {
     try fixture.directory("export/d")
     let tree = try fixture.tree(
-      [ExportDefinition(path: fixture.export, pseudo: "/x")], mode.options)
+      [ExportDefinition(path: fixture.export, pseudo: "/x")], mode.options
+    ).exported
     let expected: [([UInt8], Nfsstat4)] = [
       ([], .NFS4ERR_INVAL), (bytes("."), .NFS4ERR_BADNAME), (bytes(".."), .NFS4ERR_BADNAME),
       (bytes("/"), .NFS4ERR_BADCHAR), (bytes("a/b"), .NFS4ERR_BADCHAR),
@@ -111,7 +112,8 @@ import Testing
     try fixture.directory("export/d")
     try fixture.directory("export/d/e")
     let tree = try fixture.tree(
-      [ExportDefinition(path: fixture.export, pseudo: "/a/b")], mode.options)
+      [ExportDefinition(path: fixture.export, pseudo: "/a/b")], mode.options
+    ).exported
     var object = try tree.walk("a/b/d/e")
     for path in ["a/b/d", "a/b", "a", ""] {
       object = try tree.parent(of: object, for: rootCaller)
@@ -152,7 +154,7 @@ import Testing
     let tree = try fixture.tree([
       definition(fixture, "/a/one", "one") { $0 == [10, 0, 0, 1] },
       definition(fixture, "/two", "export"),
-    ])
+    ]).exported
     let friend = caller(0, 0, address: [10, 0, 0, 1])
     let stranger = caller(0, 0, address: [10, 0, 0, 2])
     #expect(try tree.names(try tree.root(), for: friend) == ["a", "two"])
@@ -175,8 +177,8 @@ import Testing
   @Test("pseudo directories form their own file system, which is stable across restarts")
   func stable() throws {
     let exports = [definition(fixture, "/a/b", "export")]
-    let first = try fixture.tree(exports)
-    let second = try fixture.tree(exports)
+    let first = try fixture.tree(exports).exported
+    let second = try fixture.tree(exports).exported
     for path in ["", "a"] {
       let before = try first.attributes(of: try first.walk(path), mask: Bitmap4())
       let after = try second.attributes(of: try second.walk(path), mask: Bitmap4())

@@ -37,7 +37,7 @@ import VFS
       (.innerFirst, ["outer", "inner", "inner"]), (.outerFirst, ["outer", "outer", "inner"]),
     ])
   func precedence(nesting: ExportDefinition.Nesting, expected: [String]) throws {
-    let tree = try tree(nesting)
+    let tree = try tree(nesting).exported
     let outer = try tree.walk("data", for: host(1)).exportID
     for (number, export) in zip(UInt8(1)..., expected) {
       let above = try tree.walk("data/p", for: host(number))
@@ -47,7 +47,7 @@ import VFS
       #expect(listed.contains("/data/p/a") == (export == "inner"))
       let names = (found == nil ? [] : ["a"]) + (number == 3 ? [] : ["b"])
       #expect(try tree.names(above, for: host(number)).sorted() == names)
-      #expect(tree.containsExports(above))
+      #expect(tree.shared.containsExports(above))
       if let found { #expect(try tree.parent(of: found, for: host(number)).handle == above.handle) }
     }
   }
@@ -65,13 +65,13 @@ import VFS
     defer { mount.unmount() }
     try fixture.file("export/p/a/secret", mode: 0o600)
     let secret = try tree.walk("p/a/secret", for: host(2))
-    if nesting != .outerFirst { try tree.registry.reload([outer, inner]) }
+    if nesting != .outerFirst { try tree.exported.reload([outer, inner]) }
 
     #expect(secret.belongsToNestedExport)
     #expect(tree.writer.isReadOnly(secret, for: host(2)))
     #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.content(secret, for: host(2)) }
     #expect(((try? tree.content(secret, for: host(1))) == nil) == (nesting == .exclusive))
-    try tree.registry.reload([outer, inner])
+    try tree.exported.reload([outer, inner])
     #expect(try tree.walk("p/a", for: host(2)).exportID == inner.exportID)
   }
 
@@ -104,14 +104,14 @@ import VFS
     let mount = try #require(TestMount("tmpfs", on: inner.path))
     defer { mount.unmount() }
     try fixture.file("export/p/a/f")
-    let tree = try fixture.tree([outer])
+    let tree = try fixture.tree([outer]).exported
     let handle = try tree.walk("p/a/f", for: host(2)).handle
     // A lookup is cached once its directory has settled.
     while try tree.cachedLookup(bytes("a"), in: tree.walk("p"), for: host(1)) == nil {
       _ = try tree.walk("p/a", for: host(1))
     }
     outer.crossesMounts = false
-    try tree.registry.reload([outer, inner])
+    try tree.reload([outer, inner])
     _ = try tree.content(tree.object(handle, for: host(2)), for: host(2))
     #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(handle, for: host(1)) }
     #expect(try tree.names(tree.walk("p/a", for: host(1)), for: host(1)).isEmpty)
@@ -132,8 +132,8 @@ import VFS
     let tree = try fixture.tree([export])
     let handle = try tree.walk("p/a").handle
     export.mountPoint = export.path
-    #expect(!tree.registry.serves([export]))
-    try tree.registry.reload([export])
+    #expect(!tree.exported.serves([export]))
+    try tree.exported.reload([export])
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.object(handle, for: rootCaller) }
   }
 
@@ -172,7 +172,7 @@ import VFS
 
   @Test("a client is referred only at the first export on its way")
   func referral() throws {
-    let tree = try tree(.exclusive)
+    let tree = try tree(.exclusive).exported
     for (number, isReferred) in [(UInt8(2), false), (3, true)] {
       let above = try tree.walk("data/p", for: host(number))
       let root = try tree.walk(".direct/data/p/a", for: host(number))
@@ -187,10 +187,10 @@ import VFS
     defer { for mount in mounts { mount.unmount() } }
     try fixture.file("export/p/a/secret")
     var export = ExportDefinition(path: fixture.export, pseudo: "/")
-    let tree = try fixture.tree([export])
+    let tree = try fixture.tree([export]).exported
     let secret = try tree.walk("p/a/secret").handle
     export.crossesMounts = false
-    try tree.registry.reload([export])
+    try tree.reload([export])
     #expect(throws: Nfsstat4.self) { try tree.object(secret, for: rootCaller) }
     let handles = try ["p/a", "p/b"].map { try tree.walk($0).handle }
     #expect(handles[0] != handles[1])

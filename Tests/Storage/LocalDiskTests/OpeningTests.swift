@@ -117,7 +117,7 @@ import VFS
     #expect(tree.status(widen) == .NFS4ERR_ACCESS)
     chmod(fixture.path("export/f"), 0o602)
     #expect(tree.status(widen) == .NFS4_OK)
-    _ = try tree.registry.reload([
+    _ = try tree.exported.reload([
       ExportDefinition(path: fixture.export, pseudo: "/", squash: .none)
     ])
     #expect(tree.status(widen) == .NFS4ERR_ROFS)

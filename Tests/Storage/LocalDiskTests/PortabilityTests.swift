@@ -44,7 +44,8 @@ extension TreeFixture {
     for _ in 0..<2 {
       let tree = try fixture.leader()
       #expect(try tree.change(of: tree.object(file.handle, for: rootCaller)) == change)
-      times.append(try tree.attributes(of: tree.root(), mask: Bitmap4()).timeModify)
+      let root = try tree.exported.root()
+      times.append(try tree.exported.attributes(of: root, mask: Bitmap4()).timeModify)
     }
     #expect(times[0] == times[1])
   }
@@ -55,7 +56,7 @@ extension TreeFixture {
     try fixture.shell("mkdir export/a; cp -a export/a export/b")
     let leader = try fixture.leader(of: "export/a")
     fixture.expectRefusal(of: "export/b", because: "not the directory")
-    try leader.registry.reload(fixture.definitions("export/b"))
+    try leader.exported.reload(fixture.definitions("export/b"))
     fixture.expectRefusal(of: "export/a", because: "not the directory")
     _ = try fixture.leader(of: "export/b")
   }
@@ -73,7 +74,7 @@ extension TreeFixture {
     try fixture.shell("rm -r export/a")
     try PosixTree.checkPortability(
       of: fixture.definitions("export/a/b"), store: SharedDirectory(fixture))
-    #expect(try fixture.leader(of: "export/a/b").registry.unavailable.count == 1)
+    #expect(try fixture.leader(of: "export/a/b").exported.unavailable.count == 1)
   }
 
   @Test(
@@ -110,12 +111,12 @@ extension TreeFixture {
     let leader = try fixture.leader()
     let exports =
       fixture.definitions("export") + [ExportDefinition(path: other.export, pseudo: "/b")]
-    try leader.registry.reload(exports)
+    try leader.exported.reload(exports)
     let successor = try PosixTree(
       exports: exports, stateDirectory: fixture.state, store: SharedDirectory(fixture),
       logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
     for tree in [leader, successor] {
-      #expect(tree.registry.unavailable.map(\.pseudo) == ["/b"])
+      #expect(tree.exported.unavailable.map(\.pseudo) == ["/b"])
     }
   }
 
@@ -130,7 +131,7 @@ extension TreeFixture {
     #expect(status == .NFS4ERR_ACCESS)
     #expect(tree.problems.active.map(\.kind) == ["nested_mount_refused"])
     let local = ExportDefinition(path: below.path, pseudo: "/data/below")
-    try tree.registry.reload(fixture.definitions("export") + [local])
+    try tree.exported.reload(fixture.definitions("export") + [local])
     _ = try tree.walk("data/below")
   }
 

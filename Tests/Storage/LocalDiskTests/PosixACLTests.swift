@@ -357,9 +357,8 @@ import VFS
   func checking() throws {
     let fixture = try TreeFixture()
     let tree = try fixture.writable(.native)
-    guard case .switching = tree.host.callers,
-      case .file(let file) = try tree.make("f").object.backing
-    else { return }
+    guard case .switching = tree.host.callers else { return }
+    let file = try tree.make("f").object.backing
     var random = SplitMix64(seed: 9)
     for _ in 0..<300 {
       var acl = PosixACL(mode: UInt32(random.next() % 512))

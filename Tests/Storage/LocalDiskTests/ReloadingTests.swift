@@ -40,13 +40,14 @@ import VFS
     let tree = try fixture.tree([export("/a"), export("/gone", "other")])
     let object = try tree.walk("a/f")
     let file = try tree.open(object, for: rootCaller)
-    let change = try tree.attributes(of: try tree.root(), mask: Bitmap4()).change
-    #expect(try tree.registry.reload([export("/new/b", "other"), export("/a")]) == (1, 1))
+    let change = try tree.exported.attributes(of: try tree.exported.root(), mask: Bitmap4()).change
+    #expect(try tree.exported.reload([export("/new/b", "other"), export("/a")]) == (1, 1))
     #expect(try tree.object(object.handle, for: rootCaller) === object)
     #expect(try text(of: file, tree) == "ours")
-    #expect(try tree.names(try tree.root()) == ["a", "new"])
+    #expect(try tree.exported.names(try tree.exported.root()) == ["a", "new"])
     #expect(try tree.content(try tree.walk("new/b/inside")) == "theirs")
-    #expect(try tree.attributes(of: try tree.root(), mask: Bitmap4()).change != change)
+    #expect(
+      try tree.exported.attributes(of: try tree.exported.root(), mask: Bitmap4()).change != change)
   }
 
   @Test(
@@ -55,13 +56,13 @@ import VFS
   func mountedOver() throws {
     let exports = [export("/a"), export("/b", "other")]
     let tree = try fixture.tree(exports)
-    #expect(tree.registry.serves(exports))
+    #expect(tree.exported.serves(exports))
     let mount = try #require(TestMount("tmpfs", on: fixture.path("other")))
-    #expect(!tree.registry.serves(exports))
+    #expect(!tree.exported.serves(exports))
     #expect(try tree.names(try tree.walk("b")) == ["inside"])
-    #expect(try tree.registry.reload(exports) == (1, 1))
+    #expect(try tree.exported.reload(exports) == (1, 1))
     #expect(try tree.names(try tree.walk("b")) == [])
-    #expect(tree.registry.serves(exports))
+    #expect(tree.exported.serves(exports))
     withExtendedLifetime(mount) {}
   }
 
@@ -71,7 +72,7 @@ import VFS
     let root = try tree.walk("b").handle
     let object = try tree.walk("b/inside")
     let file = try tree.open(object, for: rootCaller)
-    #expect(try tree.registry.reload([export("/a")]) == (0, 1))
+    #expect(try tree.exported.reload([export("/a")]) == (0, 1))
     for handle in [root, object.handle] {
       #expect(
         tree.status { () throws(Nfsstat4) in try tree.object(handle, for: rootCaller) }
@@ -79,7 +80,7 @@ import VFS
     }
     #expect(tree.status { () throws(Nfsstat4) in try tree.walk("b") } == .NFS4ERR_NOENT)
     // The handles become valid again when the export returns, even if a file stayed open.
-    #expect(try tree.registry.reload([export("/a"), export("/b", "other")]) == (1, 0))
+    #expect(try tree.exported.reload([export("/a"), export("/b", "other")]) == (1, 0))
     #expect(try tree.content(try tree.object(object.handle, for: rootCaller)) == "theirs")
     let found = try tree.walk("b/inside")
     #expect(try tree.object(found.handle, for: rootCaller) === found)
@@ -93,7 +94,7 @@ import VFS
     let file = try tree.open(object, for: rootCaller)
     try fixture.directory("third")
     let moved = [export("/a"), export("/b", "third")]
-    #expect(try tree.registry.reload(moved) == (1, 1))
+    #expect(try tree.exported.reload(moved) == (1, 1))
     let later = try fixture.tree(moved)
     for tree in [tree, later] {
       for handle in [root, object.handle] {
@@ -107,7 +108,7 @@ import VFS
     #expect(try later.walk("b").handle == new)
     // This also holds when the previous directory is exported again: excluded clients must not be
     // able to wait for that.
-    try later.registry.reload([export("/b", "other")])
+    try later.exported.reload([export("/b", "other")])
     #expect(try later.content(try later.walk("b/inside")) == "theirs")
     for handle in [new, object.handle] {
       #expect(
@@ -123,7 +124,7 @@ import VFS
     let object = try tree.walk("b/inside")
     let file = try tree.open(object, for: rootCaller)
     rename(fixture.path("other"), fixture.path("renamed"))
-    try tree.registry.reload([export("/b", "renamed")])
+    try tree.exported.reload([export("/b", "renamed")])
     // This also holds while a file is open.
     #expect(try tree.cachedObject(object.handle, for: rootCaller) == nil)
     #expect(try text(of: file, tree) == "theirs")
@@ -135,15 +136,15 @@ import VFS
     let tree = try fixture.tree([export("/")])
     let object = try tree.walk("f")
     #expect(tree.writer.isReadOnly(object, for: rootCaller))
-    try tree.registry.reload([export("/", isWritable: true)])
+    try tree.exported.reload([export("/", isWritable: true)])
     let file = try tree.open(object, access: .write, ownerOverride: false, for: rootCaller)
     try tree.put("more", at: 4, to: file)
     #expect(fixture.content("f") == "oursmore")
-    try tree.registry.reload([export("/")])
+    try tree.exported.reload([export("/")])
     // A file that was opened for writing earlier can no longer be written.
     #expect(
       tree.status { () throws(Nfsstat4) in try tree.put("x", at: 0, to: file) } == .NFS4ERR_ROFS)
-    try tree.registry.reload([export("/") { $0 == [10, 0, 0, 1] }])
+    try tree.exported.reload([export("/") { $0 == [10, 0, 0, 1] }])
     #expect(
       tree.status { () throws(Nfsstat4) in try tree.object(object.handle, for: rootCaller) }
         == .NFS4ERR_ACCESS)
@@ -172,7 +173,7 @@ import VFS
     }
     #expect(try usable(.write) == [true, true, true])
     definition.clients[0].squash = .root
-    try tree.registry.reload([definition])
+    try tree.exported.reload([definition])
     #expect(try usable(.read) == [false, true, true])
     chmod(fixture.path("export/shared"), 0o004)
     #expect(try [usable(.read), usable(.write)] == [[false, true, true], [false, true, false]])
@@ -189,7 +190,7 @@ import VFS
       var last = try tree.change(of: object)
       var writable = definition
       writable.clients[0].access = .readWrite
-      try tree.registry.reload([writable])
+      try tree.exported.reload([writable])
       let file = try tree.open(object, access: .write, ownerOverride: false, for: rootCaller)
       for round in 0..<50 {
         try tree.put("x", at: UInt64(round), to: file)
@@ -202,13 +203,13 @@ import VFS
 
   @Test("a missing directory holds up no other export, at a reload or at a start")
   func missingDirectory() throws {
-    let tree = try fixture.tree([export("/a"), export("/b", "other")])
+    let tree = try fixture.tree([export("/a"), export("/b", "other")]).exported
     let (kept, lost) = (try tree.walk("a/f").handle, try tree.walk("b/inside").handle)
     try fixture.shell("mv other moved")
     let exports = [export("/a") { $0 == [10, 0, 0, 1] }, export("/b", "other")]
     let friend = caller(0, 0, address: [10, 0, 0, 1])
-    try tree.registry.reload(exports)
-    for tree in [tree, try fixture.tree(exports)] {
+    try tree.reload(exports)
+    for tree in [tree, try fixture.tree(exports).exported] {
       #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(kept, for: rootCaller) }
       #expect(throws: Nfsstat4.NFS4ERR_STALE) { try tree.object(lost, for: friend) }
       #expect(throws: Nfsstat4.NFS4ERR_NOENT) { try tree.walk("b", for: friend) }
@@ -219,7 +220,7 @@ import VFS
     let change = try tree.change(of: tree.root())
     try fixture.shell("mv moved other")
     let started = DispatchSemaphore(value: 0)
-    tree.registry.startWaitingExports { started.signal() }
+    tree.startWaitingExports { started.signal() }
     try #require(started.wait(timeout: .now() + 120) == .success)
     #expect(try tree.content(try tree.object(lost, for: rootCaller)) == "theirs")
     #expect(try tree.change(of: tree.root()) != change)
@@ -228,10 +229,10 @@ import VFS
 
   @Test("a reload with a malformed pseudo path keeps the current exports")
   func impossible() throws {
-    let tree = try fixture.tree([export("/a")])
+    let tree = try fixture.tree([export("/a")]).exported
     let handle = try tree.walk("a/f").handle
     let wrong = ExportDefinition(path: "/", pseudo: "/b/../a")
-    #expect(throws: StorageError.self) { try tree.registry.reload([wrong]) }
+    #expect(throws: StorageError.self) { try tree.reload([wrong]) }
     #expect(try tree.object(handle, for: rootCaller).handle == handle)
     #expect(try tree.names(try tree.root()) == ["a"])
   }
@@ -240,7 +241,7 @@ import VFS
   func notAtomic() throws {
     let tree = try fixture.tree([export("/", isWritable: true)])
     #expect(try tree.make("a").directoryChange.atomic)
-    try tree.registry.reload([export("/", isWritable: true), export("/x", "other")])
+    try tree.exported.reload([export("/", isWritable: true), export("/x", "other")])
     #expect(try !tree.make("b").directoryChange.atomic)
   }
 
@@ -249,11 +250,11 @@ import VFS
     let tree = try fixture.tree([export("/")])
     let before = try #require(
       try tree.attributes(of: try tree.root(), mask: Bitmap4()).change)
-    try tree.registry.reload([export("/"), export("/x", "other")])
+    try tree.exported.reload([export("/"), export("/x", "other")])
     let after = try #require(try tree.attributes(of: try tree.root(), mask: Bitmap4()).change)
     #expect(after > before)
     #expect(try tree.names(try tree.root()) == ["f", "x"])
-    try tree.registry.reload([export("/")])
+    try tree.exported.reload([export("/")])
     #expect(try #require(try tree.attributes(of: try tree.root(), mask: Bitmap4()).change) > after)
     #expect(try tree.names(try tree.root()) == ["f"])
   }

@@ -181,7 +181,7 @@ struct RemovedFilesTests {
     }
     #expect(remove() == .NFS4ERR_FILE_OPEN)
     // Once the directory is no longer exported, its hidden directory does not prevent removal.
-    try tree.registry.reload([export("export", "/a")])
+    try tree.exported.reload([export("export", "/a")])
     #expect(remove() == .NFS4_OK)
     #expect(!fixture.exists("sub"))
   }

@@ -99,7 +99,7 @@ extension PosixTree {
     try fixture.shell("rm -rf image; mkdir old; mv upper work old || true")
     try fixture.mountImage(format, of: new, at: point)
     // A mount below the export is noticed by a lookup, without a reload.
-    if directory.isEmpty { try tree.registry.reload(exports) }
+    if directory.isEmpty { try tree.exported.reload(exports) }
     try tree.expectNoReuse(of: before, by: new, in: directory)
     #expect(tree.isReplaced(file))
     #expect(try tree.attributesOfRoot().fileid == root.fileid)
@@ -160,7 +160,7 @@ extension PosixTree {
       mount \(kind == .xfs ? "-o nouuid" : "") $device \(point); losetup -d $device
       """)
     tree.monitor.retireReplacedMounts()
-    try tree.registry.reload(exports)
+    try tree.exported.reload(exports)
     let object = try tree.object(before.handle, for: rootCaller)
     #expect(try tree.content(object) == "b")
     #expect(try tree.change(of: object) != before.change)
@@ -216,7 +216,7 @@ extension PosixTree {
     tree.monitor.checkExportPaths()
     #expect(tree.problems.active.map(\.kind) == ["export_replaced"])
     try fixture.shell("mkdir -p export")
-    try tree.registry.reload(exports)
+    try tree.exported.reload(exports)
     tree.monitor.checkExportPaths()
     #expect(tree.problems.active.isEmpty)
   }

@@ -252,9 +252,11 @@ import VFS
       $0.ownerGroup = name
     }
     var foreign = attributesWith { $0.owner = .name(bytes("root@other.invalid")) }
-    #expect(throws: Nfsstat4.NFS4ERR_BADOWNER) { try tree.resolveOwners(in: &foreign, for: alice) }
+    #expect(throws: Nfsstat4.NFS4ERR_BADOWNER) {
+      try tree.exported.resolveOwners(in: &foreign, for: alice)
+    }
     #expect(tree.problems.active.contains { $0.kind == "id_domain_mismatch" })
-    try tree.resolveOwners(in: &root, for: alice)
+    try tree.exported.resolveOwners(in: &root, for: alice)
     #expect(!tree.problems.active.contains { $0.kind == "id_domain_mismatch" })
     #expect(try tree.set(root, of: "f") == .NFS4_OK)
     #expect(fixture.status("f").st_uid == 0 && fixture.status("f").st_gid == 0)

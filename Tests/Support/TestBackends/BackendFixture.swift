@@ -46,11 +46,9 @@ final class BackendFixture {
     get throws {
       if let running { return running }
       let disk = try local.tree([definition])
-      let filers = FilerExports(
-        key: disk.key, store: disk.store, accounts: disk.accounts, problems: disk.problems,
-        environment: v3?.environment ?? .standard
-      ) { nil }
-      let tree = ExportTree(root: DiskBackend(disk), mounted: [FilerBackend(filers)])
+      let filers = FilerBackend(
+        disk.catalog, accounts: disk.accounts, environment: v3?.environment ?? .standard)
+      let tree = ExportTree(disk.catalog, backends: [disk, filers], owners: disk.accounts)
       running = tree
       try waitUntil("the export has started") {
         if !tree.exports.isEmpty { return true }
@@ -71,7 +69,7 @@ final class BackendFixture {
   }
 
   /// The names of the kinds of problem that the MDS has reported.
-  var problems: Set<String> { get throws { Set(try tree.disk.problems.counts.keys) } }
+  var problems: Set<String> { get throws { Set(try tree.problems.counts.keys) } }
 
   /// Waits for work in the background, for up to two minutes.
   func waitUntil(_ claim: Comment, _ isReached: () throws -> Bool) throws {

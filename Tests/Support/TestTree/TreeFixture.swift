@@ -99,7 +99,9 @@ final class TreeFixture: Sendable {
 
 extension ExportTree {
   /// Serves only local directories.
-  package convenience init(_ disk: PosixTree) { self.init(root: DiskBackend(disk), mounted: []) }
+  package convenience init(_ disk: PosixTree) {
+    self.init(disk.catalog, backends: [disk], owners: disk.accounts)
+  }
 }
 
 extension ExportDefinition {
@@ -175,7 +177,7 @@ extension AttributeReading {
   func change(of object: Object) throws(Nfsstat4) -> Changeid4 { try version(of: object).change }
 }
 
-extension PosixTree {
+extension FileSystemTypes {
   func status<R>(_ body: () throws(Nfsstat4) -> R) -> Nfsstat4 {
     do throws(Nfsstat4) {
       _ = try body()
@@ -184,18 +186,22 @@ extension PosixTree {
       return error
     }
   }
+}
 
-  func content(_ object: PosixObject, for caller: Caller = rootCaller) throws(Nfsstat4) -> String {
+extension FileReading {
+  func content(_ object: Object, for caller: Caller = rootCaller) throws(Nfsstat4) -> String {
     let file = try open(object, for: caller)
     let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 4096, alignment: 1)
     defer { room.deallocate() }
     let count = try read(file, at: 0, into: room)
     return String(decoding: room[..<count], as: UTF8.self)
   }
+}
 
+extension NamespaceReading {
   /// Lists a directory with READDIRs of `chunk` entries each.
   func list(
-    _ directory: PosixObject, chunk: Int = .max, mask: Bitmap4 = Bitmap4(),
+    _ directory: Object, chunk: Int = .max, mask: Bitmap4 = Bitmap4(),
     for caller: Caller = rootCaller, between: (Int) -> Void = { _ in }
   ) throws(Nfsstat4) -> [DirectoryEntry] {
     var all: [DirectoryEntry] = []
@@ -216,7 +222,7 @@ extension PosixTree {
     }
   }
 
-  func names(_ directory: PosixObject, for caller: Caller = rootCaller) throws(Nfsstat4)
+  func names(_ directory: Object, for caller: Caller = rootCaller) throws(Nfsstat4)
     -> Set<String>
   {
     Set(try list(directory, for: caller).map { String(decoding: $0.name, as: UTF8.self) })

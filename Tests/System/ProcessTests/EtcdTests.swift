@@ -1,3 +1,4 @@
+import Accounts
 import Etcd
 import Exports
 import Foundation
@@ -8,6 +9,7 @@ import LocalDisk
 import Logging
 import NFSSessions
 import NFSState
+import Telemetry
 import Testing
 
 @testable import ClusterControl
@@ -353,7 +355,12 @@ extension ProcessTests {
         let state = try bed.directory("a")
         let export = ExportDefinition(
           path: try bed.directory("export"), pseudo: "/", clients: [.init()])
-        _ = try PosixTree(exports: [export], stateDirectory: state, logger: quiet)
+        let problems = ProblemTracker(logger: quiet)
+        let catalog = try ExportCatalog(
+          stateDirectory: state, store: DirectoryStateStore(directory: state), problems: problems)
+        _ = try PosixTree(
+          exports: [export], catalog: catalog,
+          accounts: NameService(problems: problems, keytab: nil), logger: quiet, options: .init())
         let single = SQLiteRecoveryStore(stateDirectory: state, leaseSeconds: 90, logger: quiet)
         #expect(single.commit([.put(sampleRecord(2))]))
         try bed.elect(host: "b").store.replace(StateFormat.documentName, with: [])

@@ -11,7 +11,8 @@ public protocol NamespaceMutation<Object, OpenFile>: FileSystemTypes {
   /// `.exclusive` returns the object with `file` nil if it was created with the same verifier, even
   /// before a server restart, and has not changed since; `attributesSet` then lists the attributes
   /// set at creation. Otherwise `.exclusive` fails with NFS4ERR_EXIST. The server opens a returned
-  /// object like any other file.
+  /// object like any other file. If the name leads to another export or to a pseudo directory,
+  /// `.unchecked` fails with NFS4ERR_ISDIR, as that open would.
   ///
   /// - Parameter attributes: `mode` and `modeUmask` (RFC 8275) are mutually exclusive
   ///   (NFS4ERR_INVAL). Without either, the mode is 0600. A nonzero size creates a hole.

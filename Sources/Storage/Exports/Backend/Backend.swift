@@ -1,86 +1,64 @@
 import NFSv4
-import NIOCore
 import Support
 import VFS
 
-/// One kind of storage behind exports. It supplies lookups, attributes, rights, versions, changes
-/// and I/O.
+/// Names the back end of an export, an object or a file.
+package enum StorageKind: Int, CaseIterable, Sendable {
+  case pseudo, disk, filer
+
+  /// Whether another server has the storage. Such an export starts in the background, has no
+  /// exports within it, and keeps its place in the pseudo file system whatever its state.
+  package var isExternal: Bool { self == .filer }
+}
+
+extension ExportDefinition {
+  package var storage: StorageKind { filer == nil ? .disk : .filer }
+}
+
+/// What a name leads to.
+package enum LookupResult {
+  case object(ExportedObject)
+  /// The root of an export, which may belong to another back end.
+  case root(of: any BackendExport)
+}
+
+/// One part of the namespace: the pseudo file system, or a `StorageBackend`. It supplies names and
+/// attributes.
 ///
-/// `ExportTree` passes each call to the back end that owns its object or file. If a call names a
-/// second one, that may belong to another back end. Methods may block, unless they say otherwise.
-package protocol Backend: AnyObject, AttributeReading, FileReading, LocalWriterDetection,
-  DescriptorManagement, SpaceManagement, ServerSideCopy, NamespaceMutation,
-  ExtendedAttributeWriting, ByteRangeLocking
-where Object == ExportedObject, OpenFile == ExportedFile {
-  /// Whether this back end has made an object. Never blocks.
-  func owns(_ object: ExportedObject) -> Bool
-  /// Whether this back end has opened a file. Never blocks.
-  func owns(_ file: ExportedFile) -> Bool
+/// `ExportTree` passes each call to the back end of its object. The methods of `VFS` take that back
+/// end's own types. Methods may block, unless they say otherwise.
+package protocol Backend: AnyObject, AttributeReading where Object: BackendObject {
+  var storage: StorageKind { get }
 
-  // MARK: Exports and maintenance, as `ExportTree` describes them
+  /// Returns the pseudo directory that an object is, or whose place it has as an export's root or
+  /// on the way to a nested export. Never blocks.
+  func node(of object: ExportedObject) -> PseudoNode?
+  /// Returns the pseudo directories and exports that a caller finds in a directory instead of its
+  /// entries of those names; nil if the directory has no place in the pseudo file system.
+  func nodes(in directory: ExportedObject, for caller: Caller) -> [PseudoNode]?
+  /// Returns an object's cached attributes, however old they are.
+  /// - Throws: I/O errors, if it has to fetch them.
+  func lastKnownAttributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  /// See `ExportPolicy.flavors`.
+  func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor]
 
-  func export(id: UInt32) -> ExportTree.Served?
-  func serves(_ definitions: [ExportDefinition]) -> Bool
-  func startWaitingExports(
-    among definitions: [ExportDefinition], onStart: @escaping @Sendable () -> Void)
-  func maintain(mayReclaim: Bool, hasMissedLocks: () -> Bool, isInGrace: (_ export: UInt32) -> Bool)
-  func invalidateRights()
-  var tableSizes: [TableSize] { get }
-
-  // MARK: Names and rules, as `NamespaceReading` and `ExportPolicy` describe them
-
-  func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> ExportedObject
-  func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> ExportedObject
-  func exportID(of handle: NfsFh4) -> UInt32
-  func lookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
-    -> ExportedObject
-  func cachedLookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
-    throws(Nfsstat4) -> ExportedObject?
-  func parent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4) -> ExportedObject
-  func otherHandles(of object: ExportedObject) -> [NfsFh4]
-  func readLink(_ object: ExportedObject, for caller: Caller) throws(Nfsstat4) -> [UInt8]
-  func readDirectory(
-    _ directory: ExportedObject, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
-    _ body: (DirectoryEntry) -> Bool
-  ) throws(Nfsstat4) -> Bool
-  func listingVersion(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4) -> Int64?
-  func isWorldReadable(_ object: ExportedObject, change: UInt64) -> Bool
-  func clientOptions(of object: ExportedObject, for caller: Caller) -> ClientOptions?
-
-  // MARK: Lookups with the server's own permissions
-
-  /// Returns an entry of a directory.
+  /// Looks up a name with a caller's permissions.
   /// - Throws: the errors of LOOKUP.
-  func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4) -> ExportedObject
-  /// Returns the names in a directory, in any order.
+  func find(_ name: [UInt8], in directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
+    -> LookupResult
+  /// Looks up a name with the server's own permissions.
+  /// - Throws: the errors of LOOKUP.
+  func child(_ name: [UInt8], of directory: ExportedObject) throws(Nfsstat4) -> LookupResult
+  /// Returns the names in a directory, in any order, with the server's own permissions.
   /// - Throws: I/O errors.
   func childNames(of directory: ExportedObject) throws(Nfsstat4) -> [[UInt8]]
-  /// Returns the text of a symbolic link.
-  /// - Throws: I/O errors.
-  func text(of link: ExportedObject) throws(Nfsstat4) -> [UInt8]
-  /// Returns an object's path below its export; nil if it is not known. Never blocks.
-  func relativePath(of object: ExportedObject) -> [UInt8]?
-  /// Begins to describe a directory to peers.
-  /// - Throws: the errors of `DirectoryInspector.init`.
-  func inspector(of directory: ExportedObject) throws(Nfsstat4) -> any BackendInspector
+}
 
-  // MARK: Files for peers, as `SharedFiles` describes them
-
-  func versionLifetime(of object: ExportedObject) -> Duration?
-  func status(of object: ExportedObject) throws(Nfsstat4) -> ObjectStatus
-  func isRemoved(_ object: ExportedObject) -> Bool
-  func publicPath(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]?
-  func names(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [ClassifiedPath]
-  func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]?
-  func rights(
-    to object: ExportedObject, with pack: [NfsFh4], in directory: ExportedObject, for caller: Caller
-  ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool)
-  func definition(ofExport id: UInt32) throws(Nfsstat4) -> ExportDefinition
-  func read(_ parts: [SharedFiles.Part], isPublic: Bool, buffer: (Int) -> ByteBuffer) -> (
-    contents: [ByteBuffer], failure: Nfsstat4?
-  )
-  func obstacle(toReading object: ExportedObject) -> Nfsstat4?
-  func endVersion(of object: ExportedObject) throws(Nfsstat4) -> Bool
-  /// Returns nil if the export is not in service here.
-  func forEachExcludedFile(inExport id: UInt32, _ body: (FileID) -> Void) -> Bool?
+extension Backend {
+  /// Unwraps an object whose `storage` is this back end's. Only a debug build checks that, because
+  /// a cast in generic code would add to the cost of every call.
+  package func own(_ object: ExportedObject) -> Object {
+    unsafeDowncast(object.base, to: Object.self)
+  }
 }

@@ -1,44 +1,45 @@
-import NFSv4
-
 /// Finds the back end of an object, a file or an export. Never blocks.
 ///
-/// It is a class, because every request uses it and one reference is cheaper to count than three.
+/// It is a class, because every request uses it and one reference is cheaper to count than several.
 final class BackendTable: Sendable {
-  let root: any RootBackend
-  let mounted: [any MountedBackend]
-  /// All back ends, with the root first.
-  let all: [any Backend]
+  let catalog: ExportCatalog
+  let pseudo: PseudoBackend
+  /// All back ends but the pseudo file system.
+  let all: [any StorageBackend]
+  let lifecycles: ExportCatalog.Backends
+  let mounts: (any MountTracking)?
+  let caches: [any RemoteCaching]
+  /// The back ends by the raw value of their kind.
+  private let byKind: [any Backend]
+  private let storageByKind: [(any StorageBackend)?]
 
-  init(root: any RootBackend, mounted: [any MountedBackend]) {
-    self.root = root
-    self.mounted = mounted
-    all = [root] + mounted.map { $0 as any Backend }
+  init(_ catalog: ExportCatalog, _ all: [any StorageBackend]) {
+    let pseudo = PseudoBackend(catalog)
+    self.catalog = catalog
+    self.pseudo = pseudo
+    self.all = all
+    lifecycles = all.map { $0.lifecycle }
+    mounts = all.compactMap { $0.sharing as? any MountTracking }.first
+    caches = all.compactMap { $0 as? any RemoteCaching }
+    storageByKind = StorageKind.allCases.map { kind in all.first { $0.storage == kind } }
+    byKind = storageByKind.map { storage -> any Backend in storage ?? pseudo }
   }
 
-  func backend(of object: ExportedObject) -> any Backend { mounted(of: object) ?? root }
+  /// Returns nil for the pseudo file system, and for a back end that the tree lacks.
+  subscript(kind: StorageKind) -> (any StorageBackend)? { storageByKind[kind.rawValue] }
 
-  func backend(of file: ExportedFile) -> any Backend { mounted(of: file) ?? root }
+  func backend(of object: ExportedObject) -> any Backend { byKind[object.storage.rawValue] }
 
-  /// Returns the back end of the export that a filehandle names, without verifying the handle.
-  func backend(of handle: NfsFh4) -> any Backend {
-    backend(ofExport: Filehandle.exportID(claimedBy: handle) ?? 0)
+  /// Returns nil for a directory of the pseudo file system.
+  func storage(of object: ExportedObject) -> (any StorageBackend)? { self[object.storage] }
+
+  func owner(of file: ExportedFile) -> any StorageBackend {
+    guard let backend = self[file.storage] else { preconditionFailure("a file of another tree") }
+    return backend
   }
 
-  /// The root back end answers for an unknown export.
-  func backend(ofExport id: UInt32) -> any Backend { mounted(ofExport: id) ?? root }
-
-  /// Returns nil for an object of the root back end.
-  func mounted(of object: ExportedObject) -> (any MountedBackend)? {
-    root.owns(object) ? nil : mounted.first { $0.owns(object) }
-  }
-
-  /// Returns nil for a file of the root back end.
-  func mounted(of file: ExportedFile) -> (any MountedBackend)? {
-    root.owns(file) ? nil : mounted.first { $0.owns(file) }
-  }
-
-  /// Returns nil for an export of the root back end, and for an unknown one.
-  func mounted(ofExport id: UInt32) -> (any MountedBackend)? {
-    mounted.first { $0.hasExport(id: id) }
+  /// Returns nil for an export that is not configured.
+  func storage(ofExport id: UInt32) -> (any StorageBackend)? {
+    catalog.table.entry(id: id).flatMap { self[$0.storage] }
   }
 }

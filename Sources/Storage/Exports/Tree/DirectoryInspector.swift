@@ -12,7 +12,8 @@ package struct DirectoryInspector {
   package init(_ directory: ExportedObject, in tree: ExportTree) throws(Nfsstat4) {
     self.directory = directory
     self.tree = tree
-    base = try tree.backends.backend(of: directory).inspector(of: directory)
+    guard let backend = tree.backends.storage(of: directory) else { throw .NFS4ERR_NOTDIR }
+    base = try backend.sharing.inspector(of: directory)
   }
 
   /// The directory's path below the export.

@@ -2,32 +2,41 @@ import NFSv4
 import Support
 import VFS
 
+// A method of `VFS` takes the back end's own types, which only a generic function can name. That is
+// the purpose of each local function `call`. A directory of the pseudo file system has no
+// `StorageBackend`, so its result is stated here.
+
 extension ExportTree: NamespaceReading {
   public func root() throws(Nfsstat4) -> ExportedObject {
-    try namespace.root()
+    try namespace.object(at: table.root, for: nil)
   }
 
   public func object(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> ExportedObject {
-    try backends.backend(of: handle).object(handle, for: caller)
+    try namespace.resolve(handle, for: caller)
   }
 
   public func objectUnchecked(_ handle: NfsFh4) throws(Nfsstat4) -> ExportedObject {
-    try backends.backend(of: handle).objectUnchecked(handle)
+    try namespace.resolve(handle, for: nil)
   }
 
   public func cachedObject(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> ExportedObject?
   {
-    try backends.root.cachedObject(handle, for: caller)
+    // A miss in a back end's cache costs less than finding the export.
+    for backend in backends.all {
+      if let object = try backend.resolveCached(handle, for: caller) { return object }
+    }
+    return nil
   }
 
   public func exportID(of handle: NfsFh4) -> UInt32 {
-    let id = backends.root.exportID(of: handle)
-    return id != 0 ? id : backends.backend(of: handle).exportID(of: handle)
+    table.entry(claimedBy: handle)?.export?.id ?? 0
   }
 
   public func exportDeferringReclaims(on handle: NfsFh4, for caller: Caller) -> UInt32? {
-    backends.mounted(ofExport: Filehandle.exportID(claimedBy: handle) ?? 0)?
-      .exportDeferringReclaims(on: handle, for: caller)
+    guard let entry = table.entry(claimedBy: handle),
+      backends[entry.storage]?.defersReclaims(in: entry, for: caller) == true
+    else { return nil }
+    return Filehandle.exportID(claimedBy: handle)
   }
 
   public func lookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
@@ -39,7 +48,7 @@ extension ExportTree: NamespaceReading {
   public func cachedLookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
     throws(Nfsstat4) -> ExportedObject?
   {
-    try backends.backend(of: directory).cachedLookup(name, in: directory, for: caller)
+    try backends.storage(of: directory)?.findCached(name, in: directory, for: caller)
   }
 
   public func parent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
@@ -49,11 +58,12 @@ extension ExportTree: NamespaceReading {
   }
 
   public func otherHandles(of object: ExportedObject) -> [NfsFh4] {
-    backends.backend(of: object).otherHandles(of: object)
+    backends.storage(of: object)?.otherHandles(of: object) ?? []
   }
 
   public func readLink(_ object: ExportedObject, for caller: Caller) throws(Nfsstat4) -> [UInt8] {
-    try backends.backend(of: object).readLink(object, for: caller)
+    guard let backend = backends.storage(of: object) else { throw .NFS4ERR_WRONG_TYPE }
+    return try backend.readLink(object, for: caller)
   }
 
   public func readDirectory(
@@ -66,11 +76,11 @@ extension ExportTree: NamespaceReading {
   public func listingVersion(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
     -> Int64?
   {
-    try backends.backend(of: directory).listingVersion(of: directory, for: caller)
+    try backends.storage(of: directory)?.listingVersion(of: directory, for: caller)
   }
 
   public func wasChanged(anyOf fileids: [UInt64]) -> Bool {
-    backends.root.wasChanged(anyOf: fileids)
+    backends.all.contains { $0.wasChanged(anyOf: fileids) }
   }
 }
 
@@ -78,41 +88,59 @@ extension ExportTree: AttributeReading {
   public func attributes(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
     -> FileAttributes
   {
-    try namespace.attributes(of: object, mask: mask)
+    func call(_ backend: some Backend) throws(Nfsstat4) -> FileAttributes {
+      try backend.attributes(of: backend.own(object), mask: mask)
+    }
+    return try call(backends.backend(of: object))
   }
 
   public func attributesAfterWrite(of object: ExportedObject, mask: Bitmap4) throws(Nfsstat4)
     -> FileAttributes
   {
-    try backends.backend(of: object).attributesAfterWrite(of: object, mask: mask)
+    func call(_ backend: some Backend) throws(Nfsstat4) -> FileAttributes {
+      try backend.attributesAfterWrite(of: backend.own(object), mask: mask)
+    }
+    return try call(backends.backend(of: object))
   }
 
   public func supportedAttributes(of object: ExportedObject) throws(Nfsstat4) -> Bitmap4 {
-    try backends.backend(of: object).supportedAttributes(of: object)
+    func call(_ backend: some Backend) throws(Nfsstat4) -> Bitmap4 {
+      try backend.supportedAttributes(of: backend.own(object))
+    }
+    return try call(backends.backend(of: object))
   }
 
   public func exclusiveCreateAttributes(of object: ExportedObject) throws(Nfsstat4) -> Bitmap4 {
-    try backends.backend(of: object).exclusiveCreateAttributes(of: object)
+    func call(_ backend: some Backend) throws(Nfsstat4) -> Bitmap4 {
+      try backend.exclusiveCreateAttributes(of: backend.own(object))
+    }
+    return try call(backends.backend(of: object))
   }
 
   public func nameOwners(in attributes: inout FileAttributes) throws(Nfsstat4) {
-    try backends.root.nameOwners(in: &attributes)
+    try owners.nameOwners(in: &attributes)
   }
 
   public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller)
     throws(Nfsstat4)
   {
-    try backends.root.resolveOwners(in: &attributes, for: caller)
+    try owners.resolveOwners(in: &attributes, for: caller)
   }
 
   public func access(to object: ExportedObject, wanted: UInt32, for caller: Caller) throws(Nfsstat4)
     -> UInt32
   {
-    try backends.backend(of: object).access(to: object, wanted: wanted, for: caller)
+    func call(_ backend: some Backend) throws(Nfsstat4) -> UInt32 {
+      try backend.access(to: backend.own(object), wanted: wanted, for: caller)
+    }
+    return try call(backends.backend(of: object))
   }
 
   public func version(of object: ExportedObject) throws(Nfsstat4) -> ContentVersion {
-    try backends.backend(of: object).version(of: object)
+    func call(_ backend: some Backend) throws(Nfsstat4) -> ContentVersion {
+      try backend.version(of: backend.own(object))
+    }
+    return try call(backends.backend(of: object))
   }
 }
 
@@ -120,109 +148,187 @@ extension ExportTree: FileReading {
   public func open(
     _ object: ExportedObject, access: FileAccess, ownerOverride: Bool, for caller: Caller
   ) throws(Nfsstat4) -> ExportedFile {
-    try backends.backend(of: object).open(
-      object, access: access, ownerOverride: ownerOverride, for: caller)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> ExportedFile {
+      ExportedFile(
+        try backend.open(
+          backend.own(object), access: access, ownerOverride: ownerOverride, for: caller))
+    }
+    guard let backend = backends.storage(of: object) else { throw .NFS4ERR_ISDIR }
+    return try call(backend)
   }
 
   public func openUnchecked(_ object: ExportedObject) throws(Nfsstat4) -> ExportedFile {
-    try backends.backend(of: object).openUnchecked(object)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> ExportedFile {
+      ExportedFile(try backend.openUnchecked(backend.own(object)))
+    }
+    guard let backend = backends.storage(of: object) else { throw .NFS4ERR_ISDIR }
+    return try call(backend)
   }
 
   public func mayUse(
     _ file: ExportedFile, of object: ExportedObject, _ access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> Bool {
-    try backends.backend(of: file).mayUse(file, of: object, access, for: caller)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> Bool {
+      try backend.mayUse(backend.own(file), of: backend.own(object), access, for: caller)
+    }
+    guard file.storage == object.storage else { return false }
+    return try call(backends.owner(of: file))
   }
 
   public func keepAlive(_ object: ExportedObject) -> ExportedFile {
-    backends.backend(of: object).keepAlive(object)
+    func call(_ backend: some StorageBackend) -> ExportedFile {
+      ExportedFile(backend.keepAlive(backend.own(object)))
+    }
+    guard let backend = backends.storage(of: object) else {
+      preconditionFailure("a pseudo directory")
+    }
+    return call(backend)
   }
 
   public func keepAlive(removed handle: NfsFh4) -> ExportedFile? {
-    backends.root.keepAlive(removed: handle)
+    func call(_ backend: some StorageBackend) -> ExportedFile? {
+      backend.keepAlive(removed: handle).map { ExportedFile($0) }
+    }
+    guard let backend = backends.storage(ofExport: exportID(of: handle)) else { return nil }
+    return call(backend)
   }
 
   public func exportID(of file: ExportedFile) -> UInt32 {
-    backends.backend(of: file).exportID(of: file)
+    func call(_ backend: some StorageBackend) -> UInt32 {
+      backend.exportID(of: backend.own(file))
+    }
+    return call(backends.owner(of: file))
   }
 
   public func isReplaced(_ file: ExportedFile) -> Bool {
-    guard let backend = backends.mounted(of: file) else { return backends.root.isReplaced(file) }
-    return backend.isWithdrawn(file) && export(id: backend.exportID(of: file)) != nil
+    func call(_ backend: some StorageBackend) -> Bool {
+      backend.isReplaced(backend.own(file))
+    }
+    return call(backends.owner(of: file))
   }
 
   public func version(of file: ExportedFile) throws(Nfsstat4) -> ContentVersion {
-    try backends.backend(of: file).version(of: file)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> ContentVersion {
+      try backend.version(of: backend.own(file))
+    }
+    return try call(backends.owner(of: file))
   }
 
   public func read(
     _ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int {
-    try backends.backend(of: file).read(file, at: offset, into: buffer)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> Int {
+      try backend.read(backend.own(file), at: offset, into: buffer)
+    }
+    return try call(backends.owner(of: file))
   }
 
   public func readCached(
     _ file: ExportedFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
-    try backends.backend(of: file).readCached(file, at: offset, into: buffer)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> Int? {
+      try backend.readCached(backend.own(file), at: offset, into: buffer)
+    }
+    return try call(backends.owner(of: file))
   }
 
   public func seek(_ file: ExportedFile, from offset: UInt64, to what: DataContent4)
     throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64)
   {
-    try backends.backend(of: file).seek(file, from: offset, to: what)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> (isEnd: Bool, offset: UInt64) {
+      try backend.seek(backend.own(file), from: offset, to: what)
+    }
+    return try call(backends.owner(of: file))
   }
 
   public func needsAccessTimeUpdate(_ file: ExportedFile) throws(Nfsstat4) -> Bool {
-    try backends.backend(of: file).needsAccessTimeUpdate(file)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> Bool {
+      try backend.needsAccessTimeUpdate(backend.own(file))
+    }
+    return try call(backends.owner(of: file))
   }
 
   public func updateAccessTime(of file: ExportedFile) {
-    backends.backend(of: file).updateAccessTime(of: file)
+    func call(_ backend: some StorageBackend) {
+      backend.updateAccessTime(of: backend.own(file))
+    }
+    call(backends.owner(of: file))
   }
 }
 
 extension ExportTree: LocalWriterDetection, DescriptorManagement {
   public func isBeingWritten(_ file: ExportedFile) -> Bool {
-    backends.backend(of: file).isBeingWritten(file)
+    func call(_ backend: some StorageBackend) -> Bool {
+      backend.isBeingWritten(backend.own(file))
+    }
+    return call(backends.owner(of: file))
   }
 
   public func takeReadLease(on file: ExportedFile) -> ExportedFile? {
-    backends.backend(of: file).takeReadLease(on: file)
+    func call(_ backend: some StorageBackend) -> ExportedFile? {
+      backend.takeReadLease(on: backend.own(file)).map { ExportedFile($0) }
+    }
+    return call(backends.owner(of: file))
   }
 
   public func takeFilerLeases(
     on objects: [ExportedObject], for caller: Caller,
     onEnd: @escaping @Sendable (NfsFh4, _ isLost: Bool) -> Void
   ) -> [ExportedFile?]? {
-    guard let first = objects.first else { return nil }
-    return backends.backend(of: first).takeFilerLeases(on: objects, for: caller, onEnd: onEnd)
+    func call(_ backend: some StorageBackend) -> [ExportedFile?]? {
+      backend.takeFilerLeases(on: objects.map { backend.own($0) }, for: caller, onEnd: onEnd)?
+        .map { file in file.map { ExportedFile($0) } }
+    }
+    guard let kind = objects.first?.storage, objects.allSatisfy({ $0.storage == kind }),
+      let backend = backends[kind]
+    else { return nil }
+    return call(backend)
   }
 
   public func confirmLease(on file: ExportedFile) throws(Nfsstat4) -> Bool {
-    try backends.backend(of: file).confirmLease(on: file)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) -> Bool {
+      try backend.confirmLease(on: backend.own(file))
+    }
+    return try call(backends.owner(of: file))
   }
 
   public func isFilerUnavailable(for file: NfsFh4) -> Bool {
-    backends.mounted.contains { $0.isFilerUnavailable(for: file) }
+    backends.all.contains { $0.isFilerUnavailable(for: file) }
   }
 
   public func trackLocalWriter(of file: ExportedFile) {
-    backends.backend(of: file).trackLocalWriter(of: file)
+    func call(_ backend: some StorageBackend) {
+      backend.trackLocalWriter(of: backend.own(file))
+    }
+    call(backends.owner(of: file))
   }
 
   public func revalidateTime(of object: ExportedObject) -> Duration? {
-    backends.backend(of: object).revalidateTime(of: object)
+    func call(_ backend: some StorageBackend) -> Duration? {
+      backend.revalidateTime(of: backend.own(object))
+    }
+    guard let backend = backends.storage(of: object) else { return nil }
+    return call(backend)
   }
 
   public func revalidate(_ object: ExportedObject, maxAge: Duration) throws(Nfsstat4) {
-    try backends.backend(of: object).revalidate(object, maxAge: maxAge)
+    func call(_ backend: some StorageBackend) throws(Nfsstat4) {
+      try backend.revalidate(backend.own(object), maxAge: maxAge)
+    }
+    guard let backend = backends.storage(of: object) else { return }
+    try call(backend)
   }
 
   public func openToRead(_ name: [UInt8], in directory: ExportedObject, for caller: Caller) -> (
     ExportedObject, ExportedFile
   )? {
-    backends.backend(of: directory).openToRead(name, in: directory, for: caller)
+    func call(_ backend: some StorageBackend) -> (ExportedObject, ExportedFile)? {
+      backend.openToRead(name, in: backend.own(directory), for: caller).map {
+        (ExportedObject($0), ExportedFile($1))
+      }
+    }
+    guard let backend = backends.storage(of: directory) else { return nil }
+    return call(backend)
   }
 
   public func prepareToOpen(_ files: [(handle: NfsFh4, caller: Caller)]) {
@@ -230,59 +336,70 @@ extension ExportTree: LocalWriterDetection, DescriptorManagement {
   }
 
   public func closesWithoutBlocking(_ file: ExportedFile) -> Bool {
-    backends.backend(of: file).closesWithoutBlocking(file)
+    func call(_ backend: some StorageBackend) -> Bool {
+      backend.closesWithoutBlocking(backend.own(file))
+    }
+    return call(backends.owner(of: file))
   }
 
   public func handleIfRemoved(_ file: ExportedFile) -> NfsFh4? {
-    backends.backend(of: file).handleIfRemoved(file)
+    func call(_ backend: some StorageBackend) -> NfsFh4? {
+      backend.handleIfRemoved(backend.own(file))
+    }
+    return call(backends.owner(of: file))
   }
 
-  public var descriptorQuotaPerHost: Int? { backends.root.descriptorQuotaPerHost }
+  public var descriptorQuotaPerHost: Int? {
+    backends.all.lazy.compactMap { $0.descriptorQuotaPerHost }.min()
+  }
 
   public func releaseCachedDescriptors() {
-    backends.root.releaseCachedDescriptors()
+    for backend in backends.all { backend.releaseCachedDescriptors() }
   }
 }
 
 extension ExportTree: ExportPolicy {
   public func isWorldReadable(_ object: ExportedObject, change: UInt64) -> Bool {
-    backends.backend(of: object).isWorldReadable(object, change: change)
+    backends.storage(of: object)?.isWorldReadable(object, change: change) ?? false
   }
 
   public func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller)
     -> [SecurityFlavor]
   {
-    namespace.flavors(of: object, entry: entry, for: caller)
+    backends.backend(of: object).flavors(of: object, entry: entry, for: caller)
   }
 
   public func clientOptions(of object: ExportedObject, for caller: Caller) -> ClientOptions? {
-    backends.backend(of: object).clientOptions(of: object, for: caller)
+    backends.storage(of: object)?.clientOptions(of: object, for: caller)
   }
 
   public func isLookingUp(_ address: HostAddress) -> Bool {
-    backends.root.isLookingUp(address)
+    definitions.contains { $0.match?(address) == .pending }
   }
 
   public func hasExports(for address: HostAddress) -> Bool {
-    backends.root.hasExports(for: address)
+    definitions.contains { $0.isClientAllowed(address) }
   }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
-    backends.root.metadataExports(forPeerAt: address)
+    table.ids {
+      $0.servesMetadata && $0.isClientAllowed(address) && $0.isPeerAllowed?(address) != false
+    }
   }
 
   public func keepsRights(of client: HostAddress, through peer: HostAddress, in export: UInt32)
     -> Bool
   {
-    backends.root.keepsRights(of: client, through: peer, in: export)
+    guard let node = table.node(id: export), let entry = node.entry,
+      entry.waiting == nil || entry.storage.isExternal
+    else { return false }
+    return node.exports.allSatisfy {
+      $0.rule(at: client, through: peer, .sys) == $0.rule(at: client, through: nil, .sys)
+    }
   }
 
   public func hasWriters(_ export: UInt32) -> Bool {
-    let mounted = backends.mounted(ofExport: export)?.export(id: export)
-    guard let host = mounted?.definition.filer?.host else {
-      return backends.root.hasWriters(export)
-    }
-    return definitions.contains { $0.filer?.host == host && $0.isWritable }
+    backends.storage(ofExport: export)?.hasWriters(export) ?? false
   }
 
   public func referralPaths(

@@ -6,8 +6,8 @@ import VFS
 
 /// All exports as one file system. It passes each call to the `Backend` of the object's export.
 ///
-/// `BackendTable` finds that back end, `Namespace` crosses the mount points between back ends, and
-/// `ChangeRouter` passes changes on.
+/// `ExportCatalog` has the exports, `BackendTable` finds their back ends, `Namespace` crosses from
+/// one to the next, and `ChangeRouter` passes changes on.
 public final class ExportTree: VirtualFileSystem, Sendable {
   public typealias Object = ExportedObject
   public typealias OpenFile = ExportedFile
@@ -20,45 +20,38 @@ public final class ExportTree: VirtualFileSystem, Sendable {
     public let isResponsive: Bool
     /// Nil unless it is of a filer.
     public let filerTraffic: FilerTraffic?
-
-    package init(
-      id: UInt32, definition: ExportDefinition, isResponsive: Bool, filerTraffic: FilerTraffic?
-    ) {
-      self.id = id
-      self.definition = definition
-      self.isResponsive = isResponsive
-      self.filerTraffic = filerTraffic
-    }
   }
 
   let backends: BackendTable
+  let owners: any OwnerNaming
   var namespace: Namespace { Namespace(backends: backends) }
+  var table: ExportTable { backends.catalog.table }
 
-  /// Starts the exports of the mounted back ends among the root's definitions. It waits for up to
-  /// three seconds for each back end, and leaves the rest to `startWaitingExports`.
-  package init(root: any RootBackend, mounted: [any MountedBackend]) {
-    backends = BackendTable(root: root, mounted: mounted)
-    for backend in mounted { _ = backend.reload(root.definitions) }
+  /// Starts the catalog's exports of external storage. It waits for up to three seconds, and leaves
+  /// the rest to `startWaitingExports`.
+  package init(_ catalog: ExportCatalog, backends: [any StorageBackend], owners: any OwnerNaming) {
+    self.backends = BackendTable(catalog, backends)
+    self.owners = owners
+    catalog.connect(self.backends.lifecycles)
   }
 
   deinit { disconnect() }
 
-  /// The back end with the pseudo file system.
-  package var rootBackend: any RootBackend { backends.root }
+  package func backend(_ kind: StorageKind) -> (any StorageBackend)? { backends[kind] }
 
   /// The secret in the state store. The server derives its other persistent keys from it.
-  public var key: SymmetricKey { backends.root.key }
+  public var key: SymmetricKey { backends.catalog.key.secret }
 
   /// Holds the documents that outlive the process.
-  package var store: any StateStore { backends.root.store }
+  package var store: any StateStore { backends.catalog.store }
 
   /// Where the back ends report problems.
-  package var problems: ProblemTracker { backends.root.problems }
+  package var problems: ProblemTracker { backends.catalog.problems }
 
   /// The receiver of changes that affect who may read a file. It is not retained.
   package var observer: (any TreeObserver)? {
-    get { backends.root.observer }
-    set { backends.root.observer = newValue }
+    get { backends.catalog.observer }
+    set { backends.catalog.observer = newValue }
   }
 
   public var capabilities: FileSystemCapabilities<ExportedObject, ExportedFile> {
@@ -74,35 +67,50 @@ public final class ExportTree: VirtualFileSystem, Sendable {
   // MARK: Exports
 
   /// The configured exports, including those that wait.
-  public var definitions: [ExportDefinition] { backends.root.definitions }
+  public var definitions: [ExportDefinition] { table.definitions }
 
   /// The exports in service, in the order of the configuration.
   public var exports: [Served] { definitions.compactMap { export(id: $0.exportID) } }
 
   /// Returns the export with this ID, if it is in service.
   public func export(id: UInt32) -> Served? {
-    backends.root.export(id: id) ?? backends.mounted(ofExport: id)?.export(id: id)
+    table.export(id: id).map {
+      Served(
+        id: id, definition: $0.definition, isResponsive: $0.isResponsive,
+        filerTraffic: $0.filerTraffic)
+    }
   }
 
   /// Returns the exports that admit an address, except those that an enclosing one hides from it.
   public func exports(for address: HostAddress) -> [ExportDefinition] {
-    backends.root.exports(for: address)
+    let table = table
+    let admitting = table.definitions.filter { $0.isClientAllowed(address) }
+    let paths = Set(admitting.map { $0.pseudo.split(separator: "/")[...] })
+    return admitting.filter { export in
+      let names = export.pseudo.split(separator: "/")
+      return export.nesting != .outerFirst || table.entry(id: export.exportID)?.isMountPoint == true
+        || !names.indices.contains { paths.contains(names[..<$0]) }
+    }
   }
 
   /// Returns the exports whose files the peer at an address may cache.
   public func exportIDs(forPeerAt address: HostAddress) -> [UInt32] {
-    backends.root.exportIDs(forPeerAt: address)
+    table.ids { $0.isPeerAllowed?(address) != false }
   }
 
-  /// Also returns the exports in which the peer's entry is unknown, whose files it may keep.
+  /// Also returns the exports in which the peer's entry is unknown. It gets no new blocks of those,
+  /// but an outage of the name service must not empty its cache.
   public func exportIDs(keptByPeerAt address: HostAddress) -> [UInt32] {
-    backends.root.exportIDs(keptByPeerAt: address)
+    table.ids { export in
+      export.match.map { $0(address).value == nil } == true
+        || export.isPeerAllowed?(address) != false
+    }
   }
 
   /// Returns the exports with `serve.metadata` below which a file system may have been mounted or
   /// unmounted since the last call.
   public func takeExportsWithChangedMounts() -> Set<UInt32> {
-    backends.root.takeExportsWithChangedMounts()
+    backends.mounts?.takeExportsWithChangedMounts() ?? []
   }
 
   /// The exports that have not started, or that do not respond.
@@ -119,9 +127,11 @@ public final class ExportTree: VirtualFileSystem, Sendable {
     return definition.pseudo
   }
 
-  /// Whether the directories in service are still the ones that these definitions name.
+  /// Whether the directories in service are still the ones that these definitions name. A path
+  /// may have been mounted over.
   public func serves(_ definitions: [ExportDefinition]) -> Bool {
-    backends.all.allSatisfy { $0.serves(definitions) }
+    let table = table
+    return definitions.allSatisfy { table.export(id: $0.exportID)?.serves($0) == true }
   }
 
   /// Switches to a new set of exports. An export of the same directory keeps its filehandles.
@@ -131,22 +141,20 @@ public final class ExportTree: VirtualFileSystem, Sendable {
   public func reload(_ definitions: [ExportDefinition]) throws(StorageError) -> (
     added: Int, withdrawn: Int
   ) {
-    let own = try backends.root.reload(definitions)
-    let counts = backends.mounted.map { $0.reload(definitions) }
-    if definitions.contains(where: { $0.filer != nil }) {
+    let counts = try backends.catalog.reload(definitions, in: backends.lifecycles)
+    // Exports of external storage get their new rules after the table has changed.
+    if definitions.contains(where: \.storage.isExternal) {
       observer?.exportsWillChange()
       observer?.permissionsChanged(of: nil, at: nil)
     }
-    return counts.reduce(own) { ($0.added + $1.added, $0.withdrawn + $1.withdrawn) }
+    return counts
   }
 
   /// Reports the exports that cannot be served yet, and tries to start them in the background. Call
   /// it about once a second.
   /// - Parameter onStart: called when one has started, on a thread that may block.
   public func startWaitingExports(onStart: @escaping @Sendable () -> Void) {
-    for backend in backends.all {
-      backend.startWaitingExports(among: definitions, onStart: onStart)
-    }
+    backends.catalog.startWaitingExports(in: backends.lifecycles, onStart: onStart)
   }
 
   // MARK: Maintenance
@@ -168,12 +176,13 @@ public final class ExportTree: VirtualFileSystem, Sendable {
 
   /// Forgets what the name service and the filers have said about users.
   public func invalidateRights() {
+    owners.invalidate()
     for backend in backends.all { backend.invalidateRights() }
   }
 
   /// Ends the calls that wait for filers, and leaves the locks there for the next run.
   public func disconnect() {
-    for backend in backends.mounted { backend.disconnect() }
+    backends.catalog.disconnect(backends.lifecycles)
   }
 
   /// The number of entries in each long-lived table. docs/design/state.md describes them.

@@ -9,6 +9,8 @@ public struct ExportedObject: FileObject {
 
   package init(_ base: any BackendObject) { self.base = base }
 
+  package var storage: StorageKind { base.storage }
+
   public var handle: NfsFh4 { base.handle }
 
   public var type: NfsFtype4 { base.type }
@@ -58,6 +60,8 @@ public struct ExportedFile: Sendable {
 
   package init(_ base: any BackendFile) { self.base = base }
 
+  package var storage: StorageKind { base.storage }
+
   /// Whether it is of a filer, and a client that has been silent for this long must lose its locks.
   package func hasOverdueLocks(after silence: Duration) -> Bool {
     base.hasOverdueLocks(after: silence)
@@ -72,7 +76,7 @@ public struct ExportedFile: Sendable {
 
 extension CreateResult where Object: BackendObject, OpenFile: BackendFile {
   /// The same result with the types of the tree.
-  package var exported: CreateResult<ExportedObject, ExportedFile> {
+  var exported: CreateResult<ExportedObject, ExportedFile> {
     CreateResult<ExportedObject, ExportedFile>(
       object: ExportedObject(object), file: file.map { ExportedFile($0) },
       attributesSet: attributesSet, directoryChange: directoryChange)

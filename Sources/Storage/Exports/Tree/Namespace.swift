@@ -2,103 +2,147 @@ import NFSv4
 import Support
 import VFS
 
-/// Joins the back ends at their mount points in the pseudo file system. A lookup crosses a mount
-/// point as the kernel's does.
+/// Joins the back ends at the directories of the pseudo file system. A lookup crosses into an
+/// export as the kernel's crosses a mount point.
 struct Namespace: Sendable {
+  /// The first READDIR cookie of the pseudo directories and exports in a directory. They are listed
+  /// first, with cookies above the range of the kernel's offsets.
+  private static let pseudoCookies: UInt64 = 1 << 63 + 0x1000
+
   let backends: BackendTable
 
-  /// Returns the root of the export that is mounted on an object, or else the object itself.
-  /// - Parameter caller: nil for the server itself.
-  func entering(_ object: ExportedObject, for caller: Caller?) throws(Nfsstat4) -> ExportedObject {
-    guard let definition = backends.root.mountedExport(at: object),
-      caller.map(definition.admits) != false
-    else { return object }
-    do throws(Nfsstat4) {
-      let id = definition.exportID
-      guard let backend = backends.mounted(ofExport: id) else { throw .NFS4ERR_DELAY }
-      return try backend.root(ofExport: id)
-    } catch {
-      throw error == .NFS4ERR_STALE ? .NFS4ERR_NOENT : error
+  func object(_ found: LookupResult) throws(Nfsstat4) -> ExportedObject {
+    switch found {
+    case .object(let object): return object
+    case .root(let export):
+      guard let backend = backends[export.storage] else { throw .NFS4ERR_DELAY }
+      return try backend.root(of: export)
     }
   }
 
-  /// Returns what stands for an object in the root back end; nil below a mounted export's root.
-  private func place(of object: ExportedObject) -> ExportedObject? {
-    if backends.root.owns(object) { return object }
-    return object.base.isMountedRoot
-      ? try? backends.root.mountPoint(ofExport: object.exportID) : nil
+  /// - Parameter caller: nil for the server itself.
+  func object(at node: PseudoNode, for caller: Caller?) throws(Nfsstat4) -> ExportedObject {
+    try object(backends.pseudo.occupant(of: node, for: caller))
   }
 
-  func root() throws(Nfsstat4) -> ExportedObject {
-    try entering(backends.root.root(), for: nil)
+  /// - Parameter caller: nil skips the export's access check.
+  func resolve(_ handle: NfsFh4, for caller: Caller?) throws(Nfsstat4) -> ExportedObject {
+    guard let entry = backends.catalog.table.entry(claimedBy: handle) else {
+      return try backends.pseudo.resolve(handle, for: caller)
+    }
+    guard let backend = backends[entry.storage] else { throw .NFS4ERR_DELAY }
+    return try backend.resolve(handle, in: entry, for: caller)
   }
 
   func lookup(_ name: [UInt8], in directory: ExportedObject, for caller: Caller) throws(Nfsstat4)
     -> ExportedObject
   {
-    try entering(
-      backends.backend(of: directory).lookup(name, in: directory, for: caller), for: caller)
+    try object(backends.backend(of: directory).find(name, in: directory, for: caller))
+  }
+
+  func node(of object: ExportedObject) -> PseudoNode? {
+    backends.backend(of: object).node(of: object)
   }
 
   func parent(of directory: ExportedObject, for caller: Caller) throws(Nfsstat4) -> ExportedObject {
-    guard directory.base.isMountedRoot else {
-      return try backends.backend(of: directory).parent(of: directory, for: caller)
+    if !directory.base.isExportRoot, let backend = backends.storage(of: directory) {
+      return try backend.findParent(of: directory, for: caller)
     }
-    let point = try backends.root.mountPoint(ofExport: directory.exportID)
-    return try backends.root.parent(of: point, for: caller)
+    guard let node = node(of: directory) else { throw .NFS4ERR_STALE }
+    guard let above = node.parent else { throw .NFS4ERR_NOENT }
+    return try walk(to: above, for: caller)
+  }
+
+  /// Returns what the caller finds at a pseudo path, which may be in an enclosing export.
+  private func walk(to node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> ExportedObject {
+    // No lookup in an export of external storage would lead back to the exports below it.
+    if node.entry?.storage.isExternal == true,
+      node.isRoot || node.definition?.admits(caller) == true
+    {
+      return ExportedObject(backends.pseudo.object(at: node))
+    }
+    guard node.definition?.nesting != .exclusive, !node.enclosingExports.isEmpty,
+      let above = node.parent
+    else { return try object(at: node, for: caller) }
+    return try lookup(node.directory.name, in: walk(to: above, for: caller), for: caller)
   }
 
   func readDirectory(
     _ directory: ExportedObject, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
     _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
-    let points = backends.root.mountPoints(in: directory)
-    let backend = backends.backend(of: directory)
-    return try backend.readDirectory(directory, after: cookie, mask: mask, for: caller) { entry in
-      guard !points.isEmpty, let point = points[entry.name] else { return body(entry) }
-      var entry = entry
-      do throws(Nfsstat4) {
-        // A filer that is down must not keep clients from the other exports.
-        entry.attributes = try attributes(
-          of: entering(point, for: caller), mask: mask, mayBeOld: true)
-      } catch {
-        if error == .NFS4ERR_NOENT { return true }
-        entry.attributes = .refused(error)
+    var cookie = cookie
+    let nodes = backends.backend(of: directory).nodes(in: directory, for: caller)
+    if let nodes, cookie == 0 || cookie >= Self.pseudoCookies {
+      guard try list(nodes, after: cookie, mask: mask, for: caller, body) else { return false }
+      cookie = 0
+    }
+    guard let backend = backends.storage(of: directory) else { return true }
+    return try backend.readEntries(
+      of: directory, except: nodes?.map(\.directory.name) ?? [], after: cookie, mask: mask,
+      for: caller, body)
+  }
+
+  /// Lists the pseudo directories and exports in a directory.
+  private func list(
+    _ children: [PseudoNode], after cookie: UInt64, mask: Bitmap4, for caller: Caller,
+    _ body: (DirectoryEntry) -> Bool
+  ) throws(Nfsstat4) -> Bool {
+    var first = 0
+    if cookie != 0 {
+      guard let last = Int(exactly: cookie - Self.pseudoCookies), last < children.count else {
+        throw .NFS4ERR_BAD_COOKIE
       }
-      return body(entry)
+      first = last + 1
     }
+    for (position, child) in children.enumerated().dropFirst(first) {
+      try child.checkLookups(.pending, for: caller)
+      guard child.isVisible(to: caller), child.entry?.isListed != false || !child.children.isEmpty,
+        let attributes = listedAttributes(of: child, mask: mask, for: caller)
+      else { continue }
+      let entry = DirectoryEntry(
+        name: child.directory.name, cookie: Self.pseudoCookies + UInt64(position),
+        attributes: attributes)
+      if !body(entry) { return false }
+    }
+    return true
   }
 
-  /// - Parameter mayBeOld: whether a mounted back end may answer with any attributes that it has.
-  func attributes(of object: ExportedObject, mask: Bitmap4, mayBeOld: Bool = false) throws(Nfsstat4)
-    -> FileAttributes
+  /// Returns nil if external storage lacks the export's directory.
+  private func listedAttributes(of node: PseudoNode, mask: Bitmap4, for caller: Caller)
+    -> FileAttributes?
   {
-    guard let backend = backends.mounted(of: object) else {
-      return try backends.root.attributes(of: object, mask: mask)
+    let isExternal = node.entry?.storage.isExternal == true
+    if isExternal, node.definition?.admits(caller) == false {
+      return backends.pseudo.attributes(of: backends.pseudo.object(at: node), mask: mask)
     }
-    var attributes =
-      try mayBeOld
-      ? backend.lastKnownAttributes(of: object, mask: mask)
-      : backend.attributes(of: object, mask: mask)
-    if object.base.isMountedRoot, object.definition?.pseudo != "/" {
-      let point = try backends.root.mountPoint(ofExport: object.exportID)
-      attributes.mountedOnFileid = try backends.root.attributes(of: point, mask: mask).fileid
+    do throws(Nfsstat4) {
+      let found = try object(at: node, for: caller)
+      // Storage that is down must not keep clients from the other exports.
+      return try backends.backend(of: found).lastKnownAttributes(of: found, mask: mask)
+    } catch {
+      return isExternal && error == .NFS4ERR_NOENT ? nil : .refused(error)
     }
-    return attributes
-  }
-
-  func flavors(of object: ExportedObject, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
-    let isBelow = !backends.root.owns(object) && entry?.elementsEqual("..".utf8) == false
-    guard !isBelow, let place = place(of: object) else {
-      return object.definition?.flavors(for: caller) ?? []
-    }
-    return backends.root.flavors(of: place, entry: entry, for: caller)
   }
 
   func referralPaths(
     of object: ExportedObject, foundIn directory: ExportedObject, for caller: Caller
   ) -> ReferralPaths? {
-    guard backends.root.owns(directory), let place = place(of: object) else { return nil }
-    return backends.root.referralPaths(of: place, foundIn: directory, for: caller)
+    // A client that mounts its peer could not enter a nested export that needs Kerberos.
+    func isReferred(_ node: PseudoNode) -> Bool {
+      guard let export = node.definition, export.isReferred, export.admits(caller) else {
+        return false
+      }
+      return node.exports.allSatisfy { $0.admits(caller) || !$0.admits(caller.withAnyFlavor) }
+    }
+    guard object.base.isExportRoot, let node = self.node(of: object),
+      let definition = node.definition, isReferred(node),
+      !directory.storage.isExternal, let above = self.node(of: directory),
+      !above.directory.isDirect,
+      // A client that has stayed here for an enclosing export may have come through "/.direct".
+      !sequence(first: above, next: \.parent).contains(where: isReferred)
+    else { return nil }
+    let path = definition.pseudo.split(separator: "/").map(String.init)
+    return ReferralPaths(path: path, directPath: [PseudoFileSystem.directName] + path)
   }
 }

@@ -129,7 +129,7 @@ public struct PathResolver: Sendable {
   {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     let child = try tree.backends.backend(of: directory).child(name, of: directory)
-    return try tree.namespace.entering(child, for: nil)
+    return try tree.namespace.object(child)
   }
 
   private func childNames(of directory: ExportedObject) throws(Nfsstat4) -> [[UInt8]] {
@@ -143,6 +143,7 @@ public struct PathResolver: Sendable {
   }
 
   private func text(of link: ExportedObject) throws(Nfsstat4) -> [UInt8] {
-    try tree.backends.backend(of: link).text(of: link)
+    guard let backend = tree.backends.storage(of: link) else { throw .NFS4ERR_IO }
+    return try backend.text(of: link)
   }
 }

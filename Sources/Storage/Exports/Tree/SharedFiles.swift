@@ -16,9 +16,14 @@ package struct SharedFiles: Sendable {
   let tree: ExportTree
   private var backends: BackendTable { tree.backends }
 
+  /// Returns nil for a directory of the pseudo file system, which peers never serve.
+  private func sharing(of object: ExportedObject) -> (any FileSharing)? {
+    backends.storage(of: object)?.sharing
+  }
+
   /// How long an object's version lasts at most, where programs may be able to set its ctime.
   package func versionLifetime(of object: ExportedObject) -> Duration? {
-    backends.backend(of: object).versionLifetime(of: object)
+    sharing(of: object)?.versionLifetime(of: object)
   }
 
   // MARK: Saving round trips
@@ -41,43 +46,44 @@ package struct SharedFiles: Sendable {
     let start =
       if case .since(let start) = Freshness.current { start } else { MonotonicClock.now() }
     return try Freshness.$current.withValue(.since(start)) {
-      backends.mounted(ofExport: id)?.preload(listings, inExport: id)
+      for backend in backends.caches { backend.preload(listings, inExport: id) }
       return Result(catching: body)
     }.get()
   }
 
   /// Fetches the expired attributes of files of one export in one batch.
   package func refresh(_ files: [NfsFh4]) {
-    for backend in backends.mounted { backend.refresh(files) }
+    for backend in backends.caches { backend.refresh(files) }
   }
 
   /// Invalidates what was cached before `time` of a path's object, its ancestors and its
   /// descendants. Peers, and all calls during an outage, could otherwise still be answered from it.
   package func invalidate(_ path: String, seenBefore time: Instant) {
-    for backend in backends.mounted { backend.invalidate(path, seenBefore: time) }
+    for backend in backends.caches { backend.invalidate(path, seenBefore: time) }
   }
 
   /// Whether an export is of a filer to which a round trip costs more than a few further requests.
   /// Never blocks.
   package func isFar(_ export: UInt32) -> Bool {
-    backends.mounted.contains { $0.isFar(export) }
+    backends.caches.contains { $0.isFar(export) }
   }
 
   /// Returns for how long an unused directory object of an export is worth keeping. Never blocks.
   package func retentionTime(inExport id: UInt32) -> Duration {
-    backends.mounted(ofExport: id)?.retentionTime(inExport: id) ?? .zero
+    backends.caches.lazy.map { $0.retentionTime(inExport: id) }.max() ?? .zero
   }
 
   // MARK: Who may read
 
   /// - Throws: NFS4ERR_ACCESS for a directory of the pseudo file system, or an I/O error.
   package func status(of object: ExportedObject) throws(Nfsstat4) -> ObjectStatus {
-    try backends.backend(of: object).status(of: object)
+    guard let sharing = sharing(of: object) else { throw .NFS4ERR_ACCESS }
+    return try sharing.status(of: object)
   }
 
   /// Whether a file has only a hidden name that `status` counts as a link. Never blocks.
   package func isRemoved(_ object: ExportedObject) -> Bool {
-    backends.backend(of: object).isRemoved(object)
+    sharing(of: object)?.isRemoved(object) ?? false
   }
 
   /// Returns a path below the export by which every user can read an object; nil if none is known.
@@ -86,7 +92,7 @@ package struct SharedFiles: Sendable {
   package func publicPath(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4)
     -> [UInt8]?
   {
-    try backends.backend(of: object).publicPath(of: object, hint: hint)
+    try sharing(of: object)?.publicPath(of: object, hint: hint)
   }
 
   /// Returns the known paths of an object. A file with hard links can have a class for each.
@@ -94,7 +100,7 @@ package struct SharedFiles: Sendable {
   package func names(of object: ExportedObject, hint: () -> [UInt8]?) throws(Nfsstat4)
     -> [ClassifiedPath]
   {
-    try backends.backend(of: object).names(of: object, hint: hint)
+    try sharing(of: object)?.names(of: object, hint: hint) ?? []
   }
 
   /// Returns the distinct digests of the guards of an object's path, sorted; nil if they cannot be
@@ -102,7 +108,7 @@ package struct SharedFiles: Sendable {
   /// - Throws: I/O errors.
   package func guards(above path: [UInt8], of object: ExportedObject) throws(Nfsstat4) -> [UInt64]?
   {
-    try backends.backend(of: object).guards(above: path, of: object)
+    try sharing(of: object)?.guards(above: path, of: object)
   }
 
   /// Returns a caller's ACCESS bits for an object, with its permission class.
@@ -116,12 +122,18 @@ package struct SharedFiles: Sendable {
     to object: ExportedObject, with pack: [NfsFh4] = [], in directory: ExportedObject,
     for caller: Caller
   ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool) {
-    try backends.backend(of: object).rights(to: object, with: pack, in: directory, for: caller)
+    if directory.storage == .pseudo, !object.storage.isExternal { throw .NFS4ERR_NOTDIR }
+    guard object.storage == directory.storage, let sharing = sharing(of: object) else {
+      throw .NFS4ERR_ACCESS
+    }
+    return try sharing.rights(to: object, with: pack, in: directory, for: caller)
   }
 
   /// Whether nested exports lie in a directory or include it, so that it depends on the caller.
   package func containsExports(_ directory: ExportedObject) -> Bool {
-    backends.root.owns(directory) && backends.root.containsExports(directory)
+    guard !directory.storage.isExternal else { return false }
+    return directory.belongsToNestedExport
+      || tree.namespace.node(of: directory)?.children.isEmpty == false
   }
 
   // MARK: Checks of distributed files
@@ -129,14 +141,15 @@ package struct SharedFiles: Sendable {
   /// Returns an export's rules.
   /// - Throws: NFS4ERR_DELAY if it waits; NFS4ERR_STALE if it is unknown or missing.
   package func definition(ofExport id: UInt32) throws(Nfsstat4) -> ExportDefinition {
-    try backends.backend(ofExport: id).definition(ofExport: id)
+    guard let entry = tree.table.entry(id: id) else { throw .NFS4ERR_STALE }
+    return try entry.served().definition
   }
 
   /// Whether a nested export now decides on an object that had a path.
   package func belongsToNestedExport(_ handle: NfsFh4, at path: [UInt8], inExport id: UInt32)
     -> Bool
   {
-    backends.root.belongsToNestedExport(handle, at: path, inExport: id)
+    backends.mounts?.belongsToNestedExport(handle, at: path, inExport: id) ?? false
   }
 
   /// Returns who may read the object at a path, if that is cheaper than resolving its handle and
@@ -145,21 +158,18 @@ package struct SharedFiles: Sendable {
   package func inspect(_ path: [UInt8], inExport id: UInt32, inode: UInt64, changed: Int64)
     throws(Nfsstat4) -> (isPublic: Bool, guards: [UInt64]?)?
   {
-    try backends.root.inspect(path, inExport: id, inode: inode, changed: changed)
+    try backends.mounts?.inspect(path, inExport: id, inode: inode, changed: changed)
   }
 
   /// Whether the file system of a filehandle is available. If not, it may return with its files.
   package func isMounted(_ handle: NfsFh4, inExport id: UInt32) -> Bool {
-    backends.root.isMounted(handle, inExport: id)
+    backends.mounts?.isMounted(handle, inExport: id) ?? true
   }
 
   /// Calls `body` for every regular file in an export, under each name that the rules exclude.
   /// - Returns: false if it had to skip something that cannot be read, which may hold such a name.
   package func forEachExcludedFile(inExport id: UInt32, _ body: (FileID) -> Void) -> Bool {
-    for backend in backends.all {
-      if let isComplete = backend.forEachExcludedFile(inExport: id, body) { return isComplete }
-    }
-    return false
+    backends.storage(ofExport: id)?.sharing.forEachExcludedFile(inExport: id, body) ?? false
   }
 
   // MARK: Contents
@@ -178,17 +188,18 @@ package struct SharedFiles: Sendable {
     contents: [ByteBuffer], failure: Nfsstat4?
   ) {
     guard let first = parts.first else { return ([], nil) }
-    return backends.backend(of: first.object).read(parts, isPublic: isPublic, buffer: buffer)
+    guard let sharing = sharing(of: first.object) else { return ([], .NFS4ERR_ISDIR) }
+    return sharing.read(parts, isPublic: isPublic, buffer: buffer)
   }
 
   /// Returns for how long the versions of some files may still end although nothing changes.
   package func timeUntilLasting(of objects: [ExportedObject]) -> Duration {
-    backends.mounted.map { $0.timeUntilLasting(of: objects) }.max() ?? .zero
+    backends.caches.map { $0.timeUntilLasting(of: objects) }.max() ?? .zero
   }
 
   /// Returns the error that `read` is expected to report, without any side effect.
   package func obstacle(toReading object: ExportedObject) -> Nfsstat4? {
-    backends.backend(of: object).obstacle(toReading: object)
+    sharing(of: object)?.obstacle(toReading: object)
   }
 
   /// Gives a regular file a new change attribute, because its contents may have changed.
@@ -196,7 +207,8 @@ package struct SharedFiles: Sendable {
   /// - Throws: I/O errors.
   @discardableResult
   package func endVersion(of object: ExportedObject) throws(Nfsstat4) -> Bool {
-    try backends.backend(of: object).endVersion(of: object)
+    guard let sharing = sharing(of: object) else { throw .NFS4ERR_ISDIR }
+    return try sharing.endVersion(of: object)
   }
 }
 
@@ -205,7 +217,7 @@ extension ExportTree {
 
   /// Returns an object's path below its export; nil if it is not known. Never blocks.
   package func relativePath(of object: ExportedObject) -> [UInt8]? {
-    backends.backend(of: object).relativePath(of: object)
+    backends.storage(of: object)?.relativePath(of: object)
   }
 }
 

@@ -95,7 +95,7 @@ package struct TreeSurvey: Sendable {
   /// Visits an object, and returns the steps to those of its entries that need further calls.
   private func take(_ step: Step, within: [String]?, _ findings: TableLock<Findings>) -> [Step] {
     guard let (object, path) = try? paths.follow(step.path),
-      let backend = paths.tree.backends.mounted(of: object),
+      let backend = paths.tree.backends.storage(of: object) as? any RemoteCaching,
       step.names != nil
         || within?.contains(where: { PathResolver.isPath(path, within: $0) }) ?? true
     else { return [] }

@@ -25,9 +25,7 @@ public final class DescriptorCache: Sendable {
 
   /// The cached objects of local file systems, by export.
   public var localObjectsByExport: [UInt32: [PosixObject]] {
-    let objects = objects.withLock(\.kept).filter { object in
-      if case .file(let file) = object.backing { file.mount.traits.isLocal } else { false }
-    }
+    let objects = objects.withLock(\.kept).filter { $0.backing.mount.traits.isLocal }
     return Dictionary(grouping: objects, by: \.exportID)
   }
 
@@ -47,9 +45,7 @@ public final class DescriptorCache: Sendable {
   /// Removes the matching objects, unless they are open, and all directory streams.
   /// - Returns: the removed entries. Their descriptors are closed when the caller releases them.
   func evict(where matches: (PosixObject.File) -> Bool) -> ([PosixObject], [DirectoryStream]) {
-    let evicted = objects.withLock { objects in
-      objects.remove { if case .file(let file) = $0.backing { matches(file) } else { false } }
-    }
+    let evicted = objects.withLock { objects in objects.remove { matches($0.backing) } }
     return (evicted, streams.withLock { $0.removeAll() })
   }
 
@@ -71,9 +67,8 @@ public final class DescriptorCache: Sendable {
   public func evictUnused() {
     let evicted = objects.withLock { objects in
       objects.takeUnused().compactMap { object -> PosixObject? in
-        guard case .file(let file) = object.backing, file.mount.traits.isLocal,
-          file.mount.handleMount != nil
-        else { return nil }
+        let mount = object.backing.mount
+        guard mount.traits.isLocal, mount.handleMount != nil else { return nil }
         return objects.remove(object.handle)
       }
     }

@@ -130,11 +130,7 @@ package struct ObjectCache: Sendable {
 
   /// The mounts that have pinned objects.
   var pinnedMounts: Set<ObjectIdentifier> {
-    var mounts: Set<ObjectIdentifier> = []
-    for pin in pins.values {
-      if case .file(let file) = pin.object.backing { mounts.insert(ObjectIdentifier(file.mount)) }
-    }
-    return mounts
+    Set(pins.values.lazy.map { ObjectIdentifier($0.object.backing.mount) })
   }
 
   /// - Parameter access: the access mode of the open; empty for a delegation's reference.
@@ -146,9 +142,9 @@ package struct ObjectCache: Sendable {
       var pin = Pin(object: object)
       pin.count(access, 1)
       pins[object.handle] = pin
-      if let key { pinnedHandles[key, default: []].append(object.handle) }
+      pinnedHandles[key, default: []].append(object.handle)
     }
-    return beingRemoved.isEmpty || key.map { !beingRemoved.contains($0) } ?? true
+    return beingRemoved.isEmpty || !beingRemoved.contains(key)
   }
 
   /// Records that a file's last link is about to be removed.
@@ -169,13 +165,12 @@ package struct ObjectCache: Sendable {
 
   /// Whether this server has a file open for writing through any handle.
   package func isOpenForWriting(_ object: PosixObject) -> Bool {
-    object.fileKey.flatMap { pinnedHandles[$0] }?.contains { pins[$0]?.writerCount ?? 0 > 0 }
-      ?? false
+    pinnedHandles[object.fileKey]?.contains { pins[$0]?.writerCount ?? 0 > 0 } ?? false
   }
 
   /// Other handles by which the same file is open or delegated.
   func pinnedAliases(of object: PosixObject) -> [NfsFh4] {
-    guard let key = object.fileKey, let handles = pinnedHandles[key] else { return [] }
+    guard let handles = pinnedHandles[object.fileKey] else { return [] }
     return handles.filter { $0 != object.handle }
   }
 
@@ -204,10 +199,9 @@ package struct ObjectCache: Sendable {
     if let reader = pin.reader, indices[object.handle] != nil, !object.isRemote {
       pin.object.idleReader.withLock { $0 = reader }
     }
-    if let key = pin.object.fileKey {
-      pinnedHandles[key]?.removeAll { $0 == object.handle }
-      if pinnedHandles[key]?.isEmpty == true { pinnedHandles[key] = nil }
-    }
+    let key = pin.object.fileKey
+    pinnedHandles[key]?.removeAll { $0 == object.handle }
+    if pinnedHandles[key]?.isEmpty == true { pinnedHandles[key] = nil }
     return pin.object
   }
 }

@@ -44,7 +44,7 @@ public final class Export: Sendable {
   package let rootMount: FileSystemMount
   package let rootIdentity: FileIdentity
   /// Its root and the directories above it, as many as the pseudo path has.
-  let lineage: [ExportTable.Place]
+  package let lineage: [ExportTable.Place]
   /// Whether a file system is mounted exactly at its path.
   package let isMountPoint: Bool
   /// See ``ExportGenerations``. It is set before the export is published.
@@ -196,7 +196,7 @@ public final class Export: Sendable {
 
   /// Whether a definition still refers to the directory being served, which may have been replaced
   /// or mounted over. If its file system fails, it is assumed to, so that open files are kept.
-  func serves(_ definition: ExportDefinition) -> Bool {
+  package func serves(_ definition: ExportDefinition) -> Bool {
     guard definition.exportID == id, definition.path == self.definition.path else { return false }
     return Self.newTimedCalls().run {
       do throws(Errno) {

@@ -6,7 +6,7 @@ import Telemetry
 /// Detects file systems that were replaced, or whose filehandles or access times are unreliable.
 public final class ExportMonitor: Sendable {
   private let mountTracker: MountTracker
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let fileSystemGenerations: FileSystemGenerations
   private let problems: ProblemTracker
   /// For `checkFileSystems`. A watch reports each change only once, so it cannot be shared.
@@ -17,7 +17,7 @@ public final class ExportMonitor: Sendable {
   private let nestedMounts = Mutex<[UInt32: [MountInfo]]>([:])
 
   package init(
-    mountTracker: MountTracker, registry: ExportRegistry,
+    mountTracker: MountTracker, registry: DiskExports,
     fileSystemGenerations: FileSystemGenerations, problems: ProblemTracker
   ) {
     self.mountTracker = mountTracker

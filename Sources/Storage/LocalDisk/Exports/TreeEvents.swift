@@ -1,24 +1,18 @@
 import Exports
 import Linux
 import NFSv4
-import Synchronization
 
 /// Passes the changes to a tree on to its cached permissions and its observer.
 package final class TreeEvents: Sendable {
-  private struct Reference {
-    weak var observer: (any TreeObserver)?
-  }
-
   private let visibility: DiskVisibility
-  private let reference = Mutex(Reference())
+  private let catalog: ExportCatalog
 
-  package init(visibility: DiskVisibility) { self.visibility = visibility }
-
-  /// The observer, which is not retained.
-  package var observer: (any TreeObserver)? {
-    get { reference.withLock { $0.observer } }
-    set { reference.withLock { $0.observer = newValue } }
+  package init(visibility: DiskVisibility, catalog: ExportCatalog) {
+    self.visibility = visibility
+    self.catalog = catalog
   }
+
+  package var observer: (any TreeObserver)? { catalog.observer }
 
   package func permissionsChanged(
     of status: FileStatus?, at path: @autoclosure () -> [UInt8]? = nil

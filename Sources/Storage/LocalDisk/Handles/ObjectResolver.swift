@@ -5,19 +5,20 @@ import NFSv4
 import Synchronization
 import VFS
 
-/// Turns filehandles, newly opened descriptors and pseudo file system nodes into cached objects.
+/// Turns filehandles and newly opened descriptors into cached objects.
 package final class ObjectResolver: Sendable {
   private let host: HostFiles
   private let cache: DescriptorCache
   private let index: PathIndex
   private let codec: FilehandleCodec
   private let mountTracker: MountTracker
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let indexResolver: IndexResolver
+  let pseudo: PseudoBackend
 
   package init(
     host: HostFiles, cache: DescriptorCache, index: PathIndex, codec: FilehandleCodec,
-    mountTracker: MountTracker, registry: ExportRegistry
+    mountTracker: MountTracker, registry: DiskExports, pseudo: PseudoBackend
   ) {
     self.host = host
     self.cache = cache
@@ -25,12 +26,9 @@ package final class ObjectResolver: Sendable {
     self.codec = codec
     self.mountTracker = mountTracker
     self.registry = registry
+    self.pseudo = pseudo
     indexResolver = IndexResolver(
       host: host, cache: cache, index: index, mountTracker: mountTracker)
-  }
-
-  package func root() throws(Nfsstat4) -> PosixObject {
-    try objectAt(registry.table.root)
   }
 
   /// Opens the object that a verified handle names.
@@ -95,10 +93,9 @@ package final class ObjectResolver: Sendable {
     return cache.remember(
       PosixObject(
         handle: handle.detached(), type: type,
-        backing: .file(
-          PosixObject.File(
-            descriptor: descriptor, export: export, mount: mount,
-            identity: mount.identity(of: descriptor, status)))))
+        backing: PosixObject.File(
+          descriptor: descriptor, export: export, mount: mount,
+          identity: mount.identity(of: descriptor, status))))
   }
 
   /// Stores the path of a remote object if the kernel might not find it by its handle.
@@ -158,15 +155,14 @@ package final class ObjectResolver: Sendable {
     let object = cache.remember(
       PosixObject(
         handle: codec.encode(filehandle), type: type,
-        backing: .file(
-          PosixObject.File(
-            descriptor: descriptor, export: export, mount: mount,
-            identity: filehandle.indexed ?? mount.identity(of: descriptor, status)))),
+        backing: PosixObject.File(
+          descriptor: descriptor, export: export, mount: mount,
+          identity: filehandle.indexed ?? mount.identity(of: descriptor, status))),
       // Without index=on, a copy-up of another name turns the cached object into another file.
       replacing: mount.traits.isLayered && type == .NF4REG && status.nlink > 1)
     // Remember this path for the visibility check. The cached descriptor may refer to a hard link
     // in a private directory, or have no known path.
-    if type == .NF4REG, case .file(let file) = object.backing, file.descriptor !== descriptor,
+    if type == .NF4REG, object.backing.descriptor !== descriptor,
       object.visibility.withLock({ $0.publicPath == nil })
     {
       let path = export.relativePath(of: descriptor, host.procFD)
@@ -179,53 +175,24 @@ package final class ObjectResolver: Sendable {
     return object
   }
 
-  /// Returns the object that a caller sees at a pseudo directory: the export's root if the caller
-  /// may use the export, otherwise the pseudo directory itself.
-  /// - Throws: NFS4ERR_WRONGSEC if the export would admit the caller with another flavor.
-  package func objectAt(_ node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> PosixObject {
-    guard let export = node.definition, node.isRoot || export.admits(caller) else {
-      if node.definition?.admits(caller.withAnyFlavor) == true { throw .NFS4ERR_WRONGSEC }
-      return pseudoObject(node)
-    }
-    return try objectAt(node)
-  }
-
-  /// Returns the root of the export at a pseudo directory, or else the directory itself.
-  /// - Throws: NFS4ERR_DELAY if the export has not started.
-  package func objectAt(_ node: PseudoNode) throws(Nfsstat4) -> PosixObject {
-    switch node.entry {
-    case .served(let export): return try rootObject(of: export)
-    case .waiting(let export) where !export.isMissing: throw .NFS4ERR_DELAY
-    case .waiting, .foreign, nil: return pseudoObject(node)
-    }
-  }
-
   /// Returns an export's root without accessing it, so that a hung file system does not block
   /// clients that list the exports or use another one.
   func rootObject(of export: Export) throws(Nfsstat4) -> PosixObject {
     cache.remember(
       PosixObject(
         handle: try codec.rootHandle(of: export), type: .NF4DIR,
-        backing: .file(
-          PosixObject.File(
-            descriptor: export.root, export: export, mount: export.rootMount,
-            identity: export.rootIdentity))))
+        backing: PosixObject.File(
+          descriptor: export.root, export: export, mount: export.rootMount,
+          identity: export.rootIdentity)))
   }
 
   /// Returns an empty directory if an entry is a mount that is not exported. The kernel's server
   /// shows the covered directory, which only a process with CAP_SYS_ADMIN can open.
   package func placeholder(for name: [UInt8], _ status: FileStatus, in directory: PosixObject.File)
-    -> PosixObject?
+    -> PseudoObject?
   {
     guard status.isDirectory, mountTracker.isUnexported(status, in: directory) else { return nil }
     let hash = stableHash("\(directory.export.id)/\(directory.identity.inode)/".utf8 + name)
-    return pseudoObject(PseudoNode(table: registry.table, index: ~Int(hash >> 1)))
-  }
-
-  package func pseudoObject(_ node: PseudoNode) -> PosixObject {
-    let filehandle = Filehandle(
-      exportID: 0, mountID: 0, body: .pseudo(fileid: node.handleID))
-    return PosixObject(
-      handle: codec.encode(filehandle), type: .NF4DIR, backing: .pseudo(node))
+    return pseudo.object(at: registry.table.placeholder(hash: hash))
   }
 }

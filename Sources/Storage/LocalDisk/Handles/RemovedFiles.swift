@@ -146,10 +146,9 @@ public final class RemovedFiles: Sendable {
   /// Removes a file's hidden link after its last close. During the grace period the link stays,
   /// because a client may still reclaim an open.
   package func release(_ object: PosixObject) {
-    guard !isEmpty, isSettled, case .file(let file) = object.backing,
-      let key = object.fileKey, let status = try? Linux.status(of: file.descriptor),
-      contains(status),
-      !cache.objects.withLock({ $0.isPinned(key) })
+    let file = object.backing
+    guard !isEmpty, isSettled, let status = try? Linux.status(of: file.descriptor),
+      contains(status), !cache.objects.withLock({ $0.isPinned(object.fileKey) })
     else { return }
     discard(status)
     cache.forget(object)
@@ -162,7 +161,7 @@ public final class RemovedFiles: Sendable {
       do throws(Errno) {
         _ = try makeHiddenDirectory(on: mount)
       } catch {
-        // `ExportRegistry` logs read-only mounts. A bind-mounted file has no entries to remove.
+        // `DiskExports` logs read-only mounts. A bind-mounted file has no entries to remove.
         if error.code != EROFS, error.code != ENOTDIR { logFailure(on: mount, of: export, error) }
       }
     }

@@ -11,21 +11,19 @@ import Synchronization
 /// The major part of an fsid combines the export ID and the mount ID. The minor part is 0, or the
 /// ID of a part of the file system with its own device number (a btrfs subvolume). An fsid is
 /// therefore stable across restarts whatever device numbers the kernel assigns, and no two exports
-/// share one. The pseudo file system has (0, 0). Owners are numeric strings. Named attributes are
-/// not supported; ACLs and extended attributes are if the file system supports them.
+/// share one. Owners are numeric strings. Named attributes are not supported; ACLs and
+/// extended attributes are if the file system supports them.
 final class AttributeReader: Sendable {
   private let host: HostFiles
   private let removedFiles: RemovedFiles
   private let codec: FilehandleCodec
   private let mountTracker: MountTracker
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let changes: ChangeTracker
-  /// When the state directory was first used. Pseudo directories report this time.
-  private let birth: Nfstime4
 
   init(
     host: HostFiles, removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
-    registry: ExportRegistry, changes: ChangeTracker, birth: Nfstime4
+    registry: DiskExports, changes: ChangeTracker
   ) {
     self.host = host
     self.removedFiles = removedFiles
@@ -33,41 +31,36 @@ final class AttributeReader: Sendable {
     self.mountTracker = mountTracker
     self.registry = registry
     self.changes = changes
-    self.birth = birth
   }
 
   /// - Parameter asLastSeen: whether to accept cached attributes on a network file system.
   func attributes(
     of object: PosixObject, mask: Bitmap4, asLastSeen: Bool
   ) throws(Nfsstat4) -> FileAttributes {
-    switch object.backing {
-    case .pseudo(let node):
-      return attributes(of: node, mask: mask, handle: object.handle)
-    case .file(let file):
-      func read() throws(Nfsstat4) -> FileStatus {
-        asLastSeen
-          ? try host.lastSeenStatus(of: file.descriptor) : try host.liveStatus(of: object, file)
-      }
-      let (status, change) = try changes.consistentStatus(try read(), file.mount, read)
-      var mountedOn: UInt64?
-      let node = registry.node(of: object)
-      if file.isExportRoot {
-        mountedOn = node?.isRoot == false ? node?.directory.fileid : nil
-      } else if file.isMountRoot {
-        mountedOn = file.mount.coveredFileid
-      }
-      var attributes = try attributes(
-        status, change, file.export, file.mount, file.descriptor, mask: mask, mountedOn: mountedOn)
-      attributes.filehandle = object.handle
-      // The directory also lists nested exports, which a reload can add or remove.
-      if let reloaded = node?.directory.reloaded, reloaded > change {
-        attributes.change = file.mount.generation.changeAttribute(reloaded, of: status)
-      }
-      if mask.contains(bit: FATTR4.ACL), file.mount.hasACLs {
-        attributes.acl = try acl(of: file.descriptor, status)
-      }
-      return attributes
+    let file = object.backing
+    func read() throws(Nfsstat4) -> FileStatus {
+      asLastSeen
+        ? try host.lastSeenStatus(of: file.descriptor) : try host.liveStatus(of: object, file)
     }
+    let (status, change) = try changes.consistentStatus(try read(), file.mount, read)
+    var mountedOn: UInt64?
+    let node = registry.node(of: object)
+    if file.isExportRoot {
+      mountedOn = node?.isRoot == false ? node?.directory.fileid : nil
+    } else if file.isMountRoot {
+      mountedOn = file.mount.coveredFileid
+    }
+    var attributes = try attributes(
+      status, change, file.export, file.mount, file.descriptor, mask: mask, mountedOn: mountedOn)
+    attributes.filehandle = object.handle
+    // The directory also lists nested exports, which a reload can add or remove.
+    if let reloaded = node?.directory.reloaded, reloaded > change {
+      attributes.change = file.mount.generation.changeAttribute(reloaded, of: status)
+    }
+    if mask.contains(bit: FATTR4.ACL), file.mount.hasACLs {
+      attributes.acl = try acl(of: file.descriptor, status)
+    }
+    return attributes
   }
 
   /// Returns an object's ACL, including a directory's inheritable entries.
@@ -95,10 +88,10 @@ final class AttributeReader: Sendable {
 
   /// Returns the attributes of a directory entry.
   /// - Parameter seen: collects the entries that must be added to the path index.
-  /// - Parameter placeholder: returns the object that is shown instead of the entry, if any.
+  /// - Parameter placeholder: returns the attributes of what is shown instead of the entry, if any.
   func attributes(
     of record: DirectoryRecord, _ name: [UInt8], in directory: PosixObject.File, mask: Bitmap4,
-    seen: inout [PathIndex.Entry], placeholder: (FileStatus) throws(Nfsstat4) -> PosixObject?
+    seen: inout [PathIndex.Entry], placeholder: (FileStatus) throws(Nfsstat4) -> FileAttributes?
   ) throws(Nfsstat4) -> FileAttributes {
     guard !mask.isSubset(of: Self.withoutStatus) else {
       var attributes = FileAttributes()
@@ -116,9 +109,7 @@ final class AttributeReader: Sendable {
       }
     }
     let first = try read()
-    if let empty = try placeholder(first) {
-      return try self.attributes(of: empty, mask: mask, asLastSeen: true)
-    }
+    if let empty = try placeholder(first) { return empty }
     let mount = try mountTracker.mount(of: first, directory.export, near: directory.mount)
     let (status, change) = try changes.consistentStatus(first, mount, read)
     let isCrossing = mount.kernelID != directory.mount.kernelID
@@ -236,40 +227,6 @@ final class AttributeReader: Sendable {
     }
     let id = UInt64(Linux.fileSystemID(of: local ?? descriptor))
     return id == 0 ? status.device : id
-  }
-
-  private func attributes(
-    of node: PseudoNode, mask: Bitmap4, handle: NfsFh4
-  ) -> FileAttributes {
-    let directory = node.directory
-    var attributes = FileAttributes.constant
-    attributes.type = .NF4DIR
-    attributes.change = directory.change
-    attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_UNDEFINED
-    attributes.size = 4096
-    attributes.fsid = Fsid4(major: 0, minor: 0)
-    attributes.fileid = directory.fileid
-    attributes.mountedOnFileid = directory.fileid
-    attributes.mode = 0o555
-    attributes.numlinks = UInt32(clamping: 2 + directory.children.count)
-    attributes.owner = .id(0)
-    attributes.ownerGroup = .id(0)
-    attributes.rawdev = Specdata4(specdata1: 0, specdata2: 0)
-    attributes.spaceUsed = 0
-    attributes.timeAccess = birth
-    attributes.timeCreate = birth
-    attributes.timeMetadata = birth
-    attributes.timeModify = birth
-    attributes.filesAvail = 0
-    attributes.filesFree = 0
-    attributes.filesTotal = UInt64(node.table.pseudo.directories.count)
-    attributes.spaceAvail = 0
-    attributes.spaceFree = 0
-    attributes.spaceTotal = 0
-    attributes.maxname = UInt32(NFS4.nameLimitBytes)
-    attributes.maxlink = 255
-    attributes.filehandle = handle
-    return attributes
   }
 }
 

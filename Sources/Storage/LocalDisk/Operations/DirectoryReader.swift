@@ -1,3 +1,4 @@
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -7,19 +8,19 @@ import VFS
 ///
 /// A cookie is the kernel's offset of the next entry plus 3, so it is never 0, 1 or 2. The file
 /// system keeps it valid when entries are added or removed (ext4, xfs, btrfs; tmpfs since Linux
-/// 6.6). Nested exports are listed first, with cookies above the range of kernel offsets.
+/// 6.6). `ExportTree` lists the nested exports first, with cookies above that range.
 final class DirectoryReader: Sendable {
   private let host: HostFiles
   private let cache: DescriptorCache
   private let index: PathIndex
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let resolver: ObjectResolver
   private let permissions: AccessControl
   private let changes: ChangeTracker
   private let attributeReader: AttributeReader
 
   init(
-    host: HostFiles, cache: DescriptorCache, index: PathIndex, registry: ExportRegistry,
+    host: HostFiles, cache: DescriptorCache, index: PathIndex, registry: DiskExports,
     resolver: ObjectResolver, permissions: AccessControl, changes: ChangeTracker,
     attributeReader: AttributeReader
   ) {
@@ -35,26 +36,16 @@ final class DirectoryReader: Sendable {
 
   fileprivate static let cookieOffset: UInt64 = 3
 
-  private static let pseudoCookies: UInt64 = 1 << 63 + 0x1000
-
+  /// - Parameter hidden: the names that nested exports cover.
   func readDirectory(
-    _ directory: PosixObject, after cookie: UInt64, mask: Bitmap4, for caller: Caller,
-    _ body: (DirectoryEntry) -> Bool
+    _ directory: PosixObject, except hidden: [[UInt8]], after cookie: UInt64, mask: Bitmap4,
+    for caller: Caller, _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
-    var cookie = cookie
-    let node = registry.node(of: directory)
-    let covering = node?.children.filter { registry.covers($0, in: directory, for: caller) } ?? []
-    if node != nil, cookie == 0 || cookie >= Self.pseudoCookies {
-      guard try listPseudoChildren(covering, after: cookie, mask: mask, for: caller, body) else {
-        return false
-      }
-      cookie = 0
-    }
-    guard case .file(let file) = directory.backing else { return true }
+    let file = directory.backing
     guard file.admits(caller) else {
       // The caller may see only the nested exports, which have been listed.
-      if let node, node.isVisible(to: caller) { return true }
+      if registry.node(of: directory)?.isVisible(to: caller) == true { return true }
       throw .NFS4ERR_ACCESS
     }
     guard cookie == 0 || cookie >= Self.cookieOffset else { throw .NFS4ERR_BAD_COOKIE }
@@ -73,7 +64,7 @@ final class DirectoryReader: Sendable {
       stream = try openStream(file, at: cookie, as: identity)
     }
     var listing = Listing(
-      reader: self, file: file, caller: caller, mask: mask, hidden: covering.map(\.directory.name),
+      reader: self, file: file, caller: caller, mask: mask, hidden: hidden,
       isSearchable: try permissions.isGranted(X_OK, to: identity, directory, file), cookie: cookie)
     let isEnd = try listing.run(&stream, body)
     // Do not cache the stream of a recently changed directory, where another change could go
@@ -101,39 +92,6 @@ final class DirectoryReader: Sendable {
       }
     }
     return DirectoryStream(descriptor: descriptor)
-  }
-
-  /// Lists the pseudo directories and nested exports in a directory.
-  private func listPseudoChildren(
-    _ children: [PseudoNode], after cookie: UInt64, mask: Bitmap4, for caller: Caller,
-    _ body: (DirectoryEntry) -> Bool
-  ) throws(Nfsstat4) -> Bool {
-    var position = 0
-    if cookie != 0 {
-      guard let last = Int(exactly: cookie - Self.pseudoCookies), last < children.count else {
-        throw .NFS4ERR_BAD_COOKIE
-      }
-      position = last + 1
-    }
-    while position < children.count {
-      let child = children[position]
-      try child.checkLookups(.pending, for: caller)
-      if child.isVisible(to: caller), child.entry?.isListed != false || !child.children.isEmpty {
-        let attributes: FileAttributes
-        do throws(Nfsstat4) {
-          attributes = try attributeReader.attributes(
-            of: try resolver.objectAt(child, for: caller), mask: mask, asLastSeen: true)
-        } catch {
-          attributes = .refused(error)
-        }
-        let entry = DirectoryEntry(
-          name: child.directory.name,
-          cookie: Self.pseudoCookies + UInt64(position), attributes: attributes)
-        if !body(entry) { return false }
-      }
-      position += 1
-    }
-    return true
   }
 
   /// The state of one READDIR's scan of a directory's records.
@@ -196,7 +154,9 @@ final class DirectoryReader: Sendable {
           {
             throw .NFS4ERR_NOENT
           }
-          return reader.resolver.placeholder(for: name, status, in: file)
+          return reader.resolver.placeholder(for: name, status, in: file).map {
+            reader.resolver.pseudo.attributes(of: $0, mask: mask)
+          }
         }
       } catch {
         // The entry was removed after the directory was read.

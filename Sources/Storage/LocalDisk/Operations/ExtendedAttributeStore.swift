@@ -113,7 +113,7 @@ struct ExtendedAttributeStore: ExtendedAttributeWriting {
     _ object: PosixObject, _ caller: Caller
   ) throws(Nfsstat4) -> (PosixObject.File, CallerIdentity, FileStatus) {
     try permissions.checkAllowed(object, caller)
-    guard case .file(let file) = object.backing else { throw .NFS4ERR_NOTSUPP }
+    let file = object.backing
     try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     let status = try host.liveStatus(of: object, file)
     guard file.mount.hasExtendedAttributes else { throw .NFS4ERR_NOTSUPP }

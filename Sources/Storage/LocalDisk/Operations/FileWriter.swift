@@ -24,12 +24,11 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   private static let copyBufferBytes = 256 * 1024
 
   func isReadOnly(_ object: PosixObject, for caller: Caller) -> Bool {
-    guard case .file(let file) = object.backing else { return true }
-    return !file.isWritable(for: caller)
+    !object.backing.isWritable(for: caller)
   }
 
   func isOwner(_ caller: Caller, of object: PosixObject) throws(Nfsstat4) -> Bool {
-    guard case .file(let file) = object.backing else { return false }
+    let file = object.backing
     let identity = try permissions.identity(of: caller, on: file)
     let owner = try host.liveStatus(of: object, file).uid
     return identity.uid == 0 || identity.uid == owner
@@ -50,7 +49,8 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   }
 
   func canWriteLater(_ object: PosixObject) -> Bool {
-    guard case .file(let file) = object.backing, file.mount.showsWriters else { return true }
+    let file = object.backing
+    guard file.mount.showsWriters else { return true }
     return (try? host.status(of: file.descriptor)).map(opener.mayOpenLater) == true
   }
 
@@ -114,8 +114,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
   }
 
   func isAsync(_ object: PosixObject, for caller: Caller) -> Bool {
-    guard case .file(let file) = object.backing else { return false }
-    return file.isAsync(for: caller)
+    object.backing.isAsync(for: caller)
   }
 
   func skipCommit(_ file: PosixFile) { file.isUncommitted.store(false, ordering: .releasing) }

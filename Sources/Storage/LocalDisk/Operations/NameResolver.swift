@@ -1,3 +1,4 @@
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -9,14 +10,14 @@ final class NameResolver: Sendable {
   private let host: HostFiles
   private let cache: DescriptorCache
   private let mountTracker: MountTracker
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let resolver: ObjectResolver
   private let permissions: AccessControl
   private let lookups = TableLock(LookupCache(limit: 16_384))
   private let mountWatch = MountWatch()
 
   init(
-    host: HostFiles, cache: DescriptorCache, mountTracker: MountTracker, registry: ExportRegistry,
+    host: HostFiles, cache: DescriptorCache, mountTracker: MountTracker, registry: DiskExports,
     resolver: ObjectResolver, permissions: AccessControl
   ) {
     self.host = host
@@ -29,7 +30,7 @@ final class NameResolver: Sendable {
 
   func lookup(
     _ name: [UInt8], in directory: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> PosixObject {
+  ) throws(Nfsstat4) -> LookupResult {
     guard directory.type == .NF4DIR else {
       throw directory.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
@@ -39,9 +40,8 @@ final class NameResolver: Sendable {
     {
       return try enter(child, from: directory, for: caller)
     }
-    guard case .file(let file) = directory.backing, name != RemovedFiles.directoryName else {
-      throw .NFS4ERR_NOENT
-    }
+    guard name != RemovedFiles.directoryName else { throw .NFS4ERR_NOENT }
+    let file = directory.backing
     try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     let identity = try permissions.identity(of: caller, on: file)
     let now = HostClock.realtimeNanoseconds
@@ -49,7 +49,7 @@ final class NameResolver: Sendable {
     let key = LookupKey(
       directory: file.identity, device: above.device, exportID: file.export.id, caller: identity,
       name: name, table: registry.table.serial)
-    if let known = recentObject(key, above, now: now) { return known }
+    if let known = recentObject(key, above, now: now) { return .object(ExportedObject(known)) }
     let began = lookups.withLock { $0.begin(mountsHaveChanged: mountWatch.haveChanged) }
     try host.checkInExport(directory, file)
     guard host.callers.permits(X_OK, of: file.descriptor, above, to: identity) else {
@@ -78,7 +78,9 @@ final class NameResolver: Sendable {
     if let nested, !nested.yields(to: file.export, for: caller) {
       return try enter(nested, from: directory, for: caller)
     }
-    if let empty = resolver.placeholder(for: name, status, in: file) { return empty }
+    if let empty = resolver.placeholder(for: name, status, in: file) {
+      return .object(ExportedObject(empty))
+    }
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     let found = try resolver.object(
       child, status, file.export, mount,
@@ -90,23 +92,15 @@ final class NameResolver: Sendable {
         $0.insert(found.handle, for: key, changed: above.changed, now: now, since: began)
       }
     }
-    return found
+    return .object(ExportedObject(found))
   }
 
   /// Returns what the caller finds at a pseudo directory or a nested export.
   private func enter(_ child: PseudoNode, from directory: PosixObject, for caller: Caller)
-    throws(Nfsstat4) -> PosixObject
+    throws(Nfsstat4) -> LookupResult
   {
     try checkSearchable(directory, for: caller)
-    try child.checkLookups(.pending, for: caller)
-    try child.checkLookups(.failed, for: caller, else: .NFS4ERR_ACCESS)
-    guard child.isVisible(to: caller) else {
-      try permissions.admission.checkPort(of: caller, for: child.exports)
-      try permissions.admission.checkTransport(
-        of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)
-      throw .NFS4ERR_NOENT
-    }
-    return try resolver.objectAt(child, for: caller)
+    return try resolver.pseudo.enter(child, for: caller)
   }
 
   /// Returns the cached result of a lookup if it is still valid.
@@ -118,16 +112,15 @@ final class NameResolver: Sendable {
     }
     guard let handle, let found = cache.objects.withLock({ $0.object(handle) }) else { return nil }
     // A pinned object may belong to an export that was withdrawn and then added again.
-    if case .file(let file) = found.backing, file.isRetired { return nil }
-    return found
+    return found.backing.isRetired ? nil : found
   }
 
   func cachedLookup(
     _ name: [UInt8], in directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> PosixObject? {
+    let file = directory.backing
     guard directory.type == .NF4DIR, registry.node(of: directory)?.child(name) == nil,
-      case .file(let file) = directory.backing, file.mount.traits.isLocal,
-      file.admits(caller)
+      file.mount.traits.isLocal, file.admits(caller)
     else { return nil }
     let now = HostClock.realtimeNanoseconds
     let above = try host.liveStatus(of: directory, file)
@@ -135,23 +128,19 @@ final class NameResolver: Sendable {
       directory: file.identity, device: above.device, exportID: file.export.id,
       caller: try permissions.identity(of: caller, on: file), name: name,
       table: registry.table.serial)
-    guard let found = recentObject(key, above, now: now),
-      case .file(let child) = found.backing, child.mount.traits.isLocal
+    guard let found = recentObject(key, above, now: now), found.backing.mount.traits.isLocal
     else { return nil }
     return found
   }
 
+  /// Returns the parent of a directory below an export's root.
   func parent(
     of directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> PosixObject {
     guard directory.type == .NF4DIR else {
       throw directory.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
-    if !directory.isBelowExportRoot, let node = registry.node(of: directory) {
-      guard let above = node.parent else { throw .NFS4ERR_NOENT }
-      return try object(at: above, for: caller)
-    }
-    guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
+    let file = directory.backing
     try permissions.checkAdmitted(caller, by: file.rules(for: caller))
     try host.checkInExport(directory, file)
     let identity = try permissions.identity(of: caller, on: file)
@@ -171,19 +160,12 @@ final class NameResolver: Sendable {
 
   /// The mode of a directory also guards the exports in it against the clients of its own export.
   private func checkSearchable(_ directory: PosixObject, for caller: Caller) throws(Nfsstat4) {
-    guard case .file(let file) = directory.backing, file.admits(caller) else { return }
+    let file = directory.backing
+    guard file.admits(caller) else { return }
     let identity = try permissions.identity(of: caller, on: file)
     guard try permissions.isGranted(X_OK, to: identity, directory, file) else {
       throw .NFS4ERR_ACCESS
     }
-  }
-
-  /// Returns what the caller finds at a pseudo path, which may be in an enclosing export.
-  private func object(at node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> PosixObject {
-    guard node.definition?.nesting != .exclusive, !node.enclosingExports.isEmpty,
-      let above = node.parent
-    else { return try resolver.objectAt(node, for: caller) }
-    return try lookup(node.directory.name, in: object(at: above, for: caller), for: caller)
   }
 
   func expire(now: Instant) { lookups.withLock { $0.expire(now: now) } }

@@ -1,5 +1,6 @@
 import Accounts
 import CLinux
+import Exports
 import Glibc
 import Linux
 import NFSv4
@@ -31,9 +32,11 @@ extension NamespaceMutator {
       // An existing file can be opened even in a read-only export.
       guard error == .NFS4ERR_EXIST, case .unchecked = mode else { throw error }
       let change = try changes.version(of: directory).change
+      guard let found = try names.lookup(name, in: directory, for: caller).disk else {
+        throw .NFS4ERR_ISDIR
+      }
       return CreateResult(
-        object: try names.lookup(name, in: directory, for: caller), file: nil,
-        attributesSet: Bitmap4(),
+        object: found, file: nil, attributesSet: Bitmap4(),
         directoryChange: ChangeInfo4(atomic: false, before: change, after: change))
     }
     let new = try NewAttributes(
@@ -50,7 +53,10 @@ extension NamespaceMutator {
       if mayExist(name, in: directory, parent),
         let found = try existing(name, in: directory, for: caller)
       {
-        return try resultForExisting(found, directory, parent, mode, new)
+        guard let object = found.disk else {
+          throw mode == .unchecked ? .NFS4ERR_ISDIR : .NFS4ERR_EXIST
+        }
+        return try resultForExisting(object, directory, parent, mode, new)
       }
       // The name belongs to a nested export that this client cannot see.
       guard !registry.isCovered(name, in: directory) else { throw .NFS4ERR_EXIST }
@@ -112,7 +118,7 @@ extension NamespaceMutator {
   /// - Returns: nil if there is no such entry.
   private func existing(
     _ name: [UInt8], in directory: PosixObject, for caller: Caller
-  ) throws(Nfsstat4) -> PosixObject? {
+  ) throws(Nfsstat4) -> LookupResult? {
     do {
       return try names.lookup(name, in: directory, for: caller)
     } catch {
@@ -133,10 +139,8 @@ extension NamespaceMutator {
     case .guarded:
       throw .NFS4ERR_EXIST
     case .exclusive(let verifier):
-      guard found.type == .NF4REG, case .file(let file) = found.backing else {
-        throw .NFS4ERR_EXIST
-      }
-      let status = try host.liveStatus(of: found, file)
+      guard found.type == .NF4REG else { throw .NFS4ERR_EXIST }
+      let status = try host.liveStatus(of: found, found.backing)
       let (access, modify) = Self.times(keeping: verifier)
       guard status.size == 0, Self.isTime(access, status.atime), Self.isTime(modify, status.mtime)
       else { throw .NFS4ERR_EXIST }
@@ -327,8 +331,7 @@ extension NamespaceMutator {
     let object = try resolver.object(
       descriptor, status, parent.export, mount,
       seenAs: PathIndex.Location(parent: parent.identity, name: name))
-    guard case .file(let file) = object.backing else { throw .NFS4ERR_SERVERFAULT }
-    return (object, file)
+    return (object, object.backing)
   }
 
   func makeNode(
@@ -351,9 +354,7 @@ extension NamespaceMutator {
     let object = try resolver.object(
       made, status, parent.export, mount,
       seenAs: PathIndex.Location(parent: parent.identity, name: name))
-    if case .file(let file) = object.backing {
-      try storage.synchronize(file, node.type, for: caller)
-    }
+    try storage.synchronize(object.backing, node.type, for: caller)
     try storage.synchronize(parent, .NF4DIR, for: caller)
     return CreateResult(
       object: object, file: nil, attributesSet: new.asked,

@@ -18,7 +18,7 @@ struct NamespaceMutator: NamespaceMutation {
   let index: PathIndex
   let codec: FilehandleCodec
   let mountTracker: MountTracker
-  let registry: ExportRegistry
+  let registry: DiskExports
   let resolver: ObjectResolver
   let permissions: AccessControl
   let changes: ChangeTracker
@@ -178,8 +178,9 @@ struct NamespaceMutator: NamespaceMutation {
   /// Returns a change that is not atomic if a reload has added or removed exports in the directory
   /// since its previous change. The new ctime would hide that from the client.
   func checkingReload(_ change: ChangeInfo4, of directory: PosixObject) -> ChangeInfo4 {
-    guard change.atomic, case .file(let file) = directory.backing,
-      let reloaded = registry.node(of: directory)?.directory.reloaded, reloaded != 0
+    let file = directory.backing
+    guard change.atomic, let reloaded = registry.node(of: directory)?.directory.reloaded,
+      reloaded != 0
     else { return change }
     let isEarlier = (try? host.status(of: file.descriptor)).map {
       file.mount.generation.changeAttribute(reloaded, of: $0) <= change.before

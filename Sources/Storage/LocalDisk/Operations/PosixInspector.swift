@@ -22,9 +22,8 @@ package struct PosixInspector: BackendInspector {
 
   /// - Throws: NFS4ERR_NOTDIR; NFS4ERR_ACCESS if the directory's path is not known; I/O errors.
   package init(_ directory: PosixObject, in tree: PosixTree) throws(Nfsstat4) {
-    guard directory.type == .NF4DIR, case .file(let file) = directory.backing else {
-      throw .NFS4ERR_NOTDIR
-    }
+    guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
+    let file = directory.backing
     try tree.host.revalidate(file)
     status = try tree.host.liveStatus(of: directory, file)
     guard let path = file.export.relativePath(of: file.descriptor, tree.host.procFD) else {
@@ -112,7 +111,7 @@ package struct PosixInspector: BackendInspector {
   /// Observes an object that was found in the directory.
   /// - Throws: I/O errors.
   package func observe(_ object: PosixObject) throws(Nfsstat4) -> EntryObservation {
-    guard case .file(let entry) = object.backing else { throw .NFS4ERR_ACCESS }
+    let entry = object.backing
     try tree.host.revalidate(entry)
     return try observe { () throws(Nfsstat4) in try tree.host.status(of: entry.descriptor) }
   }
@@ -147,10 +146,9 @@ package struct PosixInspector: BackendInspector {
   package func confirmPublic(_ objects: [PosixObject]) {}
 
   /// Reads what peers need to know about an object. Observe it before and afterwards.
-  /// - Returns: nil for a directory of the pseudo file system.
   /// - Throws: NFS4ERR_ACCESS if its permissions cannot be read; I/O errors.
   package mutating func details(of object: PosixObject) throws(Nfsstat4) -> EntryDetails? {
-    guard case .file(let entry) = object.backing else { return nil }
+    let entry = object.backing
     let status = try tree.host.status(of: entry.descriptor)
     let attributes = try tree.host.securityAttributes(of: entry.descriptor)
     let permissions = Permissions(

@@ -11,7 +11,7 @@ import VFS
 /// Checks a caller's permissions against the export's rules and the object's mode and ACL.
 package final class AccessControl: Sendable {
   private let host: HostFiles
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let accounts: NameService
   private let problems: ProblemTracker
   package var admission: Admission { Admission(problems: problems) }
@@ -21,7 +21,7 @@ package final class AccessControl: Sendable {
     AccessCache<AccessKey, Int32>(limit: 16_384, lifetime: 10 * 1_000_000_000))
 
   package init(
-    host: HostFiles, registry: ExportRegistry, accounts: NameService, problems: ProblemTracker
+    host: HostFiles, registry: DiskExports, accounts: NameService, problems: ProblemTracker
   ) {
     self.host = host
     self.registry = registry
@@ -52,25 +52,18 @@ package final class AccessControl: Sendable {
   /// - Throws: NFS4ERR_ACCESS if the caller may not see the object, or NFS4ERR_STALE if its export
   ///   was withdrawn.
   package func checkAllowed(_ object: PosixObject, _ caller: Caller) throws(Nfsstat4) {
-    switch object.backing {
-    case .pseudo(let node):
-      try node.checkLookups(.pending, for: caller)
-      if node.isVisible(to: caller) { return }
-      try admission.checkPort(of: caller, for: node.exports)
-      guard node.isRoot else { throw .NFS4ERR_ACCESS }
-    case .file(let file):
-      guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
-      let rules = file.rules(for: caller)
-      if rules.definition.admits(caller) { return }
-      if rules.definition.hasLookup(.pending, for: caller) { throw .NFS4ERR_DELAY }
-      // Clients must pass through the root export's root to reach the other exports.
-      if let node = registry.node(of: object), node.isRoot,
-        node.exports.contains(where: { $0.admits(caller) })
-      {
-        return
-      }
-      try checkAdmitted(caller, by: rules)
+    let file = object.backing
+    guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
+    let rules = file.rules(for: caller)
+    if rules.definition.admits(caller) { return }
+    if rules.definition.hasLookup(.pending, for: caller) { throw .NFS4ERR_DELAY }
+    // Clients must pass through the root export's root to reach the other exports.
+    if let node = registry.node(of: object), node.isRoot,
+      node.exports.contains(where: { $0.admits(caller) })
+    {
+      return
     }
+    try checkAdmitted(caller, by: rules)
   }
 
   package func checkAdmitted(_ caller: Caller, by rules: Export.Rules) throws(Nfsstat4) {
@@ -82,7 +75,7 @@ package final class AccessControl: Sendable {
     _ object: PosixObject, _ caller: Caller
   ) throws(Nfsstat4) -> (PosixObject.File, CallerIdentity) {
     try checkAllowed(object, caller)
-    guard case .file(let file) = object.backing else { throw .NFS4ERR_ROFS }
+    let file = object.backing
     try checkAdmitted(caller, by: file.rules(for: caller))
     guard file.isWritable(for: caller) else { throw .NFS4ERR_ROFS }
     return (file, try identity(of: caller, on: file))
@@ -157,7 +150,8 @@ package final class AccessControl: Sendable {
   /// ACL makes a new version.
   package func isWorldReadable(_ object: PosixObject, change: Changeid4) -> Bool {
     // The server of a remote file system may apply rules that are not visible here.
-    guard case .file(let file) = object.backing, file.mount.traits.isLocal else { return false }
+    let file = object.backing
+    guard file.mount.traits.isLocal else { return false }
     if let known = object.worldReadable.withLock({ $0 }), known.change == change {
       return known.isReadable
     }
@@ -172,7 +166,7 @@ package final class AccessControl: Sendable {
   /// Returns the ACCESS bits for reading and executing a world-readable object if they are the same
   /// for all users, or else 0.
   package func commonAccess(to object: PosixObject) throws(Nfsstat4) -> UInt32 {
-    guard case .file(let file) = object.backing else { return 0 }
+    let file = object.backing
     let status = try host.status(of: file.descriptor)
     // Root may search a directory whatever its mode.
     let isExecutable = status.isDirectory || status.mode & 0o111 != 0
@@ -223,7 +217,7 @@ package final class AccessControl: Sendable {
     _ descriptor: Descriptor, openedBy opener: CallerIdentity?, of object: PosixObject,
     _ access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> Bool {
-    guard case .file(let file) = object.backing else { return false }
+    let file = object.backing
     let user: CallerIdentity
     do throws(Nfsstat4) {
       user = try identity(of: caller, on: file)
@@ -246,33 +240,29 @@ package final class AccessControl: Sendable {
   ) throws(Nfsstat4) -> UInt32 {
     try checkAllowed(object, caller)
     let searchBit = object.type == .NF4DIR ? Access.lookup : Access.execute
-    switch object.backing {
-    case .pseudo:
-      return wanted & (Access.read | Access.lookup)
-    case .file(let file):
-      if !file.admits(caller) { return wanted & (Access.read | Access.lookup) }
-      let seen = try host.liveStatus(of: object, file)
-      let identity = try identity(of: caller, on: file)
-      let isWritable = file.isWritable(for: caller)
-      var modes: Int32?
-      if file.mount.traits.isLocal, case .switching = host.callers {
-        modes = try grantedModes(R_OK | X_OK | (isWritable ? W_OK : 0), to: identity, file, seen)
-      }
-      func has(_ mode: Int32) throws(Nfsstat4) -> Bool {
-        if let modes { return modes & mode != 0 }
-        return try isGranted(mode, to: identity, object, file, seen: seen)
-      }
-      var granted: UInt32 = 0
-      let readable = wanted & (Access.read | Access.readXattr | Access.listXattr)
-      if readable != 0, try has(R_OK) { granted |= readable }
-      if wanted & searchBit != 0, try has(X_OK) { granted |= searchBit }
-      if readable != 0, granted == Access.lookup {
-        file.mount.remote?.needsPaths.store(true, ordering: .relaxed)
-      }
-      guard isWritable else { return granted }
-      granted |= try modifyingRights(wanted, to: object, has)
-      return granted
+    let file = object.backing
+    if !file.admits(caller) { return wanted & (Access.read | Access.lookup) }
+    let seen = try host.liveStatus(of: object, file)
+    let identity = try identity(of: caller, on: file)
+    let isWritable = file.isWritable(for: caller)
+    var modes: Int32?
+    if file.mount.traits.isLocal, case .switching = host.callers {
+      modes = try grantedModes(R_OK | X_OK | (isWritable ? W_OK : 0), to: identity, file, seen)
     }
+    func has(_ mode: Int32) throws(Nfsstat4) -> Bool {
+      if let modes { return modes & mode != 0 }
+      return try isGranted(mode, to: identity, object, file, seen: seen)
+    }
+    var granted: UInt32 = 0
+    let readable = wanted & (Access.read | Access.readXattr | Access.listXattr)
+    if readable != 0, try has(R_OK) { granted |= readable }
+    if wanted & searchBit != 0, try has(X_OK) { granted |= searchBit }
+    if readable != 0, granted == Access.lookup {
+      file.mount.remote?.needsPaths.store(true, ordering: .relaxed)
+    }
+    guard isWritable else { return granted }
+    granted |= try modifyingRights(wanted, to: object, has)
+    return granted
   }
 
   /// Returns the write permissions in `wanted` that are granted.

@@ -59,7 +59,7 @@ package final class DiskVisibility: Sendable {
   ///   opened by its handle.
   package func publicPath(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]?
   {
-    guard case .file(let file) = object.backing else { return nil }
+    let file = object.backing
     let stamp = self.stamp
     let export = file.export
     let status = try host.status(of: file.descriptor)
@@ -110,7 +110,7 @@ package final class DiskVisibility: Sendable {
   package func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4)
     -> [ClassifiedPath]
   {
-    guard case .file(let file) = object.backing else { return [] }
+    let file = object.backing
     let stamp = self.stamp
     let status = try host.liveStatus(of: object, file)
     let memo = object.visibility.withLock { $0 }

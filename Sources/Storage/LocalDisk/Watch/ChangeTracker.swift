@@ -242,15 +242,10 @@ final class ChangeTracker: Sendable {
   }
 
   func version(of object: PosixObject) throws(Nfsstat4) -> ContentVersion {
-    switch object.backing {
-    case .pseudo(let node):
-      return ContentVersion(
-        change: node.directory.change, size: 0, isSettled: true)
-    case .file(let file):
-      return try version(try host.liveStatus(of: object, file), file.mount, file.descriptor) {
-        () throws(Nfsstat4) in
-        try host.liveStatus(of: object, file)
-      }
+    let file = object.backing
+    return try version(try host.liveStatus(of: object, file), file.mount, file.descriptor) {
+      () throws(Nfsstat4) in
+      try host.liveStatus(of: object, file)
     }
   }
 

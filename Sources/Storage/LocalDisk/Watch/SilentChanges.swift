@@ -18,7 +18,7 @@ import Telemetry
 /// Writing a page back protects it, so that the next store moves the ctime.
 public final class SilentChanges: Sendable {
   private let host: HostFiles
-  private let registry: ExportRegistry
+  private let registry: DiskExports
   private let generations: FileSystemGenerations
   private let storage: StableStorage
   private let closes: CloseWatch
@@ -28,7 +28,7 @@ public final class SilentChanges: Sendable {
   private let knownLosses = Atomic<UInt32>(0)
 
   init(
-    host: HostFiles, registry: ExportRegistry, generations: FileSystemGenerations,
+    host: HostFiles, registry: DiskExports, generations: FileSystemGenerations,
     storage: StableStorage, closes: CloseWatch, names: NameWatch, problems: ProblemTracker
   ) {
     self.host = host

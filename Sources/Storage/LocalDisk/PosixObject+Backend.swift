@@ -1,13 +1,14 @@
+import Accounts
 import Exports
 import Linux
 import NFSv4
 
 extension ExportTree {
-  /// The mounted file systems, whose descriptors and mounts need maintenance. The tree's root must
-  /// be a `DiskBackend`.
+  /// The mounted file systems, whose descriptors and mounts need maintenance. The tree must have
+  /// that back end.
   public var disk: PosixTree {
-    guard let backend = rootBackend as? DiskBackend else { preconditionFailure("no local disks") }
-    return backend.tree
+    guard let disk = backend(.disk) as? PosixTree else { preconditionFailure("no local disks") }
+    return disk
   }
 }
 
@@ -21,16 +22,30 @@ extension ExportedFile {
   var disk: PosixFile? { base as AnyObject as? PosixFile }
 }
 
+extension LookupResult {
+  /// Nil for a pseudo directory and for the root of another export.
+  var disk: PosixObject? { if case .object(let object) = self { object.disk } else { nil } }
+}
+
+extension BackendExport {
+  /// Nil for an export of another back end.
+  var disk: Export? { self as AnyObject as? Export }
+}
+
+extension NameService: OwnerNaming {}
+
+extension Export: BackendExport {
+  package var storage: StorageKind { .disk }
+  package var filerTraffic: FilerTraffic? { nil }
+}
+
 extension PosixObject: BackendObject {
-  package var inodeNumber: UInt64? { fileKey?.inode }
+  package var storage: StorageKind { .disk }
+  package var definition: ExportDefinition? { backing.export.definition }
+  package var inodeNumber: UInt64? { backing.identity.inode }
   package var filerTraffic: FilerTraffic? { nil }
   package var isYoung: Bool { false }
-  package var isMountedRoot: Bool { false }
-
-  package var watchableDescriptor: Descriptor? {
-    guard case .file(let file) = backing else { return nil }
-    return file.watchableDescriptor
-  }
+  package var watchableDescriptor: Descriptor? { backing.watchableDescriptor }
 }
 
 extension PosixObject.File {
@@ -43,8 +58,7 @@ extension PosixObject.File {
 extension InodeWatch {
   /// Starts to watch an object; returns nil if its file system reports no changes.
   func add(_ object: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
-    guard case .file(let file) = object.backing else { return nil }
-    return try add(file, token: token)
+    try add(object.backing, token: token)
   }
 
   /// Starts to watch a file; returns nil if its file system reports no changes.
@@ -55,6 +69,8 @@ extension InodeWatch {
 }
 
 extension PosixFile: BackendFile {
+  package var storage: StorageKind { .disk }
+
   package func hasOverdueLocks(after silence: Duration) -> Bool { false }
 
   package func reportLostLock(because detail: String) -> Bool { false }
