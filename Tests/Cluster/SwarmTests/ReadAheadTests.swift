@@ -206,6 +206,16 @@ private struct ReadingClient {
     #expect((20..<23).map { client.read(0, 4096, file: $0).pageBytes } == [nil, 4096, 4096])
   }
 
+  @Test("a stream beside a reader of short heads does not make those load whole blocks")
+  func headsBesideStream() {
+    var client = ReadingClient()
+    let sizes = (0..<10).map { turn in
+      client.scan(from: turn * mib, mib)
+      return client.read(0, 4096, file: turn + 1).pageBytes
+    }
+    #expect(sizes.dropFirst().allSatisfy { $0 == 4096 })
+  }
+
   @Test(
     "scattered small READs trigger no read-ahead and fetch at most twice their size",
     arguments: [256 << 10, 1 << 20])

@@ -68,8 +68,8 @@ public struct ReadAhead: Sendable {
   private struct Habits: Sendable {
     /// The number of files that it has begun since it last read one whole.
     var unfinishedFiles = 0
-    /// The length of its latest run from the start of a file.
-    var headBytes = 0
+    /// The reader of the file that it has begun last, and the length of its run from the start.
+    var head: (reader: UInt64, bytes: Int) = (0, 0)
   }
 
   /// One client's use of one file version.
@@ -182,8 +182,11 @@ public struct ReadAhead: Sendable {
       let habits = clients[client]
       readers[key] = Reader(
         id: nextReader, unfinishedFiles: habits?.unfinishedFiles,
-        usualHeadBytes: habits?.headBytes ?? 0)
-      if !access.isSmallFile { clients[client, default: Habits()].unfinishedFiles += 1 }
+        usualHeadBytes: habits?.head.bytes ?? 0)
+      if !access.isSmallFile {
+        clients[client] = Habits(
+          unfinishedFiles: (habits?.unfinishedFiles ?? 0) + 1, head: (nextReader, 0))
+      }
     }
     var advice = Advice()
     readers.update(key) { reader in
@@ -202,8 +205,9 @@ public struct ReadAhead: Sendable {
       reader.runs.add(run)
       budget.renew(&reader.claim, for: reader.runs.ahead)
       guard run.start == 0, !access.isSmallFile else { return }
-      clients[client, default: Habits()].headBytes = run.end
-      if run.end == size { clients[client]?.unfinishedFiles = 0 }
+      // A stream that another process has begun earlier says nothing about the next file.
+      if clients[client]?.head.reader == reader.id { clients[client]?.head.bytes = run.end }
+      if run.end == size { clients[client, default: Habits()].unfinishedFiles = 0 }
     }
     return advice
   }
