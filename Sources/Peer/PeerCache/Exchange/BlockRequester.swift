@@ -51,7 +51,7 @@ package final class BlockRequester: Sendable {
   private static let shortReadWeight = 8
   /// Beyond that limit, one small file in this many is still described, because only the MDS knows
   /// whether another peer has its bytes.
-  private static let sampleInterval = 16
+  private static let sampleInterval: UInt = 16
   /// Up to this size, data costs less than a round trip.
   private static let smallBytes = 1024
 
@@ -65,6 +65,8 @@ package final class BlockRequester: Sendable {
   private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
   /// The same for all files of an export that are too small to reach `newBlockLimit` by themselves.
   private let newSmallBlocks = TableLock(BoundedCache<UInt32, Int>(capacity: 1024))
+  /// The requests for small files beyond that limit. A request can bring any number of pages.
+  private let sampledRequests = Atomic<UInt>(0)
 
   /// - Parameter baseBytes: the size of an ordinary block.
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool, baseBytes: Int) {
@@ -183,7 +185,8 @@ package final class BlockRequester: Sendable {
       return newBlocks.withLock { $0[counted(file)] ?? 0 } < Self.newBlockLimit
     }
     let count = newSmallBlocks.withLock { $0[file.version.file.export] ?? 0 }
-    return count < Self.newBlockLimit || count.isMultiple(of: Self.sampleInterval)
+    return count < Self.newBlockLimit
+      || sampledRequests.wrappingAdd(1, ordering: .relaxed).oldValue % Self.sampleInterval == 0
   }
 
   /// Assembles a block from the cached parts in `held`, fetching the nil ones from `member`.
