@@ -135,9 +135,10 @@ public struct LoneReaders: Sendable {
         Self.tolerance + .seconds(Double(stream.byteCount) / Self.leastRate)
         + Self.seekTime * stream.seekCount
       if stream.byteCount > Self.headerBytes, now - stream.since > allowed { return .slow }
-      if stream.sequentialCount > Self.smallReadLimit + stream.byteCount / Self.leastReadBytes {
-        return .slow
-      }
+      // Some random READs fall near the previous one.
+      let allowedCount =
+        Self.smallReadLimit + stream.byteCount / Self.leastReadBytes + stream.seekCount
+      if stream.sequentialCount > allowedCount { return .slow }
     } else if isCached() {
       return .shared
     } else if let last = lastFetches[host], now - last < Self.fetchMemory {

@@ -33,12 +33,12 @@ private struct Origin {
     return count
   }
 
-  /// Reads 16 KiB at distant places, and returns how many of the READs were direct.
+  /// Reads 4 KiB at random places, and returns how many of the READs were direct.
   mutating func scatter(_ count: Int, of number: UInt64 = 0, each: Duration) -> Int {
     for done in 0..<count {
       guard ask(number) == .direct else { return done }
-      let offset = UInt64(done * 23 % 64) << 20
-      readers.recordRead(16 << 10, at: offset, of: file(number), host: [10, 0, 0, 1], now: now)
+      let offset = mix64(UInt64(done)) % LoneReaders.fileBytes
+      readers.recordRead(4096, at: offset, of: file(number), host: [10, 0, 0, 1], now: now)
       now += each
     }
     return count
@@ -89,8 +89,8 @@ private struct Origin {
 
   @Test("a reader that seeks stays direct while it is fast, for at most the file's size")
   mutating func seeks() {
-    #expect(origin.scatter(5000, each: .milliseconds(1)) == 4096)
-    #expect(origin.scatter(5000, of: 1, each: .milliseconds(10)) < 200)
+    #expect(origin.scatter(20_000, each: .milliseconds(1)) == 16_384)
+    #expect(origin.scatter(5000, of: 1, each: .milliseconds(10)) < 400)
     #expect([origin.ask(), origin.ask(1)] == [.repeated, .slow])
   }
 
