@@ -27,13 +27,14 @@ extension StockClients {
       """
     }
 
-    /// Without `--long`, the third node also takes the next six turns.
+    /// Without `--long`, the fourth node also takes the next five turns. The first reads
+    /// directly, so only the others leave pages.
     @Test(
       "no node costs the MDS much more than without peers, and the tenth costs far less",
       arguments: TestLength.isLong ? [true, false] : [true])
     func tenNodes(mountsPeers: Bool) async throws {
       try await Network.temporary { network in
-        let cluster = try await Cluster(on: network, nodeCount: TestLength.isLong ? 10 : 4)
+        let cluster = try await Cluster(on: network, nodeCount: TestLength.isLong ? 10 : 5)
         let mds = cluster.mds
         try await mds.node.run([
           "sh", "-c", "head -c 272M /dev/urandom > $0/table", cluster.exportPath,
