@@ -94,10 +94,7 @@ package final class ExportCatalog: Sendable {
       try replace(with: definitions, in: backends, isFirst: false, WaitingExport.obstacles)
     }
     // This is outside the lock, because it waits for the storage.
-    for export in withdrawn where export.storage.isExternal {
-      backends[export.storage]?.stop(export, because: .withdrawn)
-    }
-    let external = connect(backends)
+    let external = connect(backends, stopping: withdrawn.filter(\.storage.isExternal))
     return (added + external.added, withdrawn.count + external.withdrawn)
   }
 
@@ -147,18 +144,20 @@ package final class ExportCatalog: Sendable {
 
   /// Applies the definitions to the exports of external storage. It waits for up to three seconds
   /// for new ones to start, and leaves the rest to `startWaitingExports`.
+  /// - Parameter removed: exports that have left the table. Stopping one can take seconds, so the
+  ///   others get their new rules first.
   @discardableResult
-  func connect(_ backends: Backends) -> Counts {
+  func connect(_ backends: Backends, stopping removed: [any BackendExport] = []) -> Counts {
     let external = backends.filter { $0.storage.isExternal }
-    var withdrawn = 0
+    var replaced: [any BackendExport] = []
     for definition in table.definitions {
       guard let backend = external[definition.storage],
         let export = table.export(id: definition.exportID), !backend.update(export, to: definition),
         suspend(export, as: definition)
       else { continue }
-      backend.stop(export, because: .withdrawn)
-      withdrawn += 1
+      replaced.append(export)
     }
+    for export in removed + replaced { external[export.storage]?.stop(export, because: .withdrawn) }
     let new = waiting(in: external)
     let attempts = DispatchGroup()
     for (export, backend) in new {
@@ -169,7 +168,7 @@ package final class ExportCatalog: Sendable {
     for (export, _) in waiting(in: external) {
       problems.report(export.problem, for: Problem.recurrence)
     }
-    return (new.count, withdrawn)
+    return (new.count, replaced.count)
   }
 
   /// Ends the calls that wait for external storage, and leaves the locks there for the next run.
