@@ -55,16 +55,27 @@ struct Namespace: Sendable {
 
   /// Returns what the caller finds at a pseudo path, which may be in an enclosing export.
   private func walk(to node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> ExportedObject {
-    // No lookup in an export of external storage would lead back to the exports below it.
-    if node.entry?.storage.isExternal == true,
-      node.isRoot || node.definition?.admits(caller) == true
-    {
-      return ExportedObject(backends.pseudo.object(at: node))
+    let isEnclosed: Bool = node.definition?.nesting != .exclusive && !node.enclosingExports.isEmpty
+    let above: ExportedObject? = try (isEnclosed ? node.parent : nil).map {
+      parent throws(Nfsstat4) in
+      try walk(to: parent, for: caller)
     }
-    guard node.definition?.nesting != .exclusive, !node.enclosingExports.isEmpty,
-      let above = node.parent
-    else { return try object(at: node, for: caller) }
-    return try lookup(node.directory.name, in: walk(to: above, for: caller), for: caller)
+    guard node.entry?.storage.isExternal == true,
+      node.isRoot || node.definition?.admits(caller) == true
+    else {
+      guard let above else { return try object(at: node, for: caller) }
+      return try lookup(node.directory.name, in: above, for: caller)
+    }
+    // No lookup in an export of external storage would lead back to the exports below it. The
+    // caller must still be able to search the directory above, whether or not that export waits.
+    do throws(Nfsstat4) {
+      if let above {
+        _ = try backends.backend(of: above).find(node.directory.name, in: above, for: caller)
+      }
+    } catch {
+      guard error == .NFS4ERR_DELAY || error == .NFS4ERR_NOENT else { throw error }
+    }
+    return ExportedObject(backends.pseudo.object(at: node))
   }
 
   func readDirectory(
