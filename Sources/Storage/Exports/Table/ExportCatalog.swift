@@ -29,6 +29,9 @@ package final class ExportCatalog: Sendable {
   package let problems: ProblemTracker
   /// Held while the next table is built, which may block.
   private let replacing = Mutex(())
+  /// Held while that table takes effect. An export of external storage starts under this lock
+  /// alone, so that it does not wait for a disk.
+  private let switching = Mutex(())
   private let current: Mutex<ExportTable>
   private let nextAttempt = Mutex(Instant.zero)
   private let reference = Mutex(Reference())
@@ -67,7 +70,7 @@ package final class ExportCatalog: Sendable {
     set { reference.withLock { $0.observer = newValue } }
   }
 
-  /// Runs `body` while no reload and no start of an export is under way.
+  /// Runs `body` while no reload and no start of a disk's export is under way.
   package func excludingReloads(_ body: () -> Void) { replacing.withLock { _ in body() } }
 
   // MARK: Reloading
@@ -124,11 +127,18 @@ package final class ExportCatalog: Sendable {
         return .waiting(WaitingExport(definition, reason: error))
       }
     }
-    let next = ExportTable(
+    var next = ExportTable(
       layout, entries: entries, after: isFirst ? nil : (previous, HostClock.change()))
     for backend in backends { try backend.willReload(from: previous, to: next) }
-    current.withLock { $0 = next }
-    let withdrawn = previous.exports.filter { next.node(of: $0) == nil }
+    var started: [any BackendExport] = []
+    switching.withLock { _ in
+      started = table.exports.filter { previous.node(of: $0) == nil }
+      for export in started where next.entry(id: export.id)?.storage == export.storage {
+        next = next.replacing(id: export.id, with: .served(export))
+      }
+      current.withLock { [next] in $0 = next }
+    }
+    let withdrawn = (previous.exports + started).filter { next.node(of: $0) == nil }
     for export in withdrawn where !export.storage.isExternal {
       backends[export.storage]?.stop(export, because: .withdrawn)
     }
@@ -139,7 +149,9 @@ package final class ExportCatalog: Sendable {
       problems.resolve(.exportUnavailable, subject: former.pseudo)
     }
     for backend in backends { backend.didReload(from: previous, to: next) }
-    return (next.exports.count { previous.node(of: $0) == nil }, withdrawn)
+    return (
+      next.exports.count { !$0.storage.isExternal && previous.node(of: $0) == nil }, withdrawn
+    )
   }
 
   /// Applies the definitions to the exports of external storage. It waits for up to three seconds
@@ -247,7 +259,7 @@ package final class ExportCatalog: Sendable {
     guard table.entry(id: id)?.waiting === waiting else { return false }
     // This call is outside the lock, because the storage may stall again.
     let export = try backend.start(definition)
-    let isStarted = try replacing.withLock { _ throws(StorageError) -> Bool in
+    func serve() throws(StorageError) -> Bool {
       guard table.entry(id: id)?.waiting === waiting else { return false }
       try backend.willServe(export)
       current.withLock { $0 = $0.replacing(id: id, with: .served(export)) }
@@ -257,6 +269,10 @@ package final class ExportCatalog: Sendable {
       }
       return true
     }
+    let isStarted: Bool =
+      backend.storage.isExternal
+      ? try switching.withLock { _ throws(StorageError) in try serve() }
+      : try replacing.withLock { _ throws(StorageError) in try serve() }
     if isStarted { backend.didServe(export) } else { backend.stop(export, because: .unused) }
     return isStarted
   }
