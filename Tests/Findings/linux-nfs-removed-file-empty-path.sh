@@ -43,7 +43,7 @@ echo data > /srv/file
 exec < /mnt/file
 rm /srv/file
 links() { stat -c %h - 2>&1 | sed 's/.*: //'; }
-fstat() { perl -e '$b = "x" x 144; print syscall(5, 0, $b) ? $! : unpack "x16 Q", $b'; }
+fstat() { perl -e '$b = "x" x 144; print syscall(5, 0, $b) ? $! : unpack("x16 Q", $b)'; }
 echo "result: statx $(links), statx $(links), fstat $(fstat), read $(read -r line; echo "$line")"
 $B poweroff -f
 GUEST

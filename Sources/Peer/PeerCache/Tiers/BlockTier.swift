@@ -1,7 +1,7 @@
 import ClusterWire
 import Support
 
-/// Blocks of one file that are to be loaded. Whoever holds the request owns their entries in
+/// Blocks of one file that are to be loaded. The request's holder owns their entries in
 /// `BlockLoads`.
 struct TierRequest: Sendable {
   var keys: [BlockKey]

@@ -125,8 +125,8 @@ final class Relay: @unchecked Sendable {
   private var largeCount = 0
   private var heldBack: [Number] = []
   private var isClosed = false
-  /// Whether the MDS has answered any call. Sending one proves nothing, because the shared connection
-  /// may have closed unnoticed.
+  /// Whether the MDS has answered any call. Sending one proves nothing, because the shared
+  /// connection may have closed unnoticed.
   private(set) var hasHadReply = false
   private let origin: RELAY1args
   /// Whether `upstream` is the shared connection of a session.
