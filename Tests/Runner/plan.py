@@ -19,8 +19,10 @@ STAGES = {
 }
 # Tests that run only with --long, or if --filter selects them.
 LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|LongFilerTests/|LongDistanceTests/"
-        r"|OtherFilerTests/(?!ganesha|rclone)|FilerDifferentialTests/(Long/|roundRobin)"
-        r"|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions|FilerFailoverTests/version3))")
+        r"|OtherFilerTests/(?!ganesha)|FilerDifferentialTests/(Long/|roundRobin)"
+        r"|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions|FilerFailoverTests/version3))"
+        r"|.*[./](ExportsComparisonTests/histories|GuestFileSystemTests/otherDrivers|AssessTests/prediction"
+        r"|SoakTests/shortRun|SerialTimeTests/stages|CacheSimulationTests/thousand|DissectionTests/)")
 # The main read, write and failure tests.
 MAIN_CLIENT_TESTS = r"StockClients/(TreeTests/sameTree|WritingTests/|PeerLossTests/|MetadataServerRestartTests/)"
 # For each further kernel of a complete run: the tests that run only there, and those that run there too.
@@ -30,7 +32,8 @@ KERNELS = {
                r".*/(KerberosMountTests/|CachedNameTests/requests|PeerDelegationTests/)"),
 }
 # Tests that run on a further kernel too only with --long.
-LONG_REPEATS = r".*/KerberosMountTests/(?!flavors|faults|owners)"
+LONG_REPEATS = (r".*/(KerberosMountTests/(?!flavors|faults|owners)|WritingTests/|PeerLossTests/"
+                r"|PeerDelegationTests/repeatedReads)")
 # The suites that only hold the traits of other suites.
 GROUPS = r"(StockClients|ProcessTests|Laboratory|LongWritingTests)/"
 # The tests of a job share the first of these prefixes that matches: one very long test, a suite that
@@ -57,7 +60,11 @@ LEFT_OUT_WITHOUT_LONG = {
         "Tools/test --all --long --filter FilerDifferentialTests",
     "long outages of a far filer, and 16 nodes behind one link":
         "Tools/test --all --long --filter LongDistanceTests",
-    "nfs-ganesha with NFSv3 and NFSv4.1, and TLS to a filer":
+    "the tests of writing and of lost peers on Linux 6.12, and repeated reads on the newest Linux":
+        "Tools/test --all --long",
+    "further file systems, Wireshark's view of the protocol, a short soak test, and the tools' predictions":
+        "Tools/test --all --filter 'otherDrivers|DissectionTests|SoakTests|AssessTests|SerialTimeTests|CacheSimulation'",
+    "rclone as a filer, nfs-ganesha with NFSv3 and NFSv4.1, and TLS to a filer":
         "Tools/test --all --long --kernel newest --filter OtherFilerTests",
     "ten more exports files and 500 random changes, compared with the kernel's server":
         "Tools/test --all --long --filter ExportsComparisonTests",
