@@ -107,7 +107,7 @@ struct DistanceCommand: BenchmarkCommand {
   }
 
   func lines(of rows: [Row]) -> [String] {
-    func compared(_ title: String, _ unit: Metric.Unit, _ value: @escaping Column<Row>.Value)
+    func compared(_ title: String, _ unit: Metric.Unit, _ value: @escaping Column<Row>.Reading)
       -> [Column<Row>]
     {
       let ratio: Column<Row> = .ratio("over direct", value) { candidate, row in

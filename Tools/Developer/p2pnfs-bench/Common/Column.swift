@@ -10,21 +10,21 @@ protocol TableEntry {
 /// One column of a table of results.
 struct Column<Entry: TableEntry> {
   /// Returns nil if a result does not have the quantity.
-  typealias Value = (Entry) -> Double?
+  typealias Reading = (Entry) -> Double?
 
   let title: String
   /// Returns the text for the rounds of one row, or nil for an empty cell.
   let cell: (_ rounds: [Entry], _ all: [Entry]) -> String?
 
   /// The median of the rounds.
-  static func median(_ title: String, _ unit: Metric.Unit, _ value: @escaping Value) -> Self {
+  static func median(_ title: String, _ unit: Metric.Unit, _ value: @escaping Reading) -> Self {
     Self(title: title) { rounds, _ in
       rounds.median(of: value).map { unit == .ratio ? Quantity.ratio($0) : unit.text($0) }
     }
   }
 
   /// The least and the greatest value, if there are several rounds.
-  static func range(_ unit: Metric.Unit, _ value: @escaping Value) -> Self {
+  static func range(_ unit: Metric.Unit, _ value: @escaping Reading) -> Self {
     Self(title: "range") { rounds, _ in
       let values: [Double] = rounds.compactMap(value)
       return values.count > 1 ? "\(unit.text(values.min())) to \(unit.text(values.max()))" : nil
@@ -33,7 +33,7 @@ struct Column<Entry: TableEntry> {
 
   /// The median of the rounds, divided by that of their controls.
   static func ratio(
-    _ title: String, _ value: @escaping Value,
+    _ title: String, _ value: @escaping Reading,
     isControl: @escaping (_ candidate: Entry, _ entry: Entry) -> Bool
   ) -> Self {
     Self(title: title) { rounds, all in

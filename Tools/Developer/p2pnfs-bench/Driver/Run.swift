@@ -66,7 +66,7 @@ struct Run: Encodable, Sendable, TableEntry {
 
 extension Column where Entry == Run {
   /// A run's value divided by that of the same job at the server whose name starts with `server`.
-  static func over(_ server: String, _ value: @escaping Value) -> Self {
+  static func over(_ server: String, _ value: @escaping Reading) -> Self {
     ratio("over \(server)", value) { candidate, run in
       candidate.server.hasPrefix(server) && candidate.job == run.job
         && candidate.stage == run.stage.withoutPeers && candidate.epoch == run.epoch
@@ -75,7 +75,7 @@ extension Column where Entry == Run {
 
   /// The time. That of the kernel's server is left out, because it is not comparable.
   static var time: [Self] {
-    let seconds: Value = { $0.mode.hasMDS ? $0.seconds : nil }
+    let seconds: Reading = { $0.mode.hasMDS ? $0.seconds : nil }
     return [median("time", .seconds, seconds), range(.seconds, seconds), over("plain", seconds)]
   }
 
