@@ -279,8 +279,11 @@ public final class Daemon: Sendable {
   public func readBytes() async throws -> Int { try await status().counters["read_bytes"] ?? 0 }
 
   /// Like ``get(_:)``, but accepts any status and does not wait to see whether the daemon ends.
+  /// - Parameter token: admits the request if the daemon's admin socket is not found.
   /// - Throws: the error of connecting, or of a response that takes over 30 s.
-  public func response(to path: String) async throws -> HTTPConnection.Response {
+  public func response(to path: String, token: String? = nil) async throws
+    -> HTTPConnection.Response
+  {
     guard let admin = ready.admin else { throw LabError("it reported no admin address") }
     let socket = try await node.inside {
       try Sockets.connectToAdminSocket(of: admin)
@@ -290,7 +293,9 @@ public final class Daemon: Sendable {
     return try await HTTPConnection.open(
       host: admin.address, port: Int(admin.port), over: .connected(socket), on: Self.httpThread,
       deadline: deadline
-    ).get().sendAndClose(.GET, path, deadline: deadline)
+    ).get().sendAndClose(
+      .GET, path, headers: token.map { ["Authorization": "Bearer \($0)"] } ?? [:],
+      deadline: deadline)
   }
 
   /// Returns the decoded body of GET /v1/status.

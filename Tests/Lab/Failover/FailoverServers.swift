@@ -86,7 +86,11 @@ final class FailoverServers {
 
   /// Returns the body of a successful response. Unlike `Daemon.get`, it fails without delay.
   private func get(_ path: String, from host: Int) async -> [UInt8]? {
-    let response = try? await daemons[host].response(to: path)
+    // Another build can have its admin socket elsewhere.
+    let token: String? = candidates[host].configuration.admin.tokenFile.flatMap {
+      try? String(contentsOfFile: $0, encoding: .utf8).trimmingCharacters(in: .newlines)
+    }
+    let response = try? await daemons[host].response(to: path, token: token)
     return response?.status == 200 ? response?.body : nil
   }
 }

@@ -62,6 +62,7 @@ public final class FailoverTestBed {
       configuration.listen = "0.0.0.0:2049"
       configuration.gossip.listen = "0.0.0.0:7946"
       configuration.advertise = service
+      configuration.admin.tokenFile = cluster.tokenFile
       configuration.leaseSeconds = leaseSeconds
       configuration.locality.node = host.name
       configuration.exports = [
