@@ -11,6 +11,8 @@ public enum AdminAction: String, CaseIterable, Hashable, Sendable {
   case undrain
   /// Asks the leading MDS to hand over to a standby. Any MDS of the cluster accepts it.
   case failover
+  /// Makes the mounts of a peer see all changes that filers have had until now, as a lock does.
+  case recheck
 }
 
 /// The result of an action.

@@ -44,6 +44,8 @@ public struct ExportSettings: Hashable, Sendable {
   public var clientsFile: String?
   /// The only hosts that may use the export, if its filer lists fewer than `clientsFile` does.
   public var listedHosts: [ClientPattern]?
+  /// Whether each node has the rights that its filer gives it. `clients` then has all that occur.
+  public var hasNodeRights = false
   /// Whether the server looks up a user's supplementary groups itself; false by default.
   public var managesGroups: Bool
   /// The access time policy (configuration key `atime`), `noatime` by default.
@@ -75,6 +77,26 @@ public struct ExportSettings: Hashable, Sendable {
   /// Whether any entry lists a Kerberos flavor.
   public var usesKerberos: Bool { flavors.contains { $0 != .sys } }
 
+  /// Returns the export of one directory of a followed filer.
+  /// - Parameter hosts: those that the filer lists; nil if it admits all.
+  package func following(_ directory: String, for hosts: [ClientPattern]?) -> ExportSettings {
+    var export = self
+    export.filer?.isFollowed = false
+    export.filer?.path = directory
+    export.path = export.filer?.source ?? path
+    export.pseudo = (pseudo + directory).normalizedPath
+    export.listedHosts = hosts
+    export.hasNodeRights = true
+    for access in ClientOptions.Access.allCases {
+      for squash in ClientOptions.Squash.allCases {
+        var options = ClientOptions()
+        (options.access, options.squash) = (access, squash)
+        export.clients.append(ClientEntry(host: .everyone, options: options))
+      }
+    }
+    return export
+  }
+
   /// Removes every option that lets the server change the directory.
   mutating func makeReadOnly() {
     defaults.access = .readOnly
@@ -105,7 +127,12 @@ public struct ExportSettings: Hashable, Sendable {
       section.refuse("mountpoint", expected: above)
     }
     defaults = ClientOptions(section, defaults: ClientOptions())
-    if section.has("clients_from") {
+    if filer?.isFollowed == true {
+      clients = []
+      for key in ["clients", "clients_from"] + defaults.values.map(\.key) where section.has(key) {
+        section.refuse(key, expected: "'filer: HOST:/PATH', or else the filer decides that")
+      }
+    } else if section.has("clients_from") {
       clientsFile = section.optional(
         "clients_from", .absolutePath("the absolute path of a file such as /etc/exports"))
       clients = []

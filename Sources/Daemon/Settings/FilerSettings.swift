@@ -25,14 +25,26 @@ public struct FilerSettings: Hashable, Sendable {
   public var certificateFile: String?
   public var keyFile: String?
 
+  /// Whether the key `filer` has a host alone, which stands for all of its exports and clients.
+  public var isFollowed = false
+
   /// The keys of an export that need `filer`.
   static let keys = [
     "filer_version", "filer_port", "filer_delegates", "local_locks", "filer_ca_file",
     "filer_cert_file", "filer_key_file",
   ]
 
-  /// The directory as mount(8) takes it: `HOST:/PATH`.
-  public var source: String { (host.contains(":") ? "[\(host)]" : host) + ":" + path }
+  /// The directory as mount(8) takes it, `HOST:/PATH`, or the host if that is followed.
+  public var source: String {
+    (host.contains(":") ? "[\(host)]" : host) + (isFollowed ? "" : ":" + path)
+  }
+
+  /// Parses a host alone, with an IPv6 address in brackets; nil for any other text.
+  public init?(following host: String) {
+    guard !host.contains("/") else { return nil }
+    self.init(source: host + ":/")
+    isFollowed = true
+  }
 
   /// Parses `HOST:/PATH`, with an IPv6 address in brackets; nil for any other text.
   public init?(source: String) {
@@ -61,10 +73,17 @@ public struct FilerSettings: Hashable, Sendable {
     for key in ["path", "mountpoint"] where section.has(key) {
       section.refuse(key, expected: "no '\(key)' beside 'filer', which needs no mount")
     }
-    let kind = Kind<Self>(expected: "HOST:/PATH, such as filer:/data") { Self(source: $0) }
+    let kind = Kind<Self>(expected: "HOST:/PATH, such as filer:/data, or a host alone") {
+      Self(source: $0) ?? Self(following: $0)
+    }
     guard let parsed = section.optional("filer", kind) else { return nil }
     self = parsed
-    version = section.optional("filer_version", .word())
+    version =
+      isFollowed
+      ? section.required("filer_version", .word()) : section.optional("filer_version", .word())
+    for key in ["filer_port", "filer_ca_file"] where isFollowed && section.has(key) {
+      section.refuse(key, expected: "this key only with 'filer: HOST:/PATH'")
+    }
     port = section.optional("filer_port", .number("a port", 1...65_535))
     mayDelegate = section.optional("filer_delegates", .boolean) ?? true
     hasLocalLocks = section.optional("local_locks", .boolean) ?? false

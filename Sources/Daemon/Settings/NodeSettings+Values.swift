@@ -62,7 +62,7 @@ extension MetadataServerSettings {
       values["\(key).mountpoint"] = export.mountPoint
       if let file = export.clientsFile {
         values["\(key).clients_from"] = file
-      } else {
+      } else if export.filer?.isFollowed != true {
         values["\(key).clients"] = list(export.clients.map { $0.text(defaults: export.defaults) })
         for (option, value) in export.defaults.values { values["\(key).\(option)"] = value }
       }

@@ -94,20 +94,24 @@ struct ClientFiles: Equatable, Sendable {
     return (exports, faults)
   }
 
+  /// Returns the hosts in a filer's list; nil if it admits all.
+  static func patterns(in list: [String], networks: [CIDR] = []) -> [ClientPattern]? {
+    // ONTAP lists "(everyone)", and an entry for a flavor admits every host.
+    let isOpen = list.contains { $0 == "*" || $0.hasPrefix("(") || $0.hasPrefix("gss/") }
+    guard !list.isEmpty, !isOpen else { return nil }
+    return list.compactMap { text -> ClientPattern? in
+      // FreeBSD lists a network without its mask.
+      let range = CIDR(masking: text) ?? networks.first { "\($0.network)" == text }
+      return range.map(ClientPattern.range) ?? ClientPattern(text)
+    }
+  }
+
   /// Limits an export to the clients that its filer lists.
   /// - Returns: the first of its entries that the list lacks.
   private static func restrict(_ export: inout ExportSettings, to list: [String]) -> ClientPattern?
   {
     let own = export.clients.map(\.host)
-    let networks = own.flatMap(\.ranges)
-    let listed = list.compactMap { text -> ClientPattern? in
-      // FreeBSD lists a network without its mask.
-      let range = CIDR(masking: text) ?? networks.first { "\($0.network)" == text }
-      return range.map(ClientPattern.range) ?? ClientPattern(text)
-    }
-    // ONTAP lists "(everyone)", and an entry for a flavor admits every host.
-    let isOpen = list.contains { $0 == "*" || $0.hasPrefix("(") || $0.hasPrefix("gss/") }
-    guard !list.isEmpty, !isOpen else { return nil }
+    guard let listed = patterns(in: list, networks: own.flatMap(\.ranges)) else { return nil }
     let patterns = Set(listed)
     let missing = own.filter { pattern in
       guard case .range(let range) = pattern else { return !patterns.contains(pattern) }

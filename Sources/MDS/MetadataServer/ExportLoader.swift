@@ -20,6 +20,7 @@ final class ExportLoader: Sendable {
     var storedLists = ClientFiles.Lists()
     var faults: [Problem] = []
     var applied: [ExportSettings] = []
+    var offered = FollowedFilers.Offers()
 
     mutating func configure(_ exports: [ExportSettings]) {
       configured = exports
@@ -27,6 +28,7 @@ final class ExportLoader: Sendable {
     }
 
     mutating func evaluate() -> [ExportSettings] {
+      let configured = FollowedFilers.expand(configured, with: offered)
       if let table { return KernelExports(table: table).applied(to: configured) }
       guard !isTrial else { return configured }
       let result = files.applied(to: configured, after: applied)
@@ -43,10 +45,16 @@ final class ExportLoader: Sendable {
   private let state: Mutex<State>
   private let store: any StateStore
   private let named: NamedClients
+  private let grants: NodeGrants
 
   /// Reads from the disk, so do not call it on an event loop.
-  init(_ settings: MetadataServerSettings, store: any StateStore, named: NamedClients) {
+  init(
+    _ settings: MetadataServerSettings, store: any StateStore, named: NamedClients,
+    followed: FollowedFilers
+  ) {
     var state = State()
+    state.offered = followed.storedOffers
+    grants = followed.grants
     state.isTrial = settings.isTrial
     state.configure(settings.exports)
     if settings.isTrial { state.table = KernelServer()?.table ?? (try? store.read(Self.document)) }
@@ -61,11 +69,27 @@ final class ExportLoader: Sendable {
 
   /// The exports with which the server starts.
   var initial: [ExportDefinition] {
-    state.withLock { $0.applied }.map { ExportDefinition($0, named: named) }
+    state.withLock { $0.applied }.map { ExportDefinition($0, named: named, grants: grants) }
   }
 
   /// The exports in service. It may block.
   var current: [ExportSettings] { state.withLock { $0.applied } }
+
+  /// The entries that name a filer alone. It may block.
+  var followed: [ExportSettings] {
+    state.withLock { $0.configured }.filter { $0.filer?.isFollowed == true }
+  }
+
+  /// Applies a change of the exports of followed filers. It blocks.
+  func offer(_ offers: FollowedFilers.Offers, in service: MetadataService) throws(StorageError) {
+    try state.withLock { state throws(StorageError) in
+      guard offers != state.offered else { return }
+      var next = state
+      next.offered = offers
+      try apply(&next, in: service)
+      state = next
+    }
+  }
 
   /// Applies a configuration, and the current answers of the name service. It blocks.
   func reload(_ exports: [ExportSettings], in service: MetadataService) throws(StorageError) {
@@ -154,7 +178,7 @@ final class ExportLoader: Sendable {
     named.names.invalidate()
     tree.disk.monitor.retireReplacedMounts()
     let current = state.evaluate()
-    let exports = current.map { ExportDefinition($0, named: named) }
+    let exports = current.map { ExportDefinition($0, named: named, grants: grants) }
     // The new definitions do not know which hosts the names have matched so far.
     let changed = zip(current, exports).filter { [applied = state.applied] in
       !applied.contains($0.0) || ClientList($0.0.clients).hasNames || $0.0.listedHosts != nil

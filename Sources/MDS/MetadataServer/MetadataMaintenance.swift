@@ -346,7 +346,7 @@ final class MetadataMaintenance: Sendable {
     exportsChanged(rulesOf: changed)
   }
 
-  private func exportsChanged(rulesOf changed: Set<UInt32>) {
+  func exportsChanged(rulesOf changed: Set<UInt32>) {
     origin.ruleScanner.rulesChanged()
     operations.directories.logging { $0.renewEpoch() }
     applyRules(of: changed)

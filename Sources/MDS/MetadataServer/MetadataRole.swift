@@ -96,7 +96,8 @@ public struct MetadataRole: Service {
     let named = NamedClients(
       names: HostNames(problems: problems, metrics: metrics, now: MonotonicClock.now),
       now: MonotonicClock.now)
-    let exports = ExportLoader(settings, store: store, named: named)
+    let followed = FollowedFilers(store: store, stateDirectory: settings.stateDirectory)
+    let exports = ExportLoader(settings, store: store, named: named, followed: followed)
     let disk: PosixTree
     do throws(StorageError) {
       let accounts = NameService(problems: problems, keytab: settings.kerberos.keytab)
@@ -175,6 +176,7 @@ public struct MetadataRole: Service {
       group: group,
       logger: logger)
     service.setGossip(gossip)
+    service.setFollowedFilers(followed)
     live.onChange(of: ["localities"]) { settings in
       guard case .mds(let settings) = settings else { return }
       localities.withLock { $0 = settings.localities }
@@ -203,6 +205,7 @@ public struct MetadataRole: Service {
     ) { [onBeat] _ in
       service.maintenance.tick()
       cluster.tick()
+      followed.tick(exports, in: service, group: group)
       certificate.tick()
       authority.tick()
       kerberos.keys.tick()
@@ -263,6 +266,7 @@ public struct MetadataRole: Service {
     service.clientConnections.resetStrandedWhenClosed()
     ticks.cancel()
     for task in clientChecks + [kernelChecks] { task.cancel() }
+    followed.stop()
     documents.flush(cluster)
     tree.disconnect()
     // Stop the worker threads first, because they send their replies on the event loops.
@@ -362,7 +366,8 @@ extension StartError {
 
 extension ExportDefinition {
   /// - Parameter named: without it, the entries that need the name service admit no host.
-  init(_ export: ExportSettings, named: NamedClients? = nil) {
+  /// - Parameter grants: without it, an export of a followed filer admits no host.
+  init(_ export: ExportSettings, named: NamedClients? = nil, grants: NodeGrants? = nil) {
     let serve = export.serve
     var seen = Set<ClientOptions>()
     self.init(
@@ -381,11 +386,15 @@ extension ExportDefinition {
       return { matcher?.match($0) ?? list.options(of: $0) }
     }
     let list = ClientList(export.clients)
-    let own = matching(list, in: exportID)
+    var own = matching(list, in: exportID)
+    if export.hasNodeRights {
+      own = { [pseudo] in grants?.options(of: $0, in: pseudo) ?? .failed }
+      onRemoteObject = { [pseudo] in grants?.saw($0, $1, in: pseudo) }
+    }
     let filerList = export.listedHosts?.map { ClientEntry(host: $0, options: ClientOptions()) }
     let listed = filerList.map { [exportID] in matching(ClientList($0), in: exportID) }
     isSuspended = export.isSuspended
-    let match: @Sendable (HostAddress) -> NamedClients.Match = { [isSuspended] in
+    let match: @Sendable (HostAddress) -> NamedClients.Match = { [isSuspended, own] in
       if isSuspended { return .failed }
       if let found = listed?($0), found.value?.isEmpty != false { return found }
       return own($0)
@@ -396,7 +405,8 @@ extension ExportDefinition {
       options.contains { requiresKerberos || $0.flavors.contains(.sys) }
     }
     let peerRanges =
-      !isSuspended && listed == nil && list.hosts.allSatisfy { suitsPeer($0.options) }
+      !isSuspended && listed == nil && !export.hasNodeRights
+        && list.hosts.allSatisfy { suitsPeer($0.options) }
       ? export.clients.flatMap(\.host.ranges) : []
     if serve.peers != CIDR.everyone || peerRanges != CIDR.everyone || list.hasNames {
       isPeerAllowed = { suitsPeer(match($0).value ?? []) && serve.admits(peer: $0) }

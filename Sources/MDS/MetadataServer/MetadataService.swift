@@ -34,6 +34,7 @@ final class MetadataService: RPCService, ServerParts {
   /// not.
   private struct Hooks {
     weak var cluster: MetadataCluster?
+    var followed: FollowedFilers?
     var onLeave: (@Sendable (_ member: MemberID) -> Void)?
   }
 
@@ -178,6 +179,8 @@ final class MetadataService: RPCService, ServerParts {
   }
 
   /// Sets the source of the replies to EXPLAIN.
+  func setFollowedFilers(_ filers: FollowedFilers) { hooks.withLock { $0.followed = filers } }
+
   func setCluster(_ cluster: MetadataCluster) { hooks.withLock { $0.cluster = cluster } }
 
   func setProtocolVersion(_ version: UInt32) { peers.gossip?.links.version = version }
@@ -278,6 +281,11 @@ final class MetadataService: RPCService, ServerParts {
     where call.vers == BlockProtocol.baseVersion
       && call.proc == BlockProtocol.Procedure.REVALIDATE.rawValue:
       revalidate(call, on: connection)
+    case BlockProtocol.program
+    where call.vers == BlockProtocol.baseVersion
+      && call.proc == BlockProtocol.Procedure.FILER_RIGHTS.rawValue:
+      guard let followed = hooks.withLock({ $0.followed }) else { return connection.close() }
+      followed.reply(to: call, on: connection, in: self)
     case BlockProtocol.program
     where BlockProtocol.versions.contains(call.vers)
       && call.proc == BlockProtocol.Procedure.EXPLAIN.rawValue:

@@ -145,7 +145,11 @@ struct PeerStatus: AdminSource {
       + load(counters.refusedOther)
   }
 
-  func perform(_ action: AdminAction) async -> AdminOutcome { service.perform(action) }
+  func perform(_ action: AdminAction) async -> AdminOutcome {
+    guard action == .recheck else { return service.perform(action) }
+    server.mounts.lease.recordConsistencyPoint()
+    return .done([:])
+  }
 
   /// A running peer is always healthy. Anything that prevents it from serving is external.
   func health() -> Health { .healthy }

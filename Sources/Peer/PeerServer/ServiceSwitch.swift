@@ -69,6 +69,7 @@ final class ServiceSwitch: Sendable {
     let refusal = state.withLock { state -> String? in
       switch action {
       case .failover: return "this node is a peer; run the command on a metadata server"
+      case .recheck: break
       case .drain: state.drain = state.drain ?? .untilRestart
       case .drainPersistent:
         guard keep(true) else { return "cannot write \(path); check the cache disk" }

@@ -81,13 +81,14 @@ public enum BlockProtocol {
     case BORROW = 27
     case REVALIDATE = 28
     case EXPLAIN = 29
+    case FILER_RIGHTS = 30
 
     /// Whether the procedure never changes, so that a peer of any version can join, report and
     /// relay.
     public var isBase: Bool {
       switch self {
       case .NULL, .CLUSTER_INFO, .JOIN, .RENEW, .TRUST, .IDENTIFY, .CLIENT_STATUS, .REPORT, .RELAY,
-        .ADMIT, .REVALIDATE:
+        .ADMIT, .REVALIDATE, .FILER_RIGHTS:
         true
       default: false
       }

@@ -29,6 +29,7 @@ private struct Source: AdminSource {
   func perform(_ action: AdminAction) async -> AdminOutcome {
     switch action {
     case .drain: .done(["draining": true])
+    case .recheck: .done([:])
     case .undrain: .refused("not today")
     case .drainPersistent, .failover: .unknown
     }

@@ -155,7 +155,8 @@ public struct FailoverRole: Service {
   private func checkExports() async throws {
     try await NIOThreadPool.singleton.runIfActive {
       let store = EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix)
-      let exports = reloadedSettings.exports.map { ExportDefinition($0) }
+      let exports = reloadedSettings.exports.filter { $0.filer?.isFollowed != true }
+        .map { ExportDefinition($0) }
       try EtcdStorage.checkStandby(store, stateDirectory: settings.stateDirectory)
       try EtcdStorage.checkNewCluster(store)
       try ExportTree.checkPortability(of: exports, store: store)

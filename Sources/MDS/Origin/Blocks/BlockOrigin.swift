@@ -155,7 +155,7 @@ package final class BlockOrigin: MemberCallHandler {
     case .WITHDRAWN: receivedWithdrawn(call)
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
-    case .NULL, .IDENTIFY, .HANDOFF, .BORROW, .EXPLAIN: call.refuse()
+    case .NULL, .IDENTIFY, .HANDOFF, .BORROW, .EXPLAIN, .FILER_RIGHTS: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY, .ADMIT, .REVALIDATE: call.refuse()
     }
   }

@@ -59,7 +59,12 @@ struct ConsistencyPoints: Sendable {
 
 extension MetadataOperations {
   func recordConsistencyPoint(_ context: Context) {
-    consistencyPoints.withLock { $0.record(for: context.caller.address, now: now()) }
+    recordConsistencyPoint(for: context.caller.address)
+  }
+
+  /// Makes a host see all changes that remote file systems have had until now.
+  package func recordConsistencyPoint(for host: HostAddress) {
+    consistencyPoints.withLock { $0.record(for: host, now: now()) }
   }
 
   /// Makes a successful mkdir, exclusive create, link or symlink a point of consistency for its

@@ -28,7 +28,7 @@ extension BlockExchange: MemberCallHandler {
     case .PERMIT, .WITHDRAWN, .RELAY, .ADMIT, .REVALIDATE: call.refuse()
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
-    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .EXPLAIN: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .EXPLAIN, .FILER_RIGHTS: call.refuse()
     }
   }
 

@@ -138,7 +138,7 @@ package final class DirectoryLease: Sendable {
   }
 
   /// Stops trusting the earlier checks of remote directories.
-  func recordConsistencyPoint(in export: UInt32? = nil) {
+  package func recordConsistencyPoint(in export: UInt32? = nil) {
     state.withLock { $0.view.points.record(in: export, now: MonotonicClock.now()) }
   }
 

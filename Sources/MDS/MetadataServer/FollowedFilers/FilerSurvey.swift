@@ -1,0 +1,270 @@
+import Exports
+import FilerClients
+import NFSv4
+import NIOCore
+import ONCRPC
+import Settings
+import Support
+import Telemetry
+
+/// Finds the exports of one followed filer, and the witnesses of each. All methods block.
+final class FilerSurvey {
+  /// An export of the filer.
+  private struct Area {
+    var clients: [String]
+    /// In how many lists in a row it was missing.
+    var absences = 0
+    /// Whether the MDS could use it at some time.
+    var isOffered = false
+    var obstacle: String?
+    var fsid: Fsid4?
+    var witnesses: [(witness: Witness, fsid: Fsid4?)] = []
+    var checkedAt: Instant?
+
+    var gaps: Set<Witness.Kind> {
+      Set(Witness.Kind.allCases).subtracting(witnesses.flatMap(\.witness.kinds))
+    }
+
+    /// Keeps two objects of each kind, because one may be removed or have an ACL.
+    mutating func consider(_ found: FileAttributes) {
+      guard let handle = found.filehandle,
+        !witnesses.contains(where: { $0.witness.handle == handle }),
+        witnesses.isEmpty
+          || Witness.kinds(of: found).contains(where: { kind in
+            witnesses.count { $0.witness.kinds.contains(kind) } < 2
+          })
+      else { return }
+      witnesses.append((Witness(handle, found), found.fsid))
+    }
+  }
+
+  /// mountd lists nothing while its server is being restarted, so one list removes no export.
+  private static let absenceLimit = 3
+  /// The most directories in which one search looks. Other witnesses come from the nodes' calls.
+  private static let searchLimit = 8
+  private static let root = AuthsysParms(uid: 0, gid: 0)
+
+  let entry: ExportSettings
+  private let filer: FilerSettings
+  private let grants: NodeGrants
+  private let group: any EventLoopGroup
+  private let problems: ProblemTracker
+  private var client: (any FilerClient)?
+  private var areas: [String: Area]
+  private var listedAt: Instant?
+  private var epochs: [String: UInt32] = [:]
+
+  /// - Parameter offered: the clients of each export that an earlier run has offered.
+  init(
+    _ entry: ExportSettings, _ filer: FilerSettings, offered: [String: [String]],
+    grants: NodeGrants, group: any EventLoopGroup, problems: ProblemTracker
+  ) {
+    self.entry = entry
+    self.filer = filer
+    self.grants = grants
+    self.group = group
+    self.problems = problems
+    areas = offered.mapValues { Area(clients: $0, isOffered: true) }
+  }
+
+  deinit { client?.shutDown(keepsLocks: false) }
+
+  /// The clients of each export that the MDS serves. The others lie within them, or are unusable.
+  var offered: [String: [String]] {
+    areas.filter { $0.value.isOffered && outer(of: $0.key) == $0.key }.mapValues(\.clients)
+  }
+
+  /// What the nodes need to find their rights.
+  var published: [RightsCall.Area] {
+    areas.sorted { $0.key < $1.key }.map { path, area in
+      let outer: String = outer(of: path)
+      var result = RightsCall.Area(
+        host: filer.host, version: filer.version?.rawValue ?? "", path: path,
+        export: pseudo(of: outer))
+      result.obstacle = area.obstacle
+      result.witnesses = area.witnesses.map(\.witness).filter { !$0.replies.isEmpty }
+      result.epoch = epochs[outer] ?? 0
+      return result
+    }
+  }
+
+  private func pseudo(of path: String) -> String { (entry.pseudo + path).normalizedPath }
+
+  /// The outermost usable export that contains a path, or else that path.
+  private func outer(of path: String) -> String {
+    let parents: [String] = Array(sequence(first: path) { $0 == "/" ? nil : $0.parentPath })
+    return parents.last { areas[$0]?.isOffered == true } ?? path
+  }
+
+  /// Does what is due. Call it about once a second.
+  func advance() {
+    let now: Instant = MonotonicClock.now()
+    if listedAt.map({ now - $0 >= RightsCall.interval }) ?? true {
+      listedAt = now
+      list()
+    }
+    var next: [String: UInt32] = [:]
+    var urgent: Set<String> = Set(
+      areas.filter { $0.value.checkedAt == nil }.keys.sorted().prefix(64))
+    let members: [String: [String]] = Dictionary(grouping: areas.keys.sorted(), by: outer)
+    for (outer, paths) in members {
+      let (candidates, epoch) = grants.takeCandidates(in: pseudo(of: outer))
+      next[outer] = epoch
+      for found in candidates {
+        let path: String = paths.first { areas[$0]?.fsid == found.fsid } ?? outer
+        areas[path]?.consider(found)
+        areas[path]?.checkedAt = nil
+        urgent.insert(path)
+      }
+    }
+    let due: [String] = areas.compactMap { path, area in area.checkedAt.map { (path, $0) } }
+      .filter { now - $0.1 >= RightsCall.interval }.sorted { $0.1 < $1.1 }
+      .prefix(RightsCall.callsPerSecond / 4).map(\.0)
+    for path in urgent.sorted() + due {
+      guard check(path) else { return }
+    }
+    epochs = next
+    for (outer, paths) in members {
+      var gaps: NodeGrants.Gaps = [nil: areas[outer]?.gaps ?? []]
+      for area in paths.reversed().compactMap({ areas[$0] }) where area.fsid != nil {
+        gaps[area.fsid] = area.gaps
+      }
+      grants.setGaps(gaps, in: pseudo(of: outer))
+    }
+  }
+
+  private func options(for path: String) -> FilerOptions {
+    let version = filer.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) }
+    // Under the name of an export, the survey would end that export's opens and locks.
+    return FilerOptions(
+      address: FilerAddress(host: filer.host, path: path, version: version),
+      clientName: "p2pnfs survey \(UInt64.random(in: 0...(.max)))", group: group,
+      readTimeout: .seconds(5), problems: problems)
+  }
+
+  private func list() {
+    func report(_ detail: String) {
+      let problem = Problem(.filerNotFollowed, subject: filer.host, detail: detail)
+      problems.report(problem, for: RightsCall.interval * 2)
+    }
+    guard let list = options(for: "/").listExports() else {
+      return report("its mountd does not reply, so its last list of exports stays in force")
+    }
+    let listed = Dictionary(list.map { ($0.key.normalizedPath, $0.value) }) { $0 + $1 }
+    for (path, area) in areas where listed[path] == nil {
+      areas[path]?.absences += 1
+      // A directory that still works is kept, because its clients would get ESTALE.
+      if area.absences >= Self.absenceLimit, area.obstacle != nil || outer(of: path) != path {
+        areas[path] = nil
+      }
+    }
+    for (path, clients) in listed.sorted(by: { $0.key < $1.key }) {
+      guard areas[path] != nil || areas.count < RightsCall.areaLimit else {
+        return report("it has more than \(RightsCall.areaLimit) exports")
+      }
+      areas[path, default: Area(clients: [])].clients = clients
+      areas[path]?.absences = 0
+    }
+  }
+
+  /// Asks the filer about the witnesses of an export, and looks for others if some have changed.
+  /// - Returns: false if the filer does not reply.
+  private func check(_ path: String) -> Bool {
+    guard var area = areas[path] else { return true }
+    area.checkedAt = MonotonicClock.now()
+    do throws(StorageError) {
+      let count: Int = area.witnesses.count
+      try examine(&area)
+      if count == 0 || area.witnesses.count < count {
+        try search(&area, at: path)
+        try examine(&area)
+      }
+      area.obstacle = nil
+      area.isOffered = true
+    } catch {
+      guard error.cause != .outage else { return false }
+      area.obstacle = error.description
+      area.witnesses = []
+    }
+    areas[path] = area
+    return true
+  }
+
+  private func examine(_ area: inout Area) throws(StorageError) {
+    guard let client else { return }
+    let others: Set<Fsid4?> = Set(areas.values.compactMap(\.fsid)).subtracting([area.fsid])
+    var kept: [(witness: Witness, fsid: Fsid4?)] = []
+    for (index, (witness, fsid)) in area.witnesses.enumerated() where !others.contains(fsid) {
+      do throws(Nfsstat4) {
+        let (replies, attributes) = try client.examine(witness)
+        var present: Witness = attributes.map { Witness(witness.handle, $0) } ?? witness
+        present.replies = present.hasOwners(of: witness) ? replies : try client.examine(present).0
+        if index == 0 || !present.kinds.isEmpty { kept.append((present, fsid)) }
+      } catch {
+        guard error != .NFS4ERR_DELAY else { throw StorageError("no reply", .outage) }
+        if index == 0 { break }
+      }
+    }
+    area.witnesses = kept
+  }
+
+  /// Finds an export's directory, and lists the first directories in it.
+  private func search(_ area: inout Area, at path: String) throws(StorageError) {
+    if !area.isOffered, outer(of: path) == path {
+      guard offered.count < RightsCall.exportLimit,
+        pseudo(of: path).utf8.count <= RightsCall.pathLimitBytes
+      else {
+        throw StorageError(
+          "the MDS follows at most \(RightsCall.exportLimit) exports that lie within no other, with "
+            + "paths of up to \(RightsCall.pathLimitBytes) bytes")
+      }
+    }
+    let handle: NfsFh4 =
+      if let known = area.witnesses.first { known.witness.handle } else { try find(path) }
+    guard let client, var top = try? client.attributes(of: [handle], as: Self.root)[0].get() else {
+      throw StorageError("the filer does not show \(path)")
+    }
+    top.filehandle = handle
+    area.fsid = top.fsid
+    area.consider(top)
+    var directories: [FileAttributes] = [top]
+    for index in 0..<Self.searchLimit where index < directories.count {
+      guard let directory = directories[index].filehandle else { continue }
+      // A squashed root may not list a private directory.
+      let owner: AuthsysParms = Witness(directory, directories[index]).owner
+      let page = try? client.readDirectory(directory, after: 0, verifier: 0, as: owner)
+      for found in (page?.entries ?? []).map(\.attributes) where found.fsid == top.fsid {
+        area.consider(found)
+        if found.type == .NF4DIR { directories.append(found) }
+      }
+    }
+  }
+
+  private func find(_ path: String) throws(StorageError) -> NfsFh4 {
+    let outer: String = outer(of: path)
+    // A session for each of thousands of nested exports would use up the reserved ports.
+    if outer != path, filer.version != .v3, let client,
+      var handle = areas[outer]?.witnesses.first?.witness.handle
+    {
+      for name in path.dropFirst(outer.count).split(separator: "/") {
+        do throws(Nfsstat4) {
+          let found = try client.lookup(Array(name.utf8), in: handle, as: Self.root).attributes
+          handle = found.filehandle ?? handle
+        } catch {
+          let cause: StorageError.Cause = error == .NFS4ERR_DELAY ? .outage : .other
+          throw StorageError("the MDS cannot look up \(path) at the filer: \(error)", cause)
+        }
+      }
+      return handle
+    }
+    let connected: any FilerClient = try options(for: path).connect()
+    if client == nil { client = connected } else { connected.shutDown(keepsLocks: false) }
+    return connected.facts.root
+  }
+}
+
+extension Problem.Kind {
+  static let filerNotFollowed = Self(
+    "filer_not_followed", summary: "the MDS cannot follow all exports of a filer",
+    remedy: "check that 'showmount -e' works on the MDS, or export single directories instead")
+}

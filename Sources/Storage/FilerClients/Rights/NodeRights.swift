@@ -1,0 +1,96 @@
+import NFSv4
+import Support
+
+/// How a filer treats a node, compared with the MDS. Nil means that no witness has shown it.
+package struct NodeRights: Codable, Hashable, Sendable {
+  package var isAdmitted = true
+  package var mayWrite: Bool?
+  /// False if the filer maps all of the node's users to one.
+  package var keepsUsers: Bool?
+  /// Whether root on the node is all that root on the MDS is.
+  package var keepsRoot: Bool?
+  /// Whether the node may do something that the MDS may not.
+  package var exceedsMDS = false
+
+  package static let refused = NodeRights(isAdmitted: false)
+
+  /// Whether no further witness could change `options`.
+  var isComplete: Bool {
+    !isAdmitted || keepsUsers == false || mayWrite != nil && keepsUsers != nil && keepsRoot != nil
+  }
+
+  /// What the MDS allows the node; nil for nothing. The filer then applies the MDS's own options.
+  ///
+  /// An unknown right makes no difference to any object that the MDS has seen. Root is the
+  /// exception, because an object of another user does not prove that it is not squashed.
+  package var options: ClientOptions? {
+    guard isAdmitted else { return nil }
+    var options = ClientOptions()
+    options.access = mayWrite == false ? .readOnly : .readWrite
+    options.squash = keepsUsers == false ? .all : keepsRoot == true ? .none : .root
+    return options
+  }
+
+  /// Why a program would get other results through the MDS; nil if it would not.
+  package var difference: String? {
+    if !isAdmitted { return "the filer does not admit this node with sec=sys" }
+    if exceedsMDS {
+      return "the filer gives this node more than the MDS; give the MDS at least the same options"
+    }
+    guard keepsUsers == false, mayWrite != false else { return nil }
+    return "the filer maps all of this node's users to one, and the MDS cannot tell to which"
+  }
+
+  /// Compares a node's replies with those of the MDS. A right that they do not show stays as it is.
+  mutating func update(with evidence: [(witness: Witness, replies: Witness.Replies)]) {
+    let modify: UInt32 = Access4.MODIFY.rawValue
+    func allow(_ right: UInt32, _ replies: Witness.Replies) -> Bool {
+      replies.contains { $0 & right != 0 }
+    }
+    isAdmitted = true
+    exceedsMDS = evidence.contains {
+      zip($0.replies, $0.witness.replies).contains { $0 & ~$1 != 0 }
+    }
+    if evidence.contains(where: { allow(modify, $0.replies) }) {
+      mayWrite = true
+    } else if evidence.contains(where: { allow(modify, $0.witness.replies) }) {
+      mayWrite = false
+    }
+
+    let shown: UInt32 = Access4.READ.rawValue | (mayWrite == true ? modify : 0)
+    func favors(_ caller: Witness.Caller, _ replies: Witness.Replies) -> Bool {
+      Witness.advantage(of: caller, in: replies) & shown != 0
+    }
+    if evidence.contains(where: { favors(.member, $0.replies) }) {
+      keepsUsers = true
+    } else if evidence.contains(where: { favors(.member, $0.witness.replies) }) {
+      keepsUsers = false
+    }
+
+    let stranger: Int = Witness.Caller.stranger.rawValue
+    let closed = evidence.filter { $0.witness.replies[stranger] & shown != shown }
+    if closed.contains(where: { favors(.root, $0.witness.replies) && !favors(.root, $0.replies) }) {
+      keepsRoot = false
+    } else if Set(closed.map(\.witness.uid)).count > 1 || closed.first?.witness.uid == 0 {
+      // A squashed root has the rights of one user, who may own a witness.
+      keepsRoot = true
+    }
+  }
+
+  /// Whether a right that is known here is missing in `other`.
+  func exceeds(_ other: NodeRights) -> Bool {
+    mayWrite == true && other.mayWrite == false || keepsUsers == true && other.keepsUsers == false
+      || keepsRoot == true && other.keepsRoot == false
+  }
+
+  /// The rights that hold in two parts of an export.
+  func common(with other: NodeRights) -> NodeRights {
+    func least(_ one: Bool?, _ another: Bool?) -> Bool? {
+      one == false || another == false ? false : one ?? another
+    }
+    return NodeRights(
+      isAdmitted: isAdmitted && other.isAdmitted, mayWrite: least(mayWrite, other.mayWrite),
+      keepsUsers: least(keepsUsers, other.keepsUsers), keepsRoot: least(keepsRoot, other.keepsRoot),
+      exceedsMDS: exceedsMDS || other.exceedsMDS)
+  }
+}
