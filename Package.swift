@@ -123,7 +123,7 @@ let package = Package(
     .library("Tools/Operator/Doctor", ["ClusterRPC", "Etcd", "Settings", .subprocess]),
     .library(
       "Tools/Operator/Setup",
-      ["AdminAPI", "CMount", "ClusterRPC", "FilerClients", "Settings", .subprocess]),
+      ["AdminAPI", "CMount", "ClusterRPC", "FilerClients", "Settings", "Terminal", .subprocess]),
     .library(
       "Tools/Operator/Simulation",
       ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm", .heap]),

@@ -2,6 +2,7 @@
 # Stops and disables the services before the programs are removed, unless a mount needs them.
 mounts=$("${0%/*}/../../../bin/p2pnfs" mounts) || [ $? -eq 127 ] || exit 1
 [ -n "$mounts" ] || mounts=$(grep -s '^127\.80\..*x-p2pnfs.added' /etc/fstab)
+[ -n "$mounts" ] || ! grep -qs '^# p2pnfs has moved' /sbin/mount.nfs || mounts='the adopted mounts of the filer'
 if [ -n "$mounts" ]; then
   cat >&2 <<END
 p2pnfs was not removed, because these mounts depend on it:

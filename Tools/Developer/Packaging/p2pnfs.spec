@@ -53,6 +53,7 @@ if [ -d /run/systemd/system ]; then
   if [ "$1" -ge 1 ]; then
     systemctl try-restart p2pnfs-mds p2pnfs-port || :
     /usr/share/p2pnfs/systemd/upgrade-peer.sh || systemctl try-restart p2pnfs-peer || :
+    systemctl try-restart p2pnfs-adopt || :
   fi
 fi
 

@@ -1,2 +1,4 @@
 #include <libmount/libmount.h>
 #include <sys/sysmacros.h>
+
+#include "calls.h"

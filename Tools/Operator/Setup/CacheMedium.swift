@@ -30,7 +30,7 @@ extension CacheMedium {
     }
     let existing = sequence(first: path, next: \.parentPath).first(where: LocalHost.exists) ?? "/"
     let directory = LocalHost.canonical(existing)
-    let table = ClusterMounts.Mount.all(of: "self").map(\.entry)
+    let table = KernelMount.all(of: "self").map(\.entry)
     let mount = table.reversed().filter { directory.isWithin($0.directory) }
       .max { $0.directory.count < $1.directory.count }
     let status = space(directory)

@@ -1,6 +1,5 @@
 import AdminAPI
 import ClusterRPC
-import FoundationEssentials
 import NodeIdentity
 import Settings
 import Support
@@ -10,36 +9,12 @@ import Support
 /// Everything comes from the kernel's tables. No mounted path is looked up, because that would
 /// block while the mount's server is down.
 public struct ClusterMounts: Sendable {
-  /// A line of proc_pid_mountinfo(5).
-  struct Mount: Sendable {
-    let id: String
-    let parent: String
-    let device: String
-    /// Whether mounts and unmounts below this one are propagated to it.
-    let isPropagated: Bool
-    let entry: MountEntry
-
-    static func all(of process: String) -> [Mount] {
-      let table: String = (try? PrivateFile.read("/proc/\(process)/mountinfo")) ?? ""
-      return MountTableRow.parse(table).map { row in
-        // The file system's options begin with "ro" or "rw", which the mount's own override.
-        let entry = MountEntry(
-          source: row.source, directory: row.target,
-          options: row.mountOptions + row.fileSystemOptions.dropFirst(2), type: row.type)
-        return Mount(
-          id: "\(row.id)", parent: "\(row.parentID)", device: row.device,
-          isPropagated: row.optionalFields.contains(":"), entry: entry)
-      }
-    }
-  }
-
-  private static let listedUserLimit = 20
-
   private var servers: [Endpoint]
   /// The mount points of the lines that `join` has added, whatever their server is now.
   private let added: [String]
   /// The devices of mounts that were made before another server took the address of the MDS.
   private var stale: Set<String> = []
+  private let adopted = Set(AdoptedMount.load().keys)
   /// The loopback address at which this node mounts its peer.
   let mountAddress: String?
 
@@ -105,14 +80,14 @@ public struct ClusterMounts: Sendable {
     return contains(server) || Self.addresses(of: server).contains(where: contains)
   }
 
-  private func contains(_ mount: Mount) -> Bool {
+  private func contains(_ mount: KernelMount) -> Bool {
     contains(mount.entry) || stale.contains(mount.device)
       || mount.entry.server != nil && added.contains(mount.entry.directory)
   }
 
   /// The mounts in this process's namespace. Each precedes those that are mounted below it.
-  var local: [Mount] {
-    Mount.all(of: "self").filter { contains($0) }
+  var local: [KernelMount] {
+    KernelMount.all(of: "self").filter { contains($0) }
       .sorted { $0.entry.directory < $1.entry.directory }
   }
 
@@ -131,85 +106,36 @@ public struct ClusterMounts: Sendable {
     }
   }
 
+  /// Returns the mount points of the cluster's lines in /etc/fstab, including the site's own.
+  /// - Throws: the reason why the file cannot be read.
+  public func listed() throws -> [String] { try MountEntry.all().filter(contains).map(\.directory) }
+
   /// Returns one line for each mount, with its users.
   /// - Parameter onlyBusy: whether the mounts that could be unmounted now are omitted.
   public func describe(onlyBusy: Bool = false) -> [String] {
     users().sorted { $0.key < $1.key }.compactMap { name, users in
       if users.isEmpty, onlyBusy { return nil }
-      let rest = users.count - Self.listedUserLimit
-      let listed = users.prefix(Self.listedUserLimit) + (rest > 0 ? ["and \(rest) more"] : [])
-      let line =
-        "\(name): " + (users.isEmpty ? "idle" : "used by " + listed.joined(separator: ", "))
-      // Any user can choose the name of a process, and the line goes to root's terminal.
-      return String(
-        line.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : Character($0) })
+      return "\(name): \(MountUsers.describe(users))".printable
     }
   }
 
   private func users() -> [String: [String]] {
-    let table = Mount.all(of: "self")
-    let local = local
-    var users: [String: [String]] = [:]
+    let table = KernelMount.all(of: "self")
+    let found = MountUsers { contains($0) }
+    var users = found.byDirectory
     for mount in local {
-      let below = table.filter { $0.parent == mount.id && !contains($0) }
-      users[mount.entry.directory, default: []] += below.map { "the mount \($0.entry.directory)" }
+      let directory = mount.entry.directory
+      // Adopted paths are made again with the mounts below them.
+      let below = table.filter { $0.parent == mount.id && !contains($0) && !isAdopted(directory) }
+      users[directory, default: []] += below.map { "the mount \($0.entry.directory)" }
     }
-    for device in (try? LocalHost.names(in: "/sys/block")) ?? [] {
-      guard let file = try? PrivateFile.read("/sys/block/\(device)/loop/backing_file"),
-        let mount = local.last(where: { file.isWithin($0.entry.directory) })
-      else { continue }
-      users[mount.entry.directory, default: []].append("/dev/\(device)")
-    }
-
-    var namespaces = [Self.link("/proc/self/ns/mnt"): local]
-    for pid in ((try? LocalHost.names(in: "/proc")) ?? []).compactMap({ Int($0) }).sorted() {
-      // A process that waits for a mount may hold a lock that its files in /proc need.
-      let calls = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }
-      guard case let namespace?? = calls.run({ Self.link("/proc/\(pid)/ns/mnt") }) else { continue }
-      let name = Self.rows("/proc/\(pid)/comm").joined().joined(separator: " ") + " (\(pid))"
-      if namespaces[namespace] == nil {
-        let other = Mount.all(of: "\(pid)")
-        let mounts = other.filter { contains($0) }
-        namespaces[namespace] = mounts
-        for mount in mounts where !Self.isUnmounted(mount, in: other, with: table) {
-          users[mount.entry.directory, default: []].append("the mount namespace of \(name)")
-        }
-      }
-      guard let mounts = namespaces[namespace], !mounts.isEmpty else { continue }
-      for directory in calls.run({ Self.directories(of: mounts, usedBy: pid) }) ?? [] {
-        users[directory, default: []].append(name)
-      }
-    }
-    for device in Set(devices).subtracting(namespaces.values.joined().map(\.device)) {
+    for device in Set(devices).subtracting(found.devices) {
       users["detached file system \(device)"] = ["an overlay, or a program from before 'umount -l'"]
     }
     return users
   }
 
-  /// Whether a mount in another namespace ends with its original, as in a service's sandbox.
-  private static func isUnmounted(_ copy: Mount, in other: [Mount], with table: [Mount]) -> Bool {
-    guard let parent = other.first(where: { $0.id == copy.parent }), parent.isPropagated else {
-      return false
-    }
-    return table.contains { original in
-      original.device == copy.device && copy.entry.directory.hasSuffix(original.entry.directory)
-        && table.contains { $0.id == original.parent && $0.device == parent.device }
-    }
-  }
-
-  private static func directories(of mounts: [Mount], usedBy pid: Int) -> Set<String> {
-    func directories(_ folder: String, _ others: [String]) -> Set<String> {
-      let names = ((try? LocalHost.names(in: "/proc/\(pid)/\(folder)")) ?? []).map { folder + $0 }
-      let paths = Set((names + others).compactMap { link("/proc/\(pid)/\($0)") })
-      return Set(paths.compactMap { mounts.map(\.entry.directory).filter($0.isWithin).max() })
-    }
-    let open = directories("fd/", ["cwd", "root", "exe"])
-    return open.isEmpty ? directories("map_files/", []) : open
-  }
-
-  private static func link(_ path: String) -> String? {
-    try? FileManager.default.destinationOfSymbolicLink(atPath: path)
-  }
+  private func isAdopted(_ directory: String) -> Bool { adopted.contains(directory) }
 
   private static func rows(_ file: String) -> [[String]] {
     ((try? PrivateFile.read(file)) ?? "").split(separator: "\n").map { line in

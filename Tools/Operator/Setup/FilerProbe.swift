@@ -26,6 +26,11 @@ final class FilerProbe {
   /// - Throws: why the directory cannot be served, with the remedy.
   init(_ filer: FilerSettings) throws(StorageError) {
     self.filer = filer
+    options = Self.options(for: filer)
+    client = try options.connect()
+  }
+
+  private static func options(for filer: FilerSettings) -> FilerOptions {
     var address = FilerAddress(
       host: filer.host, path: filer.path,
       version: filer.version.flatMap { FilerAddress.Version(rawValue: $0.rawValue) },
@@ -34,12 +39,11 @@ final class FilerProbe {
       .init(ca: $0, certificate: filer.certificateFile, key: filer.keyFile)
     }
     // Under the name of a running MDS, the probe would end that server's opens and locks.
-    options = FilerOptions(
+    return FilerOptions(
       address: address,
       clientName: "p2pnfs init \(UInt64.random(in: 0...(.max)))",
       group: MultiThreadedEventLoopGroup.singleton, readTimeout: .seconds(5),
       problems: ProblemTracker(logger: Logger(label: "init") { _ in SwiftLogNoOpLogHandler() }))
-    client = try options.connect()
   }
 
   deinit { client.shutDown(keepsLocks: false) }
@@ -48,12 +52,36 @@ final class FilerProbe {
   /// its numbers keep the owners of files.
   /// - Throws: why the directory cannot be served, with the remedy.
   static func bestVersion(for filer: FilerSettings) throws(StorageError) -> FilerSettings.Version? {
+    if filer.isFollowed {
+      var failure = StorageError("it exports nothing")
+      for export in try exports(of: filer) {
+        do { return try bestVersion(for: export) } catch { failure = error }
+      }
+      throw failure
+    }
     let probe = try FilerProbe(filer)
     let newest = FilerSettings.Version(rawValue: probe.client.facts.version.rawValue)
     guard filer.version == nil, probe.unknownOwner != nil else { return newest }
     var older = filer
     older.version = .v3
     return (try? FilerProbe(older)) == nil ? newest : .v3
+  }
+
+  /// The exports that a filer lists, except those within others.
+  private static func exports(of filer: FilerSettings) throws(StorageError) -> [FilerSettings] {
+    guard let list = options(for: filer).listExports() else {
+      throw StorageError(
+        "it is no directory here, and no host that replies to 'showmount -e'. Check the name, let "
+          + "the filer's mountd offer NFSv3, or give one export as \(filer.source):/PATH")
+    }
+    let paths = Set(list.keys.map(\.normalizedPath))
+    let outer = paths.sorted().filter { path in !paths.contains { $0 != path && path.isWithin($0) }
+    }
+    return outer.map { path in
+      var export = filer
+      (export.isFollowed, export.path) = (false, path)
+      return export
+    }
   }
 
   /// An owner or group of the directory or its first entries that would become nobody.
@@ -83,6 +111,16 @@ final class FilerProbe {
   static func findings(of export: ExportSettings, timeLimit: Duration) -> [String] {
     guard let filer = export.filer else { return [] }
     do {
+      if filer.isFollowed {
+        return try exports(of: filer).map { single in
+          do throws(StorageError) {
+            return
+              "\(single.path) is served with NFSv\(try FilerProbe(single).client.facts.version.rawValue)."
+          } catch {
+            return "\(single.path) stays on the filer: \(error)."
+          }
+        }
+      }
       return try FilerProbe(filer).findings(for: export, timeLimit: timeLimit)
     } catch {
       let effect = error.cause == .missingDirectory ? "It is not served" : "Its clients wait"

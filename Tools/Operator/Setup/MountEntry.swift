@@ -5,7 +5,7 @@ import Settings
 import Support
 
 /// A line of fstab(5).
-struct MountEntry: Equatable {
+struct MountEntry: Equatable, Codable {
   var source: String
   var directory: String
   var options: String
@@ -138,7 +138,7 @@ extension MountEntry {
 
   /// What is mounted on the directory.
   var present: MountEntry? {
-    let mounts = ClusterMounts.Mount.all(of: "self").map(\.entry)
+    let mounts = KernelMount.all(of: "self").map(\.entry)
     func top(_ path: String) -> MountEntry? { mounts.last { $0.directory == path } }
     // Resolving a mount point blocks if its server is down.
     return (top(directory) ?? top(LocalHost.canonical(directory)))
@@ -168,7 +168,7 @@ extension MountEntry {
   /// - Returns: false if it is busy.
   func unmount() async throws -> Bool {
     func mounts() -> [String] {
-      ClusterMounts.Mount.all(of: "self")
+      KernelMount.all(of: "self")
         .filter { $0.entry.directory == directory && $0.entry.type != "autofs" }.map(\.id)
     }
     guard let id = mounts().last else { return true }

@@ -41,7 +41,7 @@ public struct MountedPath {
       guard
         let real = try? FileManager.default.destinationOfSymbolicLink(
           atPath: "/proc/self/fd/\(file)"),
-        let mount = ClusterMounts.Mount.all(of: "self").first(where: {
+        let mount = KernelMount.all(of: "self").first(where: {
           facts.contains("mnt_id:\t\($0.id)")
         }),
         let server = mount.entry.server

@@ -46,6 +46,7 @@ public struct PeerRemoval: Sendable {
     if !force, let remote = await ClusterMounts.describeRemote() {
       throw SetupError("the peer serves \(remote). Nothing was changed. Unmount, or add --force.")
     }
+    try await Adoption.remove(force: force)
     let table = try MountEntry.all()
     let directories = keepsMounts ? [] : table.filter(\.isAdded).map(\.directory)
     if let dependent = table.first(where: {
@@ -139,7 +140,7 @@ public struct PeerRemoval: Sendable {
 
   /// The present mounts, except those that the kernel or an automounter makes again by itself.
   private func mountsToRestore(from server: Endpoint) throws -> [MountEntry] {
-    let table = ClusterMounts.Mount.all(of: "self")
+    let table = KernelMount.all(of: "self")
     return try mounts.local.compactMap { mount in
       let parent = table.first { $0.id == mount.parent }?.entry
       if parent?.type == "autofs" { return nil }

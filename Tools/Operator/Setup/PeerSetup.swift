@@ -34,6 +34,8 @@ public struct PeerSetup: Sendable {
   public var readAheadKiB: Int?
   /// Whether the peer gets the system's keytab if the server uses Kerberos.
   public var sharesMachineKey = false
+  /// Whether the node's own mounts of the followed filers are served through the peer.
+  public var adopts = false
 
   private let server: Endpoint
   private let keys: [[UInt8]]
@@ -49,6 +51,13 @@ public struct PeerSetup: Sendable {
   public init(server: Endpoint, keys: String) throws {
     self.server = server
     self.keys = try KeyFile.read(Array(keys.utf8), file: "--key or --key-file").keys
+  }
+
+  /// Prints what an adoption would do, and changes nothing.
+  /// - Throws: ``SetupError``.
+  public func printPlan() async throws {
+    _ = try await verify()
+    try await Adoption.printPlan(server: server, keys: keys)
   }
 
   /// Verifies the server and the key, writes the files, starts the peer and mounts the export.
@@ -73,6 +82,10 @@ public struct PeerSetup: Sendable {
     // An existing configuration may name a shared directory, whose owner must not be changed.
     if text != nil || Self.newOwner(of: peer.cache.path) != nil { try checkCache(peer.cache.path) }
     let (authority, status) = try await verify()
+    if adopts {
+      try Adoption.check()
+      try await Adoption.printPlan(server: server, keys: keys)
+    }
     entry?.restrict(to: status.exports(shownAt: mount?.export ?? "/"))
     let table = try MountEntry.all()
     var nodeMount: NodeMount?
@@ -160,6 +173,8 @@ public struct PeerSetup: Sendable {
     if wasInterrupted, unit.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
     let isRunning = try await unit.activate(
       dropIn: dropIn, hasChanged: text != nil || !hasKeys || wasInterrupted, starts: starts)
+    // The MDS admits the peer only when that service has reported the node's rights.
+    if adopts { try await Adoption.enable(starts: isRunning) }
     if isRunning {
       unlink(Self.progressFile)
       try await waitUntilReady(peer)
@@ -173,6 +188,11 @@ public struct PeerSetup: Sendable {
     try await nodeMount?.preferPeer(status, isRunning: isRunning)
     try await nodeMount?.install(mountsNow: isRunning, isNewPeer: former == nil || wasInterrupted)
     try await reviewTable(formerServers: former?.mds.filter { !peer.mds.contains($0) } ?? [])
+    if adopts, isRunning {
+      try await Adoption.printOutcome {
+        $0.bypassed == nil || $0.bypassed == RoutePolicy.nodeBypass
+      }
+    }
   }
 
   /// Updates the lines that earlier runs have added, and names the other lines that need attention.
@@ -375,7 +395,13 @@ public struct PeerSetup: Sendable {
     let reason: String
     do {
       let address = HostPort(host: server.host, port: server.port)
-      let status = try await Prober(group: group).clientStatus(at: address)
+      var status = ClientStatus(offersLayouts: true, dataServers: [], problems: [])
+      do throws(ConnectionFault) {
+        status = try await Prober(group: group).clientStatus(at: address)
+      } catch {
+        // A followed filer's exports admit a node only once it has joined.
+        guard adopts, error == .wrongKey || error == .stalled else { throw error }
+      }
       let client = JoinClient(host: server.host, port: server.port, keys: keys, group: group)
       let authority = try await client.discoverCA()
       LocalHost.report("The metadata server \(server) accepts the key.")
@@ -391,7 +417,8 @@ public struct PeerSetup: Sendable {
       // CLIENT_STATUS needs no key, so the server has refused the address.
       reason = """
         no export admits this node's address. Add it to 'clients' in the server's \
-        /etc/p2pnfs/mds.yml, and run 'systemctl reload p2pnfs-mds' there.
+        /etc/p2pnfs/mds.yml, and run 'systemctl reload p2pnfs-mds' there. If the server follows a \
+        whole filer, add --adopt instead.
         """
     } catch {
       let fault = ConnectionFault(error)

@@ -25,7 +25,7 @@ public struct ServerConfiguration: Sendable {
         source: filer.source.yamlScalar, version: filer.version?.rawValue,
         port: filer.port.map { "\($0)" })
       // The root of the namespace cannot have serve.metadata.
-      return filer.path == "/" ? lines + ["pseudo: /filer"] : lines
+      return filer.path == "/" && !filer.isFollowed ? lines + ["pseudo: /filer"] : lines
     }
   }
 
@@ -43,9 +43,13 @@ public struct ServerConfiguration: Sendable {
     var lines = ["# 'p2pnfs config example mds --all' describes every key.", "role: mds"]
     let hosts = exports.flatMap(\.clients).map(\.host)
     let ipv6 = hosts.compactMap { CIDR($0) }.filter { !$0.network.isIPv4 }
+    let followsIPv6 = exports.compactMap(\.filer).filter(\.isFollowed)
+      .contains { LocalHost.resolve($0.host).contains { !$0.isIPv4 } }
     if let address {
       lines.append("listen: \(Endpoint(host: "\(address)", port: port).description.yamlScalar)")
-    } else if ipv6.count == hosts.count || ipv6.contains(where: { $0.prefixLength > 0 }) {
+    } else if !hosts.isEmpty && ipv6.count == hosts.count || followsIPv6
+      || ipv6.contains(where: { $0.prefixLength > 0 })
+    {
       lines.append("listen: \"[::]:\(port)\"")
     } else if port != 2049 {
       lines.append("listen: 0.0.0.0:\(port)")
@@ -54,6 +58,7 @@ public struct ServerConfiguration: Sendable {
     for export in exports {
       lines.append("  - " + export.location.joined(separator: "\n    "))
       defer { lines += export.options.map { "    " + $0 } }
+      if export.filer?.isFollowed == true { continue }
       if let clientsFile {
         lines.append("    clients_from: \(clientsFile.yamlScalar)")
         continue
@@ -127,6 +132,11 @@ public struct ServerConfiguration: Sendable {
 }
 
 extension ServerConfiguration {
+  /// Creates a configuration with all exports of a filer.
+  public init(following filer: FilerSettings) {
+    self.init(exports: [Export(path: "/", clients: [], filer: filer)], port: 2049)
+  }
+
   /// Creates a configuration with one export.
   /// - Parameter directory: a local directory; it is ignored if there is a `filer`.
   /// - Parameter flavors: the values of `sec`, separated by commas or colons.

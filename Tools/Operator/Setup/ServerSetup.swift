@@ -107,7 +107,10 @@ public struct ServerSetup {
       let clients = export.clients.map { $0.text(defaults: export.defaults) }
         .joined(separator: ", ")
       let access = export.clientsFile.map { "follows " + $0 } ?? export.defaults.access.rawValue
-      LocalHost.report("Export \(export.pseudo) (\(access)) admits \(clients)")
+      LocalHost.report(
+        export.filer?.isFollowed == true
+          ? "All exports of \(export.path) are offered. Each node gets what the filer gives it."
+          : "Export \(export.pseudo) (\(access)) admits \(clients)")
       // A filer is examined after the start, which also starts the statd that its locks need.
       for line in lines + FilerProbe.findings(of: export, timeLimit: timeLimit) {
         LocalHost.report("  " + line)
@@ -154,7 +157,7 @@ public struct ServerSetup {
       .map { values[$0.key.replacing("serve.metadata", with: "pseudo")] }
     for (index, export) in original.settings.exports.enumerated() {
       if !file.choosesMetadata(export: index), !plain.contains(export.pseudo),
-        export.flavors.contains(.sys)
+        export.flavors.contains(.sys) || export.filer?.isFollowed == true
       {
         // Where this is impossible, the export's findings say that metadata is off.
         file = (try? file.serving(export: index, metadata: true, privateFiles: nil)) ?? file
@@ -293,7 +296,10 @@ public struct ServerSetup {
   static func joinHost(_ server: MetadataServerSettings, addresses: [IPAddress]) -> String {
     if let advertised = server.advertise { return advertised.address.description }
     guard server.listen.isEverywhere else { return server.listen.host }
-    let ranges = server.exports.flatMap(\.clients).flatMap(\.host.ranges)
+    // The nodes of a followed filer are probably in that filer's network.
+    let filers = server.exports.compactMap(\.filer).filter(\.isFollowed)
+      .flatMap { LocalHost.resolve($0.host) }.compactMap { CIDR("\($0)") }
+    let ranges = server.exports.flatMap(\.clients).flatMap(\.host.ranges) + filers
     func distance(_ address: IPAddress) -> UInt128 {
       ranges.filter { $0.network.isIPv4 == address.isIPv4 }
         .map { $0.contains(address) ? 0 : $0.network.number ^ address.number }.min() ?? .max
@@ -310,7 +316,11 @@ public struct ServerSetup {
     let endpoint = Endpoint(host, defaultPort: port) ?? Endpoint(host: host, port: port)
     let isPlain = endpoint.port == 2049 && !endpoint.host.contains(":")
     var words = ["p2pnfs", "join", isPlain ? endpoint.host : endpoint.description]
-    if let path = export ?? (server.exports.count == 1 ? server.exports[0].pseudo : nil) {
+    if server.exports.contains(where: {
+      $0.filer?.isFollowed == true && export ?? $0.pseudo == $0.pseudo
+    }) {
+      words.append("--adopt")
+    } else if let path = export ?? (server.exports.count == 1 ? server.exports[0].pseudo : nil) {
       // During a trial, a node may have the kernel's server mounted under the export's name.
       let name = server.isTrial ? nil : path.split(separator: "/").last
       words += ["--export", path, "--mount", "/mnt/\(name ?? "p2pnfs")"]

@@ -16,6 +16,11 @@ struct InitCommand: AsyncParsableCommand {
 
         p2pnfs init /srv/data --clients 10.0.0.0/24
 
+      Given a filer's name alone, it offers all that the filer exports, and follows its changes. \
+      Each node gets what the filer gives that node, and keeps its paths with 'join --adopt'.
+
+        p2pnfs init filer
+
       Given a filer's export, it connects to the filer, chooses a version of NFS, and says what \
       the filer allows. It needs no mount. The clients can come from the filer's exports file. \
       A further export of a filer is added to those in mds.yml.
@@ -34,7 +39,9 @@ struct InitCommand: AsyncParsableCommand {
       """)
 
   @Argument(
-    help: ArgumentHelp("The directory to export, or a filer's HOST:/PATH.", valueName: "DIR"),
+    help: ArgumentHelp(
+      "The directory to export, a filer's HOST:/PATH, or a filer's HOST for all its exports.",
+      valueName: "DIR"),
     completion: .directory)
   var directory: String?
 
@@ -124,6 +131,12 @@ struct InitCommand: AsyncParsableCommand {
     fromExports != nil || filerVersion != nil || filerPort != nil
   }
 
+  /// The filer that the argument names alone, unless a directory has that name.
+  private var followed: FilerSettings? {
+    guard let directory, clients.isEmpty, access(directory, F_OK) != 0 else { return nil }
+    return FilerSettings(following: directory) ?? FilerSettings(following: "[\(directory)]")
+  }
+
   /// Whether the arguments describe a new export, as opposed to changing the existing ones.
   private var describesExport: Bool {
     !clients.isEmpty || writable || hasFilerOptions || sec != nil
@@ -137,7 +150,12 @@ struct InitCommand: AsyncParsableCommand {
     {
       throw ValidationError("--take-over and --switch-back can be combined only with --force")
     }
-    if hasFilerOptions, directory.flatMap(FilerSettings.init(source:)) == nil {
+    if followed != nil, writable || fromExports != nil || filerPort != nil || sec != nil {
+      throw ValidationError(
+        "--writable, --from-exports, --filer-port and --sec need a single export, as in filer:/data"
+      )
+    }
+    if hasFilerOptions, followed == nil, directory.flatMap(FilerSettings.init(source:)) == nil {
       throw ValidationError(
         "--from-exports, --filer-version and --filer-port need a filer's export, as in filer:/data"
           + (fromExports == nil ? "" : "; for a local directory, set clients_from in mds.yml"))
@@ -145,7 +163,7 @@ struct InitCommand: AsyncParsableCommand {
     if fromExports != nil, !clients.isEmpty || writable || sec != nil {
       throw ValidationError("--from-exports replaces --clients, --writable and --sec")
     }
-    if describesExport, fromExports == nil, directory == nil || clients.isEmpty,
+    if describesExport, followed == nil, fromExports == nil, directory == nil || clients.isEmpty,
       isatty(STDIN_FILENO) != 1
     {
       throw Self.missingExport
@@ -172,6 +190,10 @@ struct InitCommand: AsyncParsableCommand {
   }
 
   private func configuration() throws -> ServerConfiguration {
+    if var filer = followed {
+      filer.version = filerVersion
+      return ServerConfiguration(following: filer)
+    }
     let path = try directory ?? ask("Directory to export", suggesting: nil)
     var filer = FilerSettings(source: path)
     filer?.version = filerVersion

@@ -18,6 +18,10 @@ struct JoinCommand: AsyncParsableCommand {
       p2pnfs-peer, waits until it serves, and runs 'p2pnfs doctor'. A second run changes only \
       what its arguments change. If /etc/fstab already has the mount, that line is used.
 
+      With --adopt, the node's mounts of the filer in fstab, systemd units and autofs maps use \
+      p2pnfs, and none of those files changes. A busy writable mount waits for its jobs to end. \
+      The node goes back to the filer while the metadata server is out of reach.
+
       Other users can see --key in the process list, and the shell saves it in its history. To \
       avoid that, omit it and paste the key at the prompt, or use --key-file:
 
@@ -35,6 +39,12 @@ struct JoinCommand: AsyncParsableCommand {
       return server
     })
   var server: Endpoint
+
+  @Flag(help: "Serve this node's mounts of the filer through p2pnfs, at the same paths.")
+  var adopt = false
+
+  @Flag(help: "With --adopt, print what would become of each NFS mount, and change nothing.")
+  var dryRun = false
 
   @Option(help: "The cluster key. (default: the one in /etc/p2pnfs/key, or else ask for it)")
   var key: String?
@@ -92,6 +102,8 @@ struct JoinCommand: AsyncParsableCommand {
 
   func validate() throws {
     if key != nil, keyFile != nil { throw ValidationError("give either --key or --key-file") }
+    if dryRun, !adopt { throw ValidationError("--dry-run needs --adopt") }
+    if adopt, mount != nil { throw ValidationError("give either --adopt or --mount") }
     if export != nil, mount == nil { throw ValidationError("--export needs --mount") }
     if nconnect != nil, mount == nil { throw ValidationError("--nconnect needs --mount") }
     try check("nconnect", nconnect, 1...16)
@@ -110,6 +122,8 @@ struct JoinCommand: AsyncParsableCommand {
   func run() async throws {
     try PeerSetup.checkMachine()
     var setup = try PeerSetup(server: server, keys: readKeys())
+    setup.adopts = adopt
+    if dryRun { return try await setup.printPlan() }
     setup.cacheDirectory = cacheDir
     setup.cacheBytes = cacheSize.flatMap { ByteSize($0) }?.bytes
     setup.advertise = advertise.flatMap { AdvertisedAddress($0) }

@@ -18,8 +18,12 @@ struct Mounts: AsyncParsableCommand {
   @Flag(help: "List only the mounts that block while this node's peer is stopped.")
   var peer = false
 
+  @Flag(help: "Instead, list the mount points in /etc/fstab that name this node's cluster.")
+  var fstab = false
+
   func run() async throws {
     guard geteuid() == 0 else { throw ValidationError("this command must run as root; use sudo") }
+    if fstab { return try ClusterMounts(includesMDS: true).listed().forEach { print($0) } }
     // A container or a chroot may see the mounts of a peer that is not its own.
     if PeerSetup.hasJoined {
       let mounts = await ClusterMounts(includesMDS: !peer).withoutOtherServers()

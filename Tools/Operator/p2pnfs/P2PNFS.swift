@@ -30,9 +30,11 @@ struct P2PNFS: AsyncParsableCommand {
       Shell completion: p2pnfs --generate-completion-script bash
       """,
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
+    subcommands: [AdoptionServiceCommand.self, MountHelperCommand.self],
     groupedSubcommands: [
       CommandGroup(
-        name: "Setup", subcommands: [InitCommand.self, JoinCommand.self, LeaveCommand.self]),
+        name: "Setup",
+        subcommands: [InitCommand.self, JoinCommand.self, BypassCommand.self, LeaveCommand.self]),
       CommandGroup(
         name: "Monitoring",
         subcommands: [

@@ -2,6 +2,7 @@ import AdminAPI
 import ArgumentParser
 import Commands
 import Reports
+import Setup
 
 /// `p2pnfs status`
 struct Status: AsyncParsableCommand {
@@ -15,6 +16,9 @@ struct Status: AsyncParsableCommand {
       A node or rack that is far slower than the others and delays them is shown for ten minutes, \
       or until it is fast again. It makes the metadata server DEGRADED. What has limited the reads \
       through a single peer is shown as long, but does not affect the health.
+
+      As root on a node that has adopted its mounts, it also lists the route of each, and those \
+      that wait for their jobs to end.
 
       The exit status does not depend on the health unless you pass --ready or --healthy. It is 2 \
       if the daemon does not reply.
@@ -43,10 +47,13 @@ struct Status: AsyncParsableCommand {
       print(String(decoding: try await node.get("/readyz"), as: UTF8.self), terminator: "")
       return
     }
+    let adoption = node.isGiven ? nil : AdoptionStatus.load()
+    // The mounts matter most when the peer does not reply.
+    defer { if let adoption, !json { print("\n" + adoption.lines.joined(separator: "\n")) } }
     let document = try await node.status()
     let report = StatusReport(document, notReadyReason: try await node.notReadyReason())
     if json {
-      print(String(decoding: try report.json(), as: UTF8.self))
+      print(String(decoding: try report.json(adoption: adoption), as: UTF8.self))
     } else {
       print(counters ? report.summary + "\n\n" + report.counters : report.summary)
     }

@@ -33,11 +33,13 @@ public struct StatusReport: Sendable {
   }
 
   /// The status document with the additional key `health`.
+  /// - Parameter adoption: the value of the key `adoption`; nil to omit it.
   /// - Throws: `EncodingError` if it contains a number that is not finite.
-  public func json() throws -> [UInt8] {
+  public func json(adoption: (any Encodable)? = nil) throws -> [UInt8] {
     let bytes = try document.json()
     guard case .object(var members)? = JSONText.value(bytes) else { return bytes }
     members["health"] = .string(health.rawValue)
+    if let adoption { members["adoption"] = JSONText.value(try JSONText.encoded(adoption)) }
     return try JSONText.encoded(members, isPretty: true)
   }
 

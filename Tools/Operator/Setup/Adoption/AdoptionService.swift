@@ -1,0 +1,159 @@
+import AdminAPI
+import ClusterRPC
+import FilerClients
+import Glibc
+import Settings
+import Support
+import Synchronization
+
+/// p2pnfs-adopt.service: keeps each mount of a followed filer on the route that it should take.
+///
+/// It runs as root and apart from the peer, so that it can take the node back to the filer when the
+/// peer or the MDS has failed.
+public final class AdoptionService: Sendable {
+  private struct Knowledge {
+    var rights = RightsFinder.Result()
+    /// The last reply of the MDS; nil if the last call has failed.
+    var reply: RightsCall.Reply?
+    var failure: String?
+    var admitting: [String] = []
+    var peerReadyAt: Int?
+    var peerRepliedAt: Int?
+  }
+
+  /// For how long a peer may be away for a restart.
+  private static let restartSeconds = 5
+  /// For how long the MDS and the peer must have worked again before the node returns.
+  private static let returnSeconds = 10
+  /// For how long the mounts of a boot wait for the peer.
+  private static let bootSeconds = 20
+
+  private let peer: PeerSettings
+  private let link: MDSLink
+  private let knowledge = Mutex(Knowledge())
+
+  /// - Throws: ``SetupError`` or `ConfigurationError` if this machine is no peer.
+  public init() throws {
+    try PeerSetup.checkMachine()
+    guard case .peer(let peer) = try PeerSetup.settingsInUse() else {
+      throw SetupError("\(PeerSetup.configurationFile) must have 'role: peer'")
+    }
+    self.peer = peer
+    link = MDSLink(peer)
+  }
+
+  /// Runs until the process is ended.
+  /// - Throws: the reason why its files cannot be written.
+  public func run() async throws {
+    try LocalHost.makeDirectory(AdoptionFiles.directory, mode: 0o700)
+    Stage.clear()
+    try await withThrowingTaskGroup(of: Void.self) { tasks in
+      tasks.addTask { try await self.callMDS() }
+      tasks.addTask { try await self.askFilers() }
+      tasks.addTask { try await self.watchPeer() }
+      tasks.addTask { try await self.keepPolicy() }
+      tasks.addTask { try await MountKeeper().run() }
+      try await tasks.next()
+    }
+  }
+
+  private func callMDS() async throws {
+    while true {
+      let rights: RightsFinder.Result = knowledge.withLock { $0.rights }
+      do {
+        // After a restart of this service, the MDS keeps the findings of the previous process.
+        let reply = try await link.report(rights.areas.isEmpty ? nil : rights.findings)
+        knowledge.withLock { ($0.reply, $0.failure, $0.admitting) = (reply, nil, reply.admitting) }
+      } catch {
+        let text: String = (error as? SetupError)?.description ?? ConnectionFault(error).text
+        knowledge.withLock { ($0.reply, $0.failure) = (nil, text) }
+      }
+      for _ in 0..<10 where await !link.isBroken {
+        try await Task.sleep(for: .milliseconds(200))
+        if knowledge.withLock({ $0.rights.findings }) != rights.findings { break }
+      }
+    }
+  }
+
+  private func askFilers() async throws {
+    let finder = RightsFinder()
+    while true {
+      let rights: RightsFinder.Result = await finder.find(in: await link.areas)
+      knowledge.withLock { $0.rights = rights }
+      try await Task.sleep(for: .milliseconds(rights.areas.isEmpty ? 200 : 1000))
+    }
+  }
+
+  private func watchPeer() async throws {
+    let address: Endpoint = peer.admin.listen.local
+    let client = AdminClient(host: address.host, port: address.port, timeout: .seconds(4))
+    while true {
+      let reply = try? await client.get("/readyz")
+      let isDrained: Bool = ["draining", "not serving"].contains {
+        reply?.body.starts(with: $0.utf8) == true
+      }
+      knowledge.withLock { knowledge in
+        if reply?.status == 200 { knowledge.peerReadyAt = AdoptionFiles.now }
+        if reply?.status == 200 || isDrained { knowledge.peerRepliedAt = AdoptionFiles.now }
+      }
+      try await Task.sleep(for: .seconds(1))
+    }
+  }
+
+  private func keepPolicy() async throws {
+    let start: Int = AdoptionFiles.now
+    var saved: RoutePolicy? = RoutePolicy.load()
+    var policy: RoutePolicy = saved ?? RoutePolicy()
+    var failedAt: Int?
+    var isSettled = false
+    policy.connections = NodeSize.local.connections
+    policy.hasKerberos = LocalHost.exists("/etc/krb5.keytab")
+    while true {
+      let known: Knowledge = knowledge.withLock { $0 }
+      let now: Int = AdoptionFiles.now
+      if !known.rights.areas.isEmpty
+        || known.reply.map({ $0.isSurveyed && $0.areaCount == 0 }) == true
+      {
+        policy.hosts.merge(known.rights.hosts) { $1 }
+        policy.offers = known.rights.offers(admitting: known.admitting)
+      }
+      policy.mountAddress = policy.mountAddress ?? ClusterMounts(includesMDS: false).mountAddress
+      let isPeerReady: Bool = known.peerReadyAt.map { now - $0 <= Self.restartSeconds } ?? false
+      policy.isPeerSilent =
+        known.failure != nil || now - (known.peerRepliedAt ?? start) > Self.restartSeconds
+      var fault: String? = known.failure.map { "the MDS is out of reach (\($0))" }
+      if known.reply?.isInGrace == true { fault = "the MDS is in its grace period" }
+      if !isPeerReady { fault = fault ?? "this node's peer is not ready" }
+      let isAdmitted: Bool =
+        known.reply?.isSurveyed == true && known.rights.areas.count == known.reply?.areaCount
+        && known.rights.outcomes.allSatisfy {
+          $0.value.obstacle != nil || known.admitting.contains($0.key)
+        }
+      // A first call that fails may only have come before the peer has its certificate.
+      isSettled =
+        isSettled || fault == nil && isAdmitted || now - start >= Self.bootSeconds
+        || known.failure != nil && now - start >= Self.restartSeconds
+      if isSettled, fault != nil { failedAt = now }
+      if failedAt.map({ now - $0 < Self.returnSeconds }) == true {
+        fault = fault ?? "the MDS and the peer have only just come back"
+      }
+      if known.reply?.isBypassed == true { fault = "'p2pnfs bypass' was run on the MDS" }
+      if LocalHost.exists(AdoptionFiles.bypass) { fault = RoutePolicy.nodeBypass }
+      policy.absence = fault
+      for mount in AdoptedMount.load().values where mount.route == .filer && policy.hasKerberos {
+        guard MountStack.visible()[mount.line.directory]?.top.entry.option("sec") == "sys",
+          let offer = policy.offer(for: mount)
+        else { continue }
+        policy.plainOffers.insert(offer.pseudo)
+      }
+      if isSettled, policy != saved {
+        if policy.absence != saved?.absence || saved == nil {
+          LocalHost.report(fault.map { "Using the filer, because \($0)." } ?? "Using p2pnfs.")
+        }
+        try policy.save()
+        saved = policy
+      }
+      try await Task.sleep(for: .milliseconds(250))
+    }
+  }
+}
