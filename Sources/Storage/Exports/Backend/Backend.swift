@@ -20,6 +20,8 @@ package enum LookupResult {
   case object(ExportedObject)
   /// The root of an export, which may belong to another back end.
   case root(of: any BackendExport)
+  /// An export of external storage that has not started. Its name exists, but cannot be entered.
+  case waiting(WaitingExport)
 }
 
 /// One part of the namespace: the pseudo file system, or a `StorageBackend`. It supplies names and

@@ -115,13 +115,14 @@ package final class PseudoBackend: Backend {
   /// export, otherwise the pseudo directory itself.
   /// - Parameter caller: nil for the server itself.
   /// - Throws: NFS4ERR_WRONGSEC if the export would admit the caller with another flavor;
-  ///   NFS4ERR_DELAY if it has not started; NFS4ERR_NOENT if external storage lacks its directory.
+  ///   NFS4ERR_DELAY if it is of a disk and has not started.
   package func occupant(of node: PseudoNode, for caller: Caller?) throws(Nfsstat4) -> LookupResult {
     if let caller, let export = node.definition, !node.isRoot, !export.admits(caller) {
       if export.admits(caller.withAnyFlavor) { throw .NFS4ERR_WRONGSEC }
     } else if let entry = node.entry, !entry.isHidden {
       if let export = entry.export { return .root(of: export) }
-      throw entry.waiting?.isMissing == true ? .NFS4ERR_NOENT : .NFS4ERR_DELAY
+      guard let waiting = entry.waiting, entry.storage.isExternal else { throw .NFS4ERR_DELAY }
+      return .waiting(waiting)
     }
     return .object(ExportedObject(object(at: node)))
   }

@@ -17,6 +17,7 @@ struct Namespace: Sendable {
     case .root(let export):
       guard let backend = backends[export.storage] else { throw .NFS4ERR_DELAY }
       return try backend.root(of: export)
+    case .waiting(let export): throw export.isMissing ? .NFS4ERR_NOENT : .NFS4ERR_DELAY
     }
   }
 
@@ -68,12 +69,8 @@ struct Namespace: Sendable {
     }
     // No lookup in an export of external storage would lead back to the exports below it. The
     // caller must still be able to search the directory above, whether or not that export waits.
-    do throws(Nfsstat4) {
-      if let above {
-        _ = try backends.backend(of: above).find(node.directory.name, in: above, for: caller)
-      }
-    } catch {
-      guard error == .NFS4ERR_DELAY || error == .NFS4ERR_NOENT else { throw error }
+    if let above {
+      _ = try backends.backend(of: above).find(node.directory.name, in: above, for: caller)
     }
     return ExportedObject(backends.pseudo.object(at: node))
   }
