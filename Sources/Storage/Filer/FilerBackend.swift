@@ -96,6 +96,13 @@ package final class FilerBackend: StorageBackend, SpaceManagement, ServerSideCop
     return .object(ExportedObject(found))
   }
 
+  package func checkChange(
+    of name: [UInt8], in directory: ExportedObject, isNew: Bool, for caller: Caller
+  ) throws(Nfsstat4) {
+    let directory = own(directory)
+    _ = try directory.export.mutator.writer(of: directory, [name], caller)
+  }
+
   package func findCached(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
     -> ExportedObject?
   {

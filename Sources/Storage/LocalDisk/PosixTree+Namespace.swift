@@ -68,6 +68,15 @@ extension PosixTree {
     try names.lookup(name, in: own(directory), for: caller)
   }
 
+  package func checkChange(
+    of name: [UInt8], in directory: ExportedObject, isNew: Bool, for caller: Caller
+  ) throws(Nfsstat4) {
+    _ =
+      isNew
+      ? try mutator.directory(own(directory), forNew: name, caller)
+      : try permissions.checkModifiableDirectory(own(directory), [name], caller)
+  }
+
   package func findCached(_ name: [UInt8], in directory: ExportedObject, for caller: Caller)
     throws(Nfsstat4) -> ExportedObject?
   {

@@ -51,6 +51,49 @@ import VFS
     }
   }
 
+  @Test("LINK of a pseudo directory checks the new name and its directory first")
+  func linkOrder() throws {
+    try fixture.file("export/file")
+    let exports: [ExportDefinition] = [disk(at: "/rw"), disk(at: "/ro", isWritable: false)]
+    let tree: ExportTree = try fixture.tree(exports).exported
+    func link(as name: String, in path: String) -> Nfsstat4 {
+      tree.status { () throws(Nfsstat4) in
+        try tree.capabilities.namespace.link(
+          tree.root(), as: bytes(name), in: tree.walk(path), for: rootCaller)
+      }
+    }
+    #expect(link(as: "..", in: "rw") == .NFS4ERR_BADNAME)
+    #expect(link(as: "file", in: "ro") == .NFS4ERR_EXIST)
+    #expect(link(as: "new", in: "ro") == .NFS4ERR_ROFS)
+    #expect(link(as: "new", in: "") == .NFS4ERR_ROFS)
+    #expect(link(as: "new", in: "rw") == .NFS4ERR_ISDIR)
+  }
+
+  @Test("RENAME with a pseudo directory checks the source before the target")
+  func renameOrder() throws {
+    try fixture.directory("export/gone")
+    let tree: ExportTree = try fixture.tree([disk(at: "/rw")]).exported
+    let pseudo: ExportedObject = try tree.root()
+    let local: ExportedObject = try tree.walk("rw")
+    let gone: ExportedObject = try tree.walk("rw/gone")
+    try #require(rmdir(fixture.path("export/gone")) == 0)
+    func move(_ name: String, _ from: ExportedObject, _ newName: String, _ to: ExportedObject)
+      -> Nfsstat4
+    {
+      tree.status { () throws(Nfsstat4) in
+        try tree.capabilities.namespace.rename(
+          bytes(name), in: from, to: bytes(newName), in: to, expecting: .anything,
+          replacing: .anything, for: rootCaller)
+      }
+    }
+    #expect(move("a", gone, "b", pseudo) == .NFS4ERR_STALE)
+    #expect(move("..", local, "b", pseudo) == .NFS4ERR_BADNAME)
+    #expect(move("a", local, "..", pseudo) == .NFS4ERR_BADNAME)
+    #expect(move("a", local, "b", pseudo) == .NFS4ERR_ROFS)
+    #expect(move("..", pseudo, "b", local) == .NFS4ERR_BADNAME)
+    #expect(move("a", pseudo, "..", gone) == .NFS4ERR_ROFS)
+  }
+
   @Test("LOOKUPP to a filer's export needs the right to search the directory above it")
   func searchAboveFiler() throws {
     try fixture.directory("export/private", mode: 0o700)

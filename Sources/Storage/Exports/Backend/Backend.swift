@@ -55,6 +55,11 @@ package protocol Backend: AnyObject, AttributeReading where Object: BackendObjec
   /// Returns the names in a directory, in any order, with the server's own permissions.
   /// - Throws: I/O errors.
   func childNames(of directory: ExportedObject) throws(Nfsstat4) -> [[UInt8]]
+  /// Makes the checks with which every change of a directory's entry begins.
+  /// - Parameter isNew: whether the change creates the entry.
+  /// - Throws: for an invalid name, or if the export does not let the caller change the directory.
+  func checkChange(of name: [UInt8], in directory: ExportedObject, isNew: Bool, for caller: Caller)
+    throws(Nfsstat4)
 }
 
 extension Backend {

@@ -96,6 +96,14 @@ package final class PseudoBackend: Backend {
     }
   }
 
+  package func checkChange(
+    of name: [UInt8], in directory: ExportedObject, isNew: Bool, for caller: Caller
+  ) throws(Nfsstat4) {
+    if isNew { throw refusal(toCreate: name, in: directory, for: caller) }
+    try NFS4.checkName(name)
+    throw refusal(.NFS4ERR_ROFS, of: directory, for: caller)
+  }
+
   // MARK: Names
 
   /// Returns what a caller finds when it looks up a pseudo directory or an export by its name.

@@ -208,10 +208,11 @@ extension ChangeRouter: NamespaceMutation {
         backend.own(object), as: name, in: backend.own(directory), for: caller)
     }
     try checkSameStorage(object, directory)
-    guard directory.storage != .pseudo else {
-      throw backends.pseudo.refusal(toCreate: name, in: directory, for: caller)
+    guard object.storage == directory.storage, let backend = backends.storage(of: object) else {
+      try backends.backend(of: directory)
+        .checkChange(of: name, in: directory, isNew: true, for: caller)
+      throw .NFS4ERR_ISDIR
     }
-    guard let backend = backends.storage(of: object) else { throw .NFS4ERR_ISDIR }
     return try call(backend)
   }
 
@@ -240,11 +241,12 @@ extension ChangeRouter: NamespaceMutation {
         expecting: source, replacing: target, for: caller)
     }
     try checkSameStorage(directory, newDirectory)
-    guard let backend = backends.storage(of: directory) else {
-      throw backends.pseudo.refusal(.NFS4ERR_ROFS, of: directory, for: caller)
-    }
-    guard newDirectory.storage != .pseudo else {
-      throw backends.pseudo.refusal(.NFS4ERR_ROFS, of: newDirectory, for: caller)
+    guard newDirectory.storage != .pseudo, let backend = backends.storage(of: directory) else {
+      for (name, directory) in [(name, directory), (newName, newDirectory)] {
+        try backends.backend(of: directory)
+          .checkChange(of: name, in: directory, isNew: false, for: caller)
+      }
+      throw .NFS4ERR_ROFS
     }
     return try call(backend)
   }

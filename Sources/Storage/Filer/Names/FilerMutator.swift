@@ -199,7 +199,7 @@ package struct FilerMutator {
   // MARK: Common steps
 
   /// Returns the caller's credential if the export lets the caller change these entries.
-  private func writer(of directory: FilerObject, _ names: [[UInt8]], _ caller: Caller)
+  func writer(of directory: FilerObject, _ names: [[UInt8]], _ caller: Caller)
     throws(Nfsstat4) -> AuthsysParms
   {
     try directory.requireDirectory()
