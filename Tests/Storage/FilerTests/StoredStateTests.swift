@@ -36,6 +36,29 @@ import Testing
     }
   }
 
+  @Test("the document of ended versions keeps its format and its counts")
+  func endedVersions() async throws {
+    struct Document: Decodable, Equatable {
+      let counts: [UInt64: UInt64]
+      let period: UInt64
+    }
+    try await BackendKind.nfsv4.run { mds in
+      try mds.place("f", "one")
+      let seen: FilerStatus = try #require(mds.walk("f").filer).lastSeen.status
+      let store: any StateStore = try mds.tree.store
+      let sample: String = #"{"counts":[7,1,\#(seen.fingerprint),2],"period":3}"#
+      try store.replace("sample", with: Array(sample.utf8))
+      let versions = try FilerVersions(
+        watcher: nil, store: store, document: "sample", problems: mds.tree.problems)
+      versions.end(seen)
+      #expect(versions.save())
+      let expected = Document(counts: [7: 1, seen.fingerprint: 3], period: 3)
+      #expect(try store.readJSON(Document.self, from: "sample") == expected)
+      _ = versions.watch(with: nil)
+      #expect(try store.readJSON(Document.self, from: "sample")?.period == 4)
+    }
+  }
+
   @Test(
     "a reload that names the filer differently keeps the open files", arguments: [BackendKind.nfsv4]
   )

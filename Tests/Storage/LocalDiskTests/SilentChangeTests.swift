@@ -3,6 +3,7 @@ import NFSv4
 import Support
 import Testing
 
+@testable import Exports
 @testable import Linux
 @testable import LocalDisk
 @testable import TestTree

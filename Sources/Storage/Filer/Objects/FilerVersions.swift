@@ -12,18 +12,14 @@ import Telemetry
 /// That of a settled object depends only on what the filer reports, so caches outlast a restart of
 /// the MDS. See `RemoteChange`.
 final class FilerVersions: Sendable {
-  /// The versions whose contents have changed although their attributes have not.
-  private struct Ended: Codable {
-    /// How often the state with each `FilerStatus.fingerprint` has ended.
+  /// The stored form of `ended`, in which a `FilerStatus.fingerprint` takes the place of the inode.
+  /// It includes the ctime, so all ctimes are 0 there, and a period covers all versions.
+  private struct Stored: Codable {
+    /// How often the state with each fingerprint has ended.
     var counts: [UInt64: UInt64] = [:]
-    /// How often all versions have ended, because `counts` was full.
+    /// How often all versions have ended.
     var period: UInt64 = 0
     var grants: ReadDelegations.Grants?
-
-    mutating func endAll() {
-      counts = [:]
-      period += 1
-    }
   }
 
   /// The document is rewritten as a whole. When it is full, peers check all their files again.
@@ -36,17 +32,21 @@ final class FilerVersions: Sendable {
   private let problems: ProblemTracker
   private let startSeconds = HostClock.coarse.seconds
   private let clock = Mutex(RemoteClock())
-  private let ended: Mutex<Ended>
-  private let isStored = Atomic(true)
-  private let saving = Mutex(())
+  private let ended: EndedVersions
+  /// The grants in the document. The lock is held while that is written.
+  private let saving: Mutex<ReadDelegations.Grants?>
 
   /// - Parameter watcher: see `ReadDelegations.watcher`.
   /// - Throws: if a shared store cannot be read.
   init(
     watcher: (any FilerClient)?, store: any StateStore, document: String, problems: ProblemTracker
   ) throws(StorageError) {
-    let stored = try store.readJSON(Ended.self, from: document) ?? Ended()
-    ended = Mutex(stored)
+    let stored = try store.readJSON(Stored.self, from: document) ?? Stored()
+    var table = EndedVersions.Table()
+    for (key, count) in stored.counts { table.end(inode: key, ctime: 0, count: count, limit: .max) }
+    if stored.period > 0 { table.end(0...0, count: stored.period) }
+    ended = EndedVersions(table, isStored: true)
+    saving = Mutex(stored.grants)
     current = Mutex(ReadDelegations(watcher: watcher, grants: stored.grants))
     self.store = store
     self.document = document
@@ -59,12 +59,11 @@ final class FilerVersions: Sendable {
   /// may return after such a change.
   /// - Returns: the previous watcher.
   func watch(with watcher: (any FilerClient)?) -> (any FilerClient)? {
-    let grants = ended.withLock { ended in
-      ended.endAll()
-      ended.grants?.lastingTokens = [:]
-      return ended.grants
+    let grants = saving.withLock { grants in
+      ended.update { $0.end(0...0) }
+      grants?.lastingTokens = [:]
+      return grants
     }
-    isStored.store(false, ordering: .releasing)
     save()
     let delegations = ReadDelegations(watcher: watcher, grants: grants)
     return current.withLock { exchange(&$0, with: delegations) }.watcher
@@ -97,7 +96,7 @@ final class FilerVersions: Sendable {
   /// Returns the change attribute of a settled object.
   func change(of object: FilerObject, _ seen: FilerObject.Snapshot) -> Changeid4 {
     let fingerprint = seen.status.fingerprint
-    let (count, period) = ended.withLock { ($0.counts[fingerprint] ?? 0, $0.period) }
+    let (count, period) = ended.counts(inode: fingerprint, ctime: 0)
     var bytes = ByteBuffer()
     let token = delegations.token(of: object, seen)
     bytes.writeMultipleIntegers(fingerprint, count, period, token)
@@ -107,28 +106,28 @@ final class FilerVersions: Sendable {
 
   /// Gives an object with these attributes another change attribute. Call `save` afterwards.
   func end(_ status: FilerStatus) {
-    ended.withLock { ended in
-      if ended.counts.count >= Self.endedLimit { ended.endAll() }
-      ended.counts[status.fingerprint, default: 0] += 1
-    }
-    isStored.store(false, ordering: .releasing)
+    ended.update { $0.end(inode: status.fingerprint, ctime: 0, limit: Self.endedLimit) }
   }
 
   /// Stores the ended versions if necessary. A failure is reported.
   /// - Returns: whether they are stored. Until then, peers must get no file.
   @discardableResult
   func save() -> Bool {
-    saving.withLock { _ in
-      let grants = delegations.takeChangedGrants()
-      if let grants { ended.withLock { $0.grants = grants } }
-      guard !isStored.exchange(true, ordering: .acquiringAndReleasing) || grants != nil else {
-        return true
+    saving.withLock { grants in
+      if let changed = delegations.takeChangedGrants() {
+        grants = changed
+        // The grants share the document, so the table must be stored again.
+        ended.update { _ in }
       }
+      guard !ended.isStored else { return true }
+      let table = ended.table
+      var stored = Stored(period: table.counts(inode: 0, ctime: 0).period, grants: grants)
+      for (version, count) in table.files { stored.counts[version.inode] = count }
       do {
-        try store.writeJSON(ended.withLock { $0 }, to: document)
+        try store.writeJSON(stored, to: document)
+        ended.recordStored(table)
         return true
       } catch {
-        isStored.store(false, ordering: .releasing)
         problems.report(Problem(.filerStateNotSaved, subject: document, detail: "\(error)"))
         return false
       }
@@ -143,7 +142,7 @@ final class FilerVersions: Sendable {
   var tableSizes: [TableSize] {
     [
       TableSize("remote_ctimes", clock.withLock { $0.sightings.count }),
-      TableSize("ended_versions", ended.withLock { $0.counts.count }),
+      TableSize("ended_versions", ended.table.files.count),
       TableSize("filer_delegations", delegations.count),
     ]
   }

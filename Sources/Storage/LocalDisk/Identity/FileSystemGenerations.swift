@@ -211,7 +211,7 @@ package final class FileSystemGenerations: Sendable {
     return EndedVersions(table, isStored: !lacksWatches)
   }
 
-  /// The number of entries in all ``EndedVersions`` at the last attempt to store them.
+  /// The number of entries in all `EndedVersions` at the last attempt to store them.
   package var endedVersionCount: Int { endedCount.load(ordering: .relaxed) }
 
   /// Stores the ended versions if they have changed.

@@ -1,3 +1,4 @@
+import Exports
 import Linux
 import NFSv4
 import Synchronization

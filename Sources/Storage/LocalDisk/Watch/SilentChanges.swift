@@ -1,4 +1,5 @@
 import Dispatch
+import Exports
 import Glibc
 import Linux
 import NFSv4

@@ -2,22 +2,21 @@ import Linux
 import NFSv4
 import Synchronization
 
-/// The versions of one file system's regular files, or of its directories, that have ended without
-/// a new ctime.
+/// The versions that have ended without a new ctime: those of one file system's regular files, of
+/// its directories, or of a filer's export.
 ///
-/// The change attribute of such a file is increased by a count, which never falls. That needs no
-/// write access, and programs see no new timestamp. ``FileSystemGenerations`` stores those of
-/// regular files.
+/// The change attribute of such a file includes a count, which never falls. That needs no write
+/// access, and programs see no new timestamp. Each back end stores the table in its own document.
 package final class EndedVersions: Sendable {
   package struct Table: Codable, Hashable, Sendable {
     /// The maximum numbers of single versions and of periods. Beyond them, entries are combined
     /// into a period, which also ends the other versions from that time. Higher limits make that
     /// rarer and the stored document larger.
-    static let fileLimit = 1024
-    static let periodLimit = 16
+    package static let fileLimit = 1024
+    package static let periodLimit = 16
 
-    private struct Version: Codable, Hashable {
-      var inode: UInt64
+    package struct Version: Codable, Hashable, Sendable {
+      package var inode: UInt64
       var ctime: Changeid4
     }
 
@@ -26,19 +25,26 @@ package final class EndedVersions: Sendable {
       var count: UInt64
     }
 
-    private var files: [Version: UInt64] = [:]
+    package private(set) var files: [Version: UInt64] = [:]
     fileprivate var periods: [Period] = []
     /// Whether peers may have blocks from the file system.
     package var isShared = false
     /// The time during which write-backs may have failed.
     package var losses: ClosedRange<Changeid4>?
 
+    package init() {}
+
     package var size: Int { files.count + periods.count }
 
+    /// Returns how often a version has ended by itself, and how often with its period.
+    package func counts(inode: UInt64, ctime: Changeid4) -> (own: UInt64, period: UInt64) {
+      let period: UInt64 = periods.reduce(0) { $0 &+ ($1.ctimes.contains(ctime) ? $1.count : 0) }
+      return (files[Version(inode: inode, ctime: ctime)] ?? 0, period)
+    }
+
     package func count(inode: UInt64, ctime: Changeid4) -> UInt64 {
-      periods.reduce(files[Version(inode: inode, ctime: ctime)] ?? 0) {
-        $0 &+ ($1.ctimes.contains(ctime) ? $1.count : 0)
-      }
+      let (own, period) = counts(inode: inode, ctime: ctime)
+      return own &+ period
     }
 
     /// Whether a file may have cached pages that the disk lacks. A later change keeps such pages.
@@ -47,9 +53,11 @@ package final class EndedVersions: Sendable {
       return status.change >= losses.lowerBound && status.btime.change <= losses.upperBound
     }
 
-    package mutating func end(inode: UInt64, ctime: Changeid4, count: UInt64 = 1) {
+    package mutating func end(
+      inode: UInt64, ctime: Changeid4, count: UInt64 = 1, limit: Int = fileLimit
+    ) {
       files[Version(inode: inode, ctime: ctime), default: 0] &+= count
-      guard files.count > Self.fileLimit else { return }
+      guard files.count > limit else { return }
       let ctimes = files.keys.map(\.ctime)
       end((ctimes.min() ?? ctime)...(ctimes.max() ?? ctime), count: files.values.max() ?? 1)
       files = [:]
@@ -74,7 +82,7 @@ package final class EndedVersions: Sendable {
   /// When this process began to use the table, in the format of a change attribute.
   package let loadedAt = HostClock.change()
 
-  init(_ table: Table, isStored: Bool, type: NfsFtype4 = .NF4REG) {
+  package init(_ table: Table, isStored: Bool, type: NfsFtype4 = .NF4REG) {
     self.type = type
     state = Mutex((table, isStored))
     isEmpty = Atomic(table.size == 0)
@@ -89,6 +97,12 @@ package final class EndedVersions: Sendable {
   package func count(of status: FileStatus) -> UInt64 {
     guard !isEmpty.load(ordering: .acquiring), status.type == type else { return 0 }
     return state.withLock { $0.table.count(inode: status.ino, ctime: status.change) }
+  }
+
+  /// See `Table.counts`.
+  package func counts(inode: UInt64, ctime: Changeid4) -> (own: UInt64, period: UInt64) {
+    guard !isEmpty.load(ordering: .acquiring) else { return (0, 0) }
+    return state.withLock { $0.table.counts(inode: inode, ctime: ctime) }
   }
 
   package func update(_ body: (inout Table) -> Void) {
@@ -106,5 +120,5 @@ package final class EndedVersions: Sendable {
     hasNewPeriod.exchange(false, ordering: .acquiringAndReleasing)
   }
 
-  func recordStored(_ table: Table) { state.withLock { $0.isStored = $0.table == table } }
+  package func recordStored(_ table: Table) { state.withLock { $0.isStored = $0.table == table } }
 }
