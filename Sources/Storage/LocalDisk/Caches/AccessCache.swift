@@ -67,19 +67,15 @@ struct AccessKey: Hashable, Sendable {
   var mode: Int32
 
   func hash(into hasher: inout Hasher) {
-    hasher.combine(object.inode)
+    hasher.combine(object.inode &* 8 &+ UInt64(truncatingIfNeeded: mode))
     hasher.combine(caller)
-    hasher.combine(mode)
   }
 }
 
 /// The cache key of a name lookup by one caller.
 package struct LookupKey: Hashable, Sendable {
-  package var directory: FileIdentity
-  /// Distinguishes a snapshot from its source, as in `AccessKey`.
-  package var device: UInt64
-  package var exportID: UInt32
-  package var caller: CallerIdentity
+  /// The check that the caller may search the directory.
+  var search: AccessKey
   package var name: [UInt8]
   /// The `ExportTable.serial`, because a reload can change where a name leads.
   private var table: Int
@@ -89,16 +85,13 @@ package struct LookupKey: Hashable, Sendable {
     name: [UInt8], table: Int = 0
   ) {
     self.table = table
-    self.directory = directory
-    self.device = device
-    self.exportID = exportID
-    self.caller = caller
+    search = AccessKey(
+      object: directory, device: device, exportID: exportID, caller: caller, mode: X_OK)
     self.name = name
   }
 
   package func hash(into hasher: inout Hasher) {
-    hasher.combine(directory.inode)
-    hasher.combine(caller)
+    hasher.combine(search)
     name.withUnsafeBytes { hasher.combine(bytes: $0) }
   }
 }

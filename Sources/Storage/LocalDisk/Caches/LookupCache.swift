@@ -10,27 +10,7 @@ import Support
 /// directory rather than per name. Mounting over a name does not change its directory, so any mount
 /// or unmount clears the cache.
 package struct LookupCache: Sendable {
-  /// A directory and the caller that searched it.
-  private struct Visit: Hashable, Sendable {
-    let directory: FileIdentity
-    let device: UInt64
-    let exportID: UInt32
-    let caller: CallerIdentity
-
-    init(_ key: LookupKey) {
-      directory = key.directory
-      device = key.device
-      exportID = key.exportID
-      caller = key.caller
-    }
-
-    func hash(into hasher: inout Hasher) {
-      hasher.combine(directory.inode)
-      hasher.combine(caller)
-    }
-  }
-
-  private var visits: AccessCache<Visit, Void>
+  private var visits: AccessCache<AccessKey, Void>
   private var results: AccessCache<LookupKey, NfsFh4>
   /// Counts mount changes, so that the result of a lookup that raced with one is not cached.
   private var generation = 0
@@ -42,7 +22,7 @@ package struct LookupCache: Sendable {
 
   /// The cached result, if the ctime of the directory is still `changed`.
   package func value(for key: LookupKey, changed: Int64, now: Int64) -> NfsFh4? {
-    guard visits.value(for: Visit(key), changed: changed, now: now) != nil else { return nil }
+    guard visits.value(for: key.search, changed: changed, now: now) != nil else { return nil }
     return results.value(for: key, changed: changed, now: now)
   }
 
@@ -66,7 +46,7 @@ package struct LookupCache: Sendable {
     _ handle: NfsFh4, for key: LookupKey, changed: Int64, now: Int64, since began: Int
   ) {
     guard began == generation else { return }
-    visits.insert((), for: Visit(key), changed: changed, now: now)
+    visits.insert((), for: key.search, changed: changed, now: now)
     results.insert(handle, for: key, changed: changed, now: now)
   }
 }
