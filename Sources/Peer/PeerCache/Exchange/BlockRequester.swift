@@ -8,7 +8,6 @@ import NIOPosix
 import ONCRPC
 import Support
 import Swarm
-import Synchronization
 
 /// Sends FETCH calls, and avoids transferring bytes that the cache has under another name.
 ///
@@ -43,34 +42,16 @@ package final class BlockRequester: Sendable {
 
   typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
 
-  /// After this many consecutive blocks or pages of a file whose data was not already cached, the
-  /// peer stops requesting manifests first, until it receives a duplicate. A lower value saves
-  /// round trips; a higher one avoids downloading more duplicates.
-  private static let newBlockLimit = 32
-  /// A page of a short READ counts this many times, because a manifest saves few of its bytes.
-  private static let shortReadWeight = 8
-  /// Beyond that limit, one small file in this many is still described, because only the MDS knows
-  /// whether another peer has its bytes.
-  private static let sampleInterval: UInt = 16
-  /// Up to this size, data costs less than a round trip.
-  private static let smallBytes = 1024
-
   package let loans: BlockLoans
   package let users = FetchUsers()
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
-  private let baseBytes: Int
-  /// For each file, the blocks that have arrived since the last one that was cached already.
-  private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
-  /// The same for all files of an export that are too small to reach `newBlockLimit` by themselves.
-  private let newSmallBlocks = TableLock(BoundedCache<UInt32, Int>(capacity: 1024))
-  /// The requests for small files beyond that limit. A request can bring any number of pages.
-  private let sampledRequests = Atomic<UInt>(0)
+  private let history: TableLock<DuplicateHistory>
 
   /// - Parameter baseBytes: the size of an ordinary block.
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool, baseBytes: Int) {
-    self.baseBytes = baseBytes
+    history = TableLock(DuplicateHistory(baseBytes: baseBytes))
     self.links = links
     self.store = store
     self.threads = threads
@@ -90,7 +71,8 @@ package final class BlockRequester: Sendable {
     completion: @escaping Completion
   ) {
     var arguments = request.wire
-    let isDescribeOnly = isWorthDescribing(request.file, at: member)
+    let isFar: Bool = member == BlockLinks.originLink && links.distance.isMDSFar
+    let isDescribeOnly = history.withLock { $0.isWorthDescribing(request.file, isFar: isFar) }
     arguments.isDescribeOnly = isDescribeOnly
     ask(member, arguments, stripe: stripe) { [self] index, reply in
       let manifest: Manifest1
@@ -133,60 +115,23 @@ package final class BlockRequester: Sendable {
 
   /// Records a verified block before it is stored.
   func arrived(_ block: Block1, of file: BlockFile, isBorrowed: Bool) {
-    guard file.size > Self.smallBytes, !file.isDirectoryObject else { return }
+    guard DuplicateHistory.covers(file) else { return }
     let isNew =
       !isBorrowed
       && !block.manifest.pieces(of: block.index).contains(where: store.contains(digest:))
-    guard isCountedAlone(file) else {
-      let export = file.version.file.export
-      return newSmallBlocks.withLock { $0[export] = isNew ? ($0[export] ?? 0) + 1 : 0 }
-    }
-    let isWindow = file.blockBytes >= baseBytes || file.blockBytes == Pages.windowPageBytes
-    let weight = isWindow ? 1 : Self.shortReadWeight
-    newBlocks.withLock { $0[counted(file)] = isNew ? ($0[counted(file)] ?? 0) + weight : 0 }
-  }
-
-  /// Whether a file can reach `newBlockLimit` by itself. Its many pages do not make a small file
-  /// large, because a sparse reader gets only a few of them.
-  private func isCountedAlone(_ file: BlockFile) -> Bool {
-    file.size > Self.newBlockLimit * max(baseBytes, file.blockBytes)
-  }
-
-  /// Returns the key in `newBlocks`, which is the same for pages of all sizes.
-  private func counted(_ file: BlockFile) -> FileVersion {
-    guard file.blockBytes < baseBytes else { return file.version }
-    return FileVersion(
-      file: FileID(high: file.version.file.high, low: 0), change: file.version.change)
+    history.withLock { $0.record(file, isNew: isNew) }
   }
 
   func expire(now: Instant) {
-    newBlocks.withLock { $0.expire(now: now) }
-    newSmallBlocks.withLock { $0.expire(now: now) }
+    history.withLock { $0.expire(now: now) }
     loans.expire(now: now)
   }
 
   var tableSizes: [TableSize] {
     [
-      TableSize(
-        "fetched_files", newBlocks.withLock { $0.count } + newSmallBlocks.withLock { $0.count }),
+      TableSize("fetched_files", history.withLock { $0.count }),
       TableSize("failed_lenders", loans.failedCount), TableSize("fetch_users", users.count),
     ]
-  }
-
-  private func isWorthDescribing(_ file: BlockFile, at member: MemberID) -> Bool {
-    guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
-    // A far MDS is asked twice only if the last block was a duplicate.
-    if member == BlockLinks.originLink, links.distance.isMDSFar {
-      return isCountedAlone(file)
-        ? newBlocks.withLock { $0[counted(file)] } == 0
-        : newSmallBlocks.withLock { $0[file.version.file.export] } == 0
-    }
-    guard !isCountedAlone(file) else {
-      return newBlocks.withLock { $0[counted(file)] ?? 0 } < Self.newBlockLimit
-    }
-    let count = newSmallBlocks.withLock { $0[file.version.file.export] ?? 0 }
-    return count < Self.newBlockLimit
-      || sampledRequests.wrappingAdd(1, ordering: .relaxed).oldValue % Self.sampleInterval == 0
   }
 
   /// Assembles a block from the cached parts in `held`, fetching the nil ones from `member`.
