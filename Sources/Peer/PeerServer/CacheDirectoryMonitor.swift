@@ -45,7 +45,7 @@ final class CacheDirectoryMonitor: Sendable {
     exchange.store.checkWriter()
     // Wait for the initial load of the cache. If it finished after a loss was handled, it would
     // advertise the lost blocks.
-    guard exchange.hasLoaded.load(ordering: .acquiring),
+    guard exchange.held.hasLoaded.load(ordering: .acquiring),
       !isChecking.exchange(true, ordering: .acquiring)
     else { return }
     queue.async {
@@ -66,13 +66,13 @@ final class CacheDirectoryMonitor: Sendable {
       let count = exchange.store.reopenCount.load(ordering: .acquiring)
       let isNew = knownReopenCount.exchange(count, ordering: .relaxed) != count
       if isNew || identity.isUnsaved { saveFiles() }
-      if isNew { exchange.loadHoldings() }
+      if isNew { exchange.held.loadHoldings() }
     }
   }
 
   /// Stops advertising the lost blocks. Their copies in memory go as well: a block that is served
   /// from memory is never fetched again, so it would not return to the disk or to other peers.
-  private func forgetBlocksInMemory() { _ = exchange.forget { _ in true } }
+  private func forgetBlocksInMemory() { _ = exchange.held.forget { _ in true } }
 
   private func saveFiles() {
     identity.save()

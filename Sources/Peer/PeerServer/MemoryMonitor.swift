@@ -35,7 +35,7 @@ final class MemoryMonitor: Sendable {
       }
     }
     guard let host = HostMemory.read() else { return }
-    exchange.fitMemory(spareBytes: host.spareBytes)
+    exchange.held.fitMemory(spareBytes: host.spareBytes)
     let isNews = wasShort.exchange(host.isShort, ordering: .relaxed) != host.isShort
     // Small blocks come from malloc. Trimming at every tick would cost the relay its buffers.
     if host.isShort, isNews { threads.submit { _ in clinux_return_freed_memory() } }

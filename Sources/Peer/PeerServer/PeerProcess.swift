@@ -319,7 +319,7 @@ struct PeerProcess {
         // Delay the scan of a large cache, which would take CPU from clients waiting for this
         // start.
         try await Task.sleep(for: .seconds(1))
-        try await threads.runIfActive { exchange.loadHoldings() }
+        try await threads.runIfActive { exchange.held.loadHoldings() }
       }
       let rules = CacheRules(
         exchange: exchange, threads: threads, logger: logger, inbox: reporter.rules,

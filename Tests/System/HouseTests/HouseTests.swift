@@ -161,10 +161,9 @@ enum Repository {
     #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
   }
 
-  /// The block exchange's I/O shell is the only exception. NFS operations are not counted.
+  /// NFS operations are not counted.
   @Test("no type is much longer than 800 lines, extensions included")
   func typeLength() throws {
-    let exceptions: Set = ["PeerCache.BlockExchange"]
     var lengths: [String: Int] = [:]
     for (library, folder) in try Repository.libraries() {
       for file in try Repository.files(folder) where !file.path.contains("/Operations/") {
@@ -182,7 +181,7 @@ enum Repository {
       }
     }
     let long = lengths.filter { $0.value > 850 }
-    #expect(Set(long.keys) == exceptions, "split into types that own their state: \(long)")
+    #expect(long.isEmpty, "split into types that own their state: \(long)")
   }
 
   /// Such paths collide in a clone on macOS or Windows.

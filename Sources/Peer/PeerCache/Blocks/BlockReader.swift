@@ -37,7 +37,7 @@ package final class BlockReader: Sendable {
     exchange: BlockExchange, predecompressBytes: Int = 64 << 20, diskWait: Duration = .seconds(9)
   ) {
     localLoader = LocalLoader(exchange: exchange)
-    let recent = RecentTier(blocks: exchange.recent, loader: localLoader)
+    let recent = RecentTier(blocks: exchange.held.recent, loader: localLoader)
     let disk = DiskTier(exchange: exchange, loader: localLoader)
     let network = NetworkTier(exchange: exchange, waitLimit: diskWait)
     tiers = recent.backed(by: disk.backed(by: network))
@@ -128,7 +128,7 @@ package final class BlockReader: Sendable {
   /// - Returns: the number of those bytes by the source from which this node got them.
   package func deliver(_ bytes: Range<Int>, of index: UInt32, in file: BlockFile) -> SourceCounts {
     let key = BlockKey(version: file.version, index: index)
-    let counts = exchange.undelivered.withLock { $0.deliver(bytes, of: key) }
+    let counts = exchange.held.undelivered.withLock { $0.deliver(bytes, of: key) }
     // A block that is read again from RAM must not look unread to the disk cache.
     if counts.memory > 0, bytes.lowerBound == 0 { store.use(key) }
     return counts
@@ -183,7 +183,7 @@ package final class BlockReader: Sendable {
     [
       TableSize("block_loads", exchange.loads.count),
       TableSize("memory_blocks", memory.usage.blocks),
-      TableSize("undelivered_blocks", exchange.undelivered.withLock { $0.count }),
+      TableSize("undelivered_blocks", exchange.held.undelivered.withLock { $0.count }),
     ] + readAhead.withLock { $0.tableSizes }
   }
 }

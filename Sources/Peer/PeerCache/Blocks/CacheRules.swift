@@ -171,7 +171,7 @@ package struct CacheRules: Sendable {
     including known: Set<FileID> = [], _ isForbidden: @escaping @Sendable (FileID) -> Bool
   ) async {
     let count = try? await threads.runIfActive {
-      self.exchange.forget(including: known, isForbidden)
+      self.exchange.held.forget(including: known, isForbidden)
     }
     guard let count, count > 0 else { return }
     logger.notice(
@@ -183,7 +183,7 @@ package struct CacheRules: Sendable {
   private func heldFiles(among ids: Set<UInt64>?) -> Set<FileID> {
     let arrived = exchange.state.withLock { $0.holdings.versions }.map(\.file)
     // Listing the disk's blocks is slow, and the holdings include them once they are loaded.
-    let isKnown = ids != nil && exchange.hasLoaded.load(ordering: .acquiring)
+    let isKnown = ids != nil && exchange.held.hasLoaded.load(ordering: .acquiring)
     let stored: [FileID] = isKnown ? [] : exchange.store.heldKeys().map(\.version.file)
     let files = Set(stored).union(arrived).union(exchange.memory.files)
     return files.filter { ids?.contains($0.high) != false }
@@ -204,23 +204,5 @@ package struct CacheRules: Sendable {
         continuation.resume(returning: try? $0.get())
       }
     }
-  }
-}
-
-extension BlockExchange {
-  /// Removes all blocks of the matching files from RAM and disk and stops advertising them. Blocks
-  /// that are being fetched or read concurrently may reappear. Blocks the caller while it scans the
-  /// cache.
-  /// - Parameter known: files that may have blocks although the cache does not list them yet.
-  /// - Returns: the number of files removed.
-  package func forget(including known: Set<FileID> = [], _ isMeant: (FileID) -> Bool) -> Int {
-    let held = state.withLock { $0.holdings.versions }.filter { isMeant($0.file) }
-    let stored: [FileID] = store.heldKeys().map(\.version.file)
-    let files = known.union(stored).union(memory.files).filter(isMeant).union(held.map(\.file))
-    store.remove(files: files)
-    for file in files { memory.removeAll(file: file) }
-    recent.withLock { $0.removeAll { files.contains($0.version.file) } }
-    for version in held { state.withLock { $0.holdings.removeVersion(version) } }
-    return files.count
   }
 }

@@ -371,7 +371,7 @@ package final class ObjectReader: Sendable {
       }
       load(whole, isDemand: isDemand) { [self] result in
         // No READ returns these bytes, so they would only displace those of files.
-        exchange.undelivered.withLock { undelivered in
+        exchange.held.undelivered.withLock { undelivered in
           for index in 0..<blockCount {
             undelivered.forget(BlockKey(version: start.file.version, index: index))
           }

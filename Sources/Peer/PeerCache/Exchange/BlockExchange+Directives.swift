@@ -157,29 +157,6 @@ extension BlockExchange {
     }
   }
 
-  /// Offers a verified block to the disk cache. Returns whether the writer must be scheduled.
-  /// The caller must then call `UploadGate.recordCached`.
-  func offer(_ block: StoredBlock, for key: BlockKey, requestedAt: Instant) -> Bool {
-    guard let manifest = block.wire(index: key.index)?.manifest, !manifest.parts.isEmpty else {
-      return store.offer(block, for: key)
-    }
-    pendingOffers.withLock { $0[key.version, default: 0] += 1 }
-    // Compressing the parts takes too long for an event loop.
-    threads.submit { [store, gate, pendingOffers] _ in
-      defer {
-        pendingOffers.withLock {
-          $0[key.version] = $0[key.version].flatMap { $0 > 1 ? $0 - 1 : nil }
-        }
-      }
-      guard let plain = try? block.decompressed(),
-        store.offer(block, parts: manifest.storedParts(of: plain), for: key)
-      else { return }
-      gate.recordCached(key.version.file, requestedAt: requestedAt)
-      store.scheduleWriterSoon()
-    }
-    return false
-  }
-
   /// - Parameter byteCount: the bytes that `sender` sent, or 0 if the cache had all the data.
   private func keep(
     _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: BlockFile,
@@ -189,12 +166,9 @@ extension BlockExchange {
     let source = byteCount > 0 ? sender.blockSource : .disk
     // Record the source before a READ can find the block. A duplicate does not count again.
     if !state.withLock({ $0.holdings.contains(key) }) {
-      undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: source) }
+      held.undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: source) }
     }
-    let gone = recent.withLock { $0.insert(block, for: key) }
-    let isToBeWritten = offer(block, for: key, requestedAt: requestedAt)
-    memory.shed()
-    forget(gone)
+    let isToBeWritten = held.insert(block, for: key, requestedAt: requestedAt)
     // Complete the waiters before starting the disk write.
     defer { if isToBeWritten { store.scheduleWriterSoon() } }
     let (isNew, wantedAt) = state.withLock { ($0.holdings.insert(key), loads.endFetch(key)) }

@@ -133,12 +133,12 @@ extension BlockExchange: MemberCallHandler {
         threads.submit { _ in self.sent(token, bytes: 0) }
         continue
       }
-      guard let block = recentBlock(key) else {
+      guard let block = held.recentBlock(key) else {
         stored.append((call, token, key))
         continue
       }
       if !call.isDescribeOnly, store.use(key, isLocal: false) {
-        recent.withLock { $0.recordSent(key) }
+        held.recent.withLock { $0.recordSent(key) }
       }
       call.connection.eventLoop.execute {
         if let ready = self.prepare(call, token, with: block, as: key) { self.write([ready]) }
@@ -150,7 +150,7 @@ extension BlockExchange: MemberCallHandler {
         let adjacent = counters.uploads.reading { store.readAdjacent(keys) }
         let ready = part.compactMap { call, token, key -> Outgoing? in
           let block =
-            adjacent[key] ?? recentBlock(key)
+            adjacent[key] ?? held.recentBlock(key)
             ?? counters.uploads.reading {
               call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false)
             }
@@ -200,21 +200,6 @@ extension BlockExchange: MemberCallHandler {
     counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)
     counters.uploads.willSend(byteCount, to: call.member, on: call.connection.channel)
     call.reply(FETCH1res.block(block), promise: promise)
-  }
-
-  /// Returns a recently received block in its stored form.
-  func recentBlock(_ key: BlockKey) -> StoredBlock? { recent.withLock { $0[key] } }
-
-  /// Returns a decompressed block from RAM or disk. Call it only on a thread that may block.
-  func decompressedHeld(_ key: BlockKey) -> ByteBuffer? {
-    (try? recentBlock(key)?.decompressed()) ?? readFromDisk(key)
-  }
-
-  /// Returns a decompressed block from the disk cache for a local reader. Blocks on disk I/O.
-  func readFromDisk(_ key: BlockKey) -> ByteBuffer? {
-    guard let plain = store.readPlain(key) else { return nil }
-    undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: .disk) }
-    return plain
   }
 
   private func sent(_ token: ExchangeToken, bytes: Int) {

@@ -1,7 +1,6 @@
 import AdminAPI
 import Availability
 import ClusterNode
-import Dispatch
 import Membership
 import ONCRPC
 import Support
@@ -34,12 +33,12 @@ extension BlockExchange: ClusterView {
   }
 
   package func takeDelta(limitBytes: Int) -> [UInt8]? {
-    forgetEvicted()
+    held.forgetEvicted()
     return state.withLock { $0.holdings.takeDelta(limitBytes: limitBytes) }
   }
 
   package func announcement() -> [UInt8]? {
-    hasLoaded.load(ordering: .acquiring) ? state.withLock { $0.holdings.reminder } : nil
+    held.hasLoaded.load(ordering: .acquiring) ? state.withLock { $0.holdings.reminder } : nil
   }
 
   /// Whether to request a member's block availability directly. In a large cluster this is done
@@ -49,41 +48,6 @@ extension BlockExchange: ClusterView {
       let neighborhood = state.exchange.neighborhood
       return neighborhood.members.count <= Self.eagerLimit
         || neighborhood.distance(to: member) <= .sameRack
-    }
-  }
-
-  /// Stops advertising evicted blocks that are now in neither the recent blocks nor the disk cache.
-  func forget(_ gone: [BlockKey]) {
-    for key in gone where recent.withLock({ $0[key] == nil }) && !store.contains(key) {
-      state.withLock { _ = $0.holdings.remove(key) }
-    }
-  }
-
-  /// Stops advertising blocks that the disk cache has evicted. It is called periodically. Large
-  /// batches are processed on another thread, because this one handles gossip datagrams.
-  private func forgetEvicted() {
-    guard hasLoaded.load(ordering: .acquiring),
-      !isComparing.exchange(true, ordering: .acquiring)
-    else { return }
-    let some = store.takeForgotten()
-    if let some, some.count <= Self.inlineForgetLimit {
-      forget(some)
-      return isComparing.store(false, ordering: .releasing)
-    }
-    DispatchQueue.global(qos: .utility).async { [self] in
-      if let some { forget(some) } else { compareWithStore() }
-      isComparing.store(false, ordering: .releasing)
-    }
-  }
-
-  private static var inlineForgetLimit: Int { 1024 }
-
-  /// Stops advertising every block that is not in the disk cache. It works one file version at a
-  /// time to avoid holding the lock for long.
-  private func compareWithStore() {
-    let left = Set(store.heldKeys())
-    for version in state.withLock({ $0.holdings.versions }) {
-      forget(state.withLock { $0.holdings.keys(of: version) }.filter { !left.contains($0) })
     }
   }
 
@@ -115,15 +79,6 @@ extension BlockExchange: ClusterView {
       receivedBytesPerSecond: UInt64(rates.received),
       inFlightBytes: UInt64(waiting * geometry.baseBytes),
       queueMilliseconds: UInt32(clamping: Int(queue * 1000)), slowDownloader: slow)
-  }
-}
-
-extension Holdings {
-  /// Returns the keys of all cached blocks of a file version.
-  fileprivate func keys(of version: FileVersion) -> [BlockKey] {
-    blocks(of: version).runs.flatMap { run in
-      (run.first...run.last).map { BlockKey(version: version, index: $0) }
-    }
   }
 }
 
@@ -168,7 +123,7 @@ extension BlockExchange {
       state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
       gate.tableSizes, requester.tableSizes, counters.uploads.tableSizes,
       [
-        TableSize("recent_blocks", recent.withLock { $0.count }),
+        TableSize("recent_blocks", held.recent.withLock { $0.count }),
         TableSize("spare_buffers", BufferPool.spareCount),
         TableSize("manifests", verifier?.manifestCount ?? 0),
       ],

@@ -49,10 +49,7 @@ package final class BlockExchange: Sendable {
   package let gate: UploadGate
   package let store: BlockStore
   package let memory: BlockMemory
-  let recent: TableLock<RecentBlocks>
-  let undelivered = TableLock(UndeliveredBytes())
-  /// The number of each version's blocks that a thread has yet to offer to the disk cache.
-  let pendingOffers = TableLock<[FileVersion: Int]>([:])
+  package let held: HeldBlocks
   let rates = Mutex(RateMeter())
   let backlog = Mutex(ClientBacklog())
   package let requester: BlockRequester
@@ -68,11 +65,6 @@ package final class BlockExchange: Sendable {
   package let control: ControlLoop
   /// A copy of `Exchange.windowBytes` that READs can use without the lock.
   let windowBytes = Atomic<Int>(0)
-  /// Whether the initial contents of the disk cache have been loaded. No block is removed from the
-  /// holdings before then.
-  package let hasLoaded = Atomic<Bool>(false)
-  /// Whether the advertised holdings are being compared with the disk cache.
-  let isComparing = Atomic<Bool>(false)
 
   /// - Parameters:
   ///   - local: this member.
@@ -106,23 +98,8 @@ package final class BlockExchange: Sendable {
     self.counters = counters
     self.logger = logger
     self.onVersionGone = onVersionGone
-    recent = TableLock(
-      RecentBlocks(
-        limitBytes: memory.budget.recentBytes, limitCount: RecentBlocks.daemonLimitCount))
+    held = HeldBlocks(state: state, store: store, memory: memory, gate: gate, threads: threads)
     windowBytes.store(state.withLock { $0.exchange.windowBytes }, ordering: .relaxed)
-  }
-
-  /// Adds the blocks in the disk cache to the advertised holdings. Call it on a thread that may
-  /// block. The peer keeps serving meanwhile, and other peers learn of its blocks shortly
-  /// afterwards.
-  package func loadHoldings() {
-    let keys = store.heldKeys()
-    // Load in batches, because the event loops contend for the same lock.
-    for start in stride(from: 0, to: keys.count, by: 2048) {
-      let part = keys[start..<min(start + 2048, keys.count)]
-      state.withLock { $0.holdings.load(part) }
-    }
-    hasLoaded.store(true, ordering: .releasing)
   }
 
   /// Sets the MDS's public key for block signatures, which arrives with the registration.
@@ -135,14 +112,14 @@ package final class BlockExchange: Sendable {
   /// Fetches blocks of a file and finishes their entries in `loads`, which the caller must own.
   func fetch(_ keys: [BlockKey], of file: BlockFile) {
     guard !keys.isEmpty else { return }
-    var held: [BlockKey] = []
+    var cached: [BlockKey] = []
     step { state, now in
       var demanded: [UInt32] = []
       var others: [UInt32] = []
       for key in keys {
         // The block may have been fetched for another peer since the caller checked the cache.
         if state.holdings.contains(key) {
-          held.append(key)
+          cached.append(key)
           continue
         }
         // A reader that joins after this step calls `promote`.
@@ -155,22 +132,16 @@ package final class BlockExchange: Sendable {
       }
       return want(demanded, isDemand: true) + want(others, isDemand: false)
     }
-    for key in held {
+    for key in cached {
       threads.submit { _ in
-        if let plain = self.decompressedHeld(key) {
-          self.keepInMemory(plain, for: key)
+        if let plain = self.held.decompressed(key) {
+          self.held.keepInMemory(plain, for: key)
           return self.loads.finish(key, .success(LoadedBlock(bytes: plain, source: .disk)))
         }
         self.state.withLock { _ = $0.holdings.remove(key) }
         self.fetch([key], of: file)
       }
     }
-  }
-
-  /// Adds a block from the local cache to the memory cache. Its file may have just been evicted.
-  func keepInMemory(_ plain: ByteBuffer, for key: BlockKey) {
-    memory.insert(plain, for: key)
-    gate.recordCached(key.version.file, requestedAt: MonotonicClock.now())
   }
 
   /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
@@ -234,18 +205,11 @@ package final class BlockExchange: Sendable {
   package func expire(now: Instant) {
     gate.expire(now: now)
     requester.expire(now: now)
-    undelivered.withLock { $0.expire(now: now) }
+    held.undelivered.withLock { $0.expire(now: now) }
     memory.shed()
     BufferPool.releaseIfIdle()
     state.withLock { $0.exchange.expire(now: now) }
     verifier?.expire(now: now)
-  }
-
-  /// Adapts the memory for blocks to what the host can spare, which is negative in a shortage.
-  package func fitMemory(spareBytes: Int) {
-    guard memory.fit(spareBytes: spareBytes) else { return }
-    forget(recent.withLock { $0.setLimit(bytes: memory.budget.recentBytes) })
-    memory.shed()
   }
 
   /// Sets whether the peer is draining. A draining peer is not assigned as a source.

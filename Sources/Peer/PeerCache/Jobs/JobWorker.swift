@@ -101,7 +101,7 @@ package struct JobWorker: Sendable {
       let held = heldBytes(file)
       // An earlier version may have had the other block size.
       for size in [exchange.geometry.baseBytes, exchange.geometry.largeBytes] + Pages.sizes {
-        exchange.forget(file.divided(into: size).version)
+        exchange.held.forget(file.divided(into: size).version)
       }
       done(held)
       return Outcome()
@@ -143,7 +143,7 @@ package struct JobWorker: Sendable {
     guard action == .evict else { return await check(keys ?? [], done: done) }
     try? await threads.runIfActive {
       for key in keys ?? [] { done(store.describe(key)?.uncompressedBytes ?? 0) }
-      _ = exchange.forget { packs.contains($0.high) }
+      _ = exchange.held.forget { packs.contains($0.high) }
     }
     return Outcome()
   }
@@ -205,10 +205,10 @@ package struct JobWorker: Sendable {
           store.expect(key)
         }
         if copies != nil { _ = store.adopt([(key, bytes)], isForced: true) }
-        if !store.contains(key) { exchange.storeAgain(key) }
+        if !store.contains(key) { exchange.held.storeAgain(key) }
         // Reads after a job are cache hits, however recently the job fetched the block.
         let warmed: @Sendable () -> Void = {
-          exchange.undelivered.withLock { $0.forget(key) }
+          exchange.held.undelivered.withLock { $0.forget(key) }
           done(bytes)
         }
         if store.use(key, isLocal: copies == nil) {
@@ -259,7 +259,9 @@ package struct JobWorker: Sendable {
   /// Waits until the disk writes of the files' blocks have completed or failed.
   func waitUntilWritten(_ files: [BlockFile]) async {
     let versions = Set(files.map(\.version))
-    var isOffering: Bool { exchange.pendingOffers.withLock { !versions.isDisjoint(with: $0.keys) } }
+    var isOffering: Bool {
+      exchange.held.pendingOffers.withLock { !versions.isDisjoint(with: $0.keys) }
+    }
     while isOffering || store.isWriting(anyOf: versions), !Task.isCancelled {
       store.scheduleWriter()
       try? await Task.sleep(for: .milliseconds(20))
@@ -310,7 +312,9 @@ package struct JobWorker: Sendable {
     for key in keys {
       if Task.isCancelled { break }
       // Verify one block at a time, so that client reads are not delayed.
-      let finding = try? await threads.runIfActive { exchange.verify(key) }
+      let finding = try? await threads.runIfActive {
+        exchange.held.verify(key, with: exchange.verifier)
+      }
       guard finding != .unverifiable else {
         return Outcome(failure: "this peer lacks the MDS's key; run 'p2pnfs undrain' first")
       }

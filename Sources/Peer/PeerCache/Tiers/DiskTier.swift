@@ -32,7 +32,7 @@ struct DiskTier: BlockTier {
 
   /// Reads a block. Blocks on disk I/O.
   private func read(_ key: BlockKey, of file: BlockFile) -> ByteBuffer? {
-    let plain = exchange.counters.waits.loading { exchange.readFromDisk(key) }
+    let plain = exchange.counters.waits.loading { exchange.held.readFromDisk(key) }
     guard let plain else { return nil }
     if file.isWhole(plain, at: key.index) { return plain }
     store.drop(key)

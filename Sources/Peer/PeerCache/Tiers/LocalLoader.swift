@@ -28,7 +28,7 @@ final class LocalLoader: Sendable {
         return next(
           TierRequest(keys: [key], file: request.file, isDemand: request.isDemand, isRetry: true))
       }
-      exchange.keepInMemory(plain, for: key)
+      exchange.held.keepInMemory(plain, for: key)
       loadedBytes.wrappingAdd(plain.readableBytes, ordering: .relaxed)
       if let since { record(key, of: request.file, since: since) }
       exchange.loads.finish(key, .success(LoadedBlock(bytes: plain, source: source)))

@@ -134,7 +134,7 @@ import VFS
       #expect(try await mount.read(0..<65_536) == SourceCounts(mds: 65_536))
       await eventually { exchange.store.heldKeys().contains(key) }
       exchange.memory.remove(key)
-      exchange.recent.withLock { $0.removeAll { $0 == key } }
+      exchange.held.recent.withLock { $0.removeAll { $0 == key } }
       await mount.prefetch()
       #expect(try await mount.read(0..<1000) == SourceCounts(disk: 1000))
     }

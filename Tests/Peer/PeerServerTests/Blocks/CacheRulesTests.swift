@@ -74,7 +74,7 @@ import Testing
       #expect(block.source == .mds)
       await eventually {
         !exchange.store.contains(key) && !exchange.memory.contains(key)
-          && exchange.recentBlock(key) == nil
+          && exchange.held.recentBlock(key) == nil
       }
     }
   }

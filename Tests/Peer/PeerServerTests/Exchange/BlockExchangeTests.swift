@@ -215,12 +215,12 @@ import Testing
       let key = running.key(0)
       _ = try await running.fetch(0)
       await eventually { exchange.store.heldKeys() == [key] }
-      exchange.hasLoaded.store(true, ordering: .releasing)
+      exchange.held.hasLoaded.store(true, ordering: .releasing)
       exchange.store.remove(key)
       _ = exchange.takeDelta(limitBytes: 900)
       #expect(exchange.state.withLock { $0.holdings.contains(key) })
-      exchange.recent.withLock { $0.removeAll { _ in true } }
-      exchange.forget([key])
+      exchange.held.recent.withLock { $0.removeAll { _ in true } }
+      exchange.held.forget([key])
       #expect(exchange.state.withLock { !$0.holdings.contains(key) })
     }
   }
