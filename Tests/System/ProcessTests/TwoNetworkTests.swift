@@ -31,20 +31,28 @@ extension ProcessTests {
       let cluster = try await Cluster.create(peerCount: 2)
       let byteCount = 32 << 20
       try Noise.write(byteCount, seed: 1, to: cluster.exportPath + "/file")
-      let peers = try await start(cluster).peers
+      try Noise.write(1 << 20, seed: 2, to: cluster.exportPath + "/marker")
+      let (mds, peers) = try await start(cluster)
       let holder = peers[0].node
       // The limit keeps blocks in flight when the fault begins.
       try await holder.run([
         "sh", "-c", "tc qdisc add dev ib0 root tbf rate 100mbit burst 256k latency 50ms",
       ])
-      @Sendable func read(at node: Node) async throws {
+      @Sendable func read(_ file: String, at node: Node) async throws {
         try await cluster.stranger.inside {
-          try PeerReader(cluster, file: "file", at: node).readWhole()
+          try PeerReader(cluster, file: file, at: node).readWhole()
         }
       }
-      try await read(at: holder)
-      async let second: Void = read(at: peers[1].node)
-      // Until gossip has announced its last block, the holder counts as a seeder and is replaced.
+      // Until gossip has announced its last block, the holder counts as a seeder and is replaced,
+      // even before the fault. A member that knows of a later file knows of that block too.
+      for file in ["file", "marker"] { try await read(file, at: holder) }
+      let versionCount: Double = try await peers[0].entries("held_versions")
+      for member in [mds, peers[1]] {
+        try await waitUntil("\(member.name) knows the holder's blocks") {
+          try await member.entries("availability_versions") >= versionCount
+        }
+      }
+      async let second: Void = read("file", at: peers[1].node)
       try await waitUntil("the transfer has begun") {
         try await peers[1].status().counters["downloaded_block_bytes"] ?? 0 > 16 << 20
       }

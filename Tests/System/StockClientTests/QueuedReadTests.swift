@@ -25,6 +25,12 @@ extension StockClients {
     func slowLink() async throws {
       let cluster = try SharedCluster.get()
       for index in cluster.nodes.indices { try await cluster.client(index) }
+      // A peer goes to the MDS instead of a parent that it has not yet heard of.
+      for index in cluster.nodes.indices {
+        try await eventually("peer \(index) knows the other peers and the MDS") {
+          try await cluster.peer(index).status().counters["members"] == cluster.nodes.count
+        }
+      }
       for node in cluster.nodes + [cluster.mds.node] {
         try await node.limit(megabitsPerSecond: 100)
       }
