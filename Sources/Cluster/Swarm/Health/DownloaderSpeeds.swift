@@ -15,11 +15,6 @@ import Support
 /// advertises its low rate as its capacity, so that others avoid it. The measurement covers all
 /// that an upload needs, so the limit may be a link, lost packets, the cache disk or the processor.
 struct DownloaderSpeeds: Sendable {
-  /// An upload is slow if its rate is below its share of the link divided by this factor.
-  private static let factor = 3.0
-  /// Faster links count as this many bytes per second, which a healthy disk or thread can supply.
-  private static let rateLimit = 500e6
-
   /// A period in which data for one member was always waiting to be sent.
   private struct Run: Sendable {
     var since: Instant
@@ -115,7 +110,7 @@ struct DownloaderSpeeds: Sendable {
     else { return }
     let bytes = max(total.bytes &- finding.start.totalBytes, run.blockBytes, 1)
     let rate = Double(bytes) / (now - finding.start.at).inSeconds
-    let isLow = rate * Self.factor < reference
+    let isLow = rate * SlowRate.factor < reference
     findings[member]?.diagnosis = isLow ? .left(rate: rate, at: now) : .downloaderIsSlow
   }
 
@@ -142,7 +137,9 @@ struct DownloaderSpeeds: Sendable {
   }
 
   /// The rate that uploads are compared with.
-  private var reference: Double { min(max(bytesPerSecond, usualBytesPerSecond), Self.rateLimit) }
+  private var reference: Double {
+    min(max(bytesPerSecond, usualBytesPerSecond), SlowRate.linkLimit)
+  }
 
   /// Judges the members with uploads in progress.
   /// - Parameters:
@@ -165,7 +162,9 @@ struct DownloaderSpeeds: Sendable {
       func usualTime(_ bytes: Int, _ count: Int) -> Double {
         Double(bytes) * Double(sharerCount) / capacity + Double(count) * slack.inSeconds / 256
       }
-      if usualTime(run.sentBytes + run.blockBytes / 2, run.sentCount + 1) * Self.factor < elapsed {
+      if usualTime(run.sentBytes + run.blockBytes / 2, run.sentCount + 1) * SlowRate.factor
+        < elapsed
+      {
         record(run, of: member, now: now)
       } else if usualTime(run.sentBytes, run.sentCount) * 2 > elapsed {
         findings[member] = nil

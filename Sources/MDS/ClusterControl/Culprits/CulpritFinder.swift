@@ -1,5 +1,6 @@
 import AdminAPI
 import Support
+import Swarm
 
 /// Finds the nodes and racks that delay others, from the uploads of all members.
 ///
@@ -69,13 +70,11 @@ struct CulpritFinder: Sendable {
   static let memory = Duration.seconds(600)
   /// How long a processor or a disk cannot be cleared. Blocks in memory make both seem fast.
   private static let hostMemory = Duration.seconds(120)
-  /// A part is slow below the usual rate divided by this, and normal from half of the usual rate.
-  private static let factor = 3.0
-  /// The bytes at a normal rate that clear a suspect. Buffers and bursts can pass fewer quickly.
+  /// The bytes at a normal rate, which is at least half of the usual one, that clear a suspect.
+  /// Buffers and bursts can pass fewer quickly.
   private static let proofBytes = Double(1 << 20)
-  /// Higher rates count as these, because a transfer is then limited by its thread, and blocks that
-  /// come from a working disk are slower than those in memory.
-  private static let linkRateLimit = 500e6
+  /// A peer's higher rates count as this, because blocks that come from a working disk are slower
+  /// than those in memory.
   private static let hostRateLimit = 100e6
   /// The delay from which a link is tested, and named if it fails.
   private static let leastSeconds = 0.5
@@ -171,7 +170,7 @@ struct CulpritFinder: Sendable {
       default: false
       }
     }
-    guard let usual = measured.map({ min($0, Self.linkRateLimit) }) else { return nil }
+    guard let usual = measured.map({ min($0, SlowRate.linkLimit) }) else { return nil }
     for flow in flows where flow.backlogSeconds > 0 {
       // Assume that the other transfers on a link overlapped with this one as much as they could.
       let shares = flow.path.map { link in
@@ -179,7 +178,7 @@ struct CulpritFinder: Sendable {
         let others = min(load.count - 1, (load.seconds - flow.seconds) / flow.backlogSeconds)
         return min(1, flow.backlogSeconds) / (1 + max(0, others))
       }
-      guard flow.backlogBytes * Self.factor < usual * (shares.min() ?? 0) else { continue }
+      guard flow.backlogBytes * SlowRate.factor < usual * (shares.min() ?? 0) else { continue }
       if flow.isTest {
         let isDisturbed = flow.path.contains { 2 * (loads[$0]?.bytes ?? 0) >= usual }
         for link in flow.path where !isDisturbed { records[link]?.failedAt = time }
@@ -221,7 +220,7 @@ struct CulpritFinder: Sendable {
     }.sorted()
     for host in hosts {
       let usual = host.id == Self.mds ? linkRate : min(linkRate, Self.hostRateLimit)
-      let isStarved = host.running * Self.factor < share * (host.running + host.queued)
+      let isStarved = host.running * SlowRate.factor < share * (host.running + host.queued)
       // Every peer that decompresses at full speed is busy, whereas all wait for a busy MDS.
       let isSaturated = host.id == Self.mds && host.running > host.queued
       if isStarved || isSaturated, host.busiest >= host.length / 2 {
@@ -260,7 +259,7 @@ struct CulpritFinder: Sendable {
     _ part: Part, of host: Host, seconds: Double, usual: Double, at time: Instant
   ) {
     if 2 * host.bytes >= usual * seconds { return credit(part, host.bytes) }
-    guard host.bytes * Self.factor < usual * seconds, seconds >= host.length / 2 else { return }
+    guard host.bytes * SlowRate.factor < usual * seconds, seconds >= host.length / 2 else { return }
     delays.append(
       Delay(
         time: time, from: host.id, to: host.to, bytes: host.bytes, seconds: seconds,
@@ -271,7 +270,7 @@ struct CulpritFinder: Sendable {
   private mutating func addDownstream(to new: Range<Int>, along flows: [Flow], linkRate: Double) {
     guard !new.isEmpty else { return }
     let received = Dictionary(flows.map { ($0.to, $0.bytes) }, uniquingKeysWith: +)
-    let starved = flows.filter { !$0.isTest && (received[$0.to] ?? 0) * Self.factor < linkRate }
+    let starved = flows.filter { !$0.isTest && (received[$0.to] ?? 0) * SlowRate.factor < linkRate }
     let children = Dictionary(grouping: starved, by: \.from)
     for index in new {
       var waiting = Set(delays[index].to)
