@@ -158,18 +158,10 @@ public struct Cluster: Sendable {
     userland: Guest.Userland = .busybox, sharesNodeAddress: Bool = false, memoryMiB: Int = 256,
     modules: [String] = []
   ) async throws -> [Guest] {
-    try await withThrowingTaskGroup(of: (index: Int, guest: Guest).self) { tasks in
-      for (index, node) in nodes.enumerated() {
-        tasks.addTask {
-          let guest = try await boot(
-            "client\(index + 1)", on: node, userland: userland,
-            sharesNodeAddress: sharesNodeAddress, memoryMiB: memoryMiB, modules: modules)
-          return (index, guest)
-        }
-      }
-      var booted: [(index: Int, guest: Guest)] = []
-      for try await entry in tasks { booted.append(entry) }
-      return booted.sorted { $0.index < $1.index }.map(\.guest)
+    try await nodes.indices.concurrentMap { index in
+      try await self.boot(
+        "client\(index + 1)", on: self.nodes[index], userland: userland,
+        sharesNodeAddress: sharesNodeAddress, memoryMiB: memoryMiB, modules: modules)
     }
   }
 

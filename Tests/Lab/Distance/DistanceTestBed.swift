@@ -82,7 +82,9 @@ public final class DistanceTestBed: Sendable {
     self.clients = try await clients
     self.storage = storage
     self.jobs = jobs
-    try await onEach(self.clients + [filer.guest]) { try await $0.check(Self.widenReceiveWindow) }
+    try await (self.clients + [filer.guest]).concurrentMap {
+      try await $0.check(Self.widenReceiveWindow)
+    }
   }
 
   private static func populate(_ filer: Filer, for jobs: [DistanceJob]) async throws
@@ -150,7 +152,7 @@ public final class DistanceTestBed: Sendable {
     let cluster = setup.hasPeers ? try await startCluster(setup, options) : nil
     let proxy = setup == .reexport ? try await startProxy() : nil
     let extra = options.mountOptions.map { "," + $0 } ?? ""
-    try await onEach(clients) { [filer] client in
+    try await clients.concurrentMap { [filer] client in
       if let cluster {
         try await client.mountFromPeer(
           cluster.mds.node.address, path: "/data", at: Self.path, options: "vers=4.2" + extra)
@@ -164,7 +166,7 @@ public final class DistanceTestBed: Sendable {
       }
     }
     let value = try await body(cluster)
-    try await onEach(clients) { client in
+    try await clients.concurrentMap { client in
       try await client.unmount(Self.path)
       // The volume outlives the mount while requests are in flight.
       try await client.check("while grep -q '^v[34]' /proc/fs/nfsfs/volumes; do sleep 0.1; done")
@@ -198,7 +200,7 @@ public final class DistanceTestBed: Sendable {
     export.overrides += options.revalidateSeconds.map { ["revalidate_seconds: \($0)"] } ?? []
     export.overrides += options.filerDelegates.map { ["filer_delegates: \($0)"] } ?? []
     try await cluster.mds.start { $0.exports = [export] }
-    try await onEach(cluster.peers) { try await $0.start() }
+    try await cluster.peers.concurrentMap { try await $0.start() }
     return cluster
   }
 
@@ -219,16 +221,6 @@ public final class DistanceTestBed: Sendable {
       "echo \(kibibytes) >/sys/class/bdi/$(mountpoint -d \(path))/read_ahead_kb")
   }
 
-  @discardableResult
-  private func onEach<Item: Sendable, Value: Sendable>(
-    _ items: [Item], _ body: @escaping @Sendable (Item) async throws -> Value
-  ) async throws -> [Value] {
-    try await withThrowingTaskGroup(of: Value.self) { tasks in
-      for item in items { tasks.addTask { try await body(item) } }
-      return try await tasks.reduce(into: []) { $0.append($1) }
-    }
-  }
-
   // MARK: Jobs
 
   /// Runs a job on some clients at once. Its producer runs on the last client.
@@ -240,7 +232,7 @@ public final class DistanceTestBed: Sendable {
     let variables = "set -e; run=\(newName("run"))\n"
     let prelude = variables + "cd \(Self.path)/\(job.name)\n"
     if let script = job.preparation {
-      try await onEach(guests) { try await $0.check(variables + script, as: Self.user) }
+      try await guests.concurrentMap { try await $0.check(variables + script, as: Self.user) }
     }
     if let script = job.producer {
       try await clients.last?.check(prelude + script, as: Self.user, within: limit)
@@ -253,11 +245,11 @@ public final class DistanceTestBed: Sendable {
       """
     var results: [(Guest, CommandOutput)] = []
     var cost = try await measure {
-      results = try await onEach(guests) {
+      results = try await guests.concurrentMap {
         ($0, try await $0.run(timed, as: Self.user, within: limit))
       }
     }
-    cost.seconds = try await onEach(results) { [expected = outputs[job.name]] guest, result in
+    cost.seconds = try await results.concurrentMap { [expected = outputs[job.name]] guest, result in
       var output = result.output
       if result.status == 0, let script = job.verification {
         output += try await guest.check(prelude + script, as: Self.user, within: limit)

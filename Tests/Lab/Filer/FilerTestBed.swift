@@ -277,18 +277,15 @@ public final class FilerTestBed: Sendable {
   public func cost(of script: String, on guests: [Guest], in share: Share) async throws
     -> (counts: Filer.Counts, outputs: Set<String>)
   {
-    var outputs: Set<String> = []
+    var outputs: [String] = []
     try await filer.guest.check("sync")
     let counts = try await filer.counts {
-      try await withThrowingTaskGroup(of: String.self) { tasks in
-        for guest in guests {
-          tasks.addTask { try await self.run(script, on: guest, in: share, within: .seconds(3600)) }
-        }
-        for try await output in tasks { outputs.insert(output) }
+      outputs = try await guests.concurrentMap {
+        try await self.run(script, on: $0, in: share, within: .seconds(3600))
       }
       try await Task.sleep(for: .seconds(5))
     }
-    return (counts, outputs)
+    return (counts, Set(outputs))
   }
 
   /// Returns a script that makes files of 8 KiB, in directories of 100 below `env`, and a job that

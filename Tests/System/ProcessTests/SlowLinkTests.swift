@@ -106,18 +106,14 @@ extension ProcessTests {
       // longer than a mount's call may.
       let isLong = ProcessInfo.processInfo.environment["P2PNFS_TEST_LONG"]?.isEmpty == false
       try await cluster.mdsNode.limit(megabitsPerSecond: isLong ? 6 : 34)
-      try await withThrowingTaskGroup(of: Int.self) { group in
-        for number in 0..<32 {
-          group.addTask {
-            try await cluster.stranger.inside {
-              let reader = try PeerReader(cluster, file: "part\(number)")
-              reader.atPeer.connection.setTimeout(.seconds(90))
-              return try reader.read(count: 1 << 20).count
-            }
-          }
+      let byteCounts: [Int] = try await (0..<32).concurrentMap { number in
+        try await cluster.stranger.inside {
+          let reader = try PeerReader(cluster, file: "part\(number)")
+          reader.atPeer.connection.setTimeout(.seconds(90))
+          return try reader.read(count: 1 << 20).count
         }
-        for try await byteCount in group { #expect(byteCount == 1 << 20) }
       }
+      for byteCount in byteCounts { #expect(byteCount == 1 << 20) }
     }
 
     /// Reads all of `large`, then its prefix until that changes, then all of it again.

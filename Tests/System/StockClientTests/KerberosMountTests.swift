@@ -249,10 +249,8 @@ extension StockClients {
       try await KerberosTestBed.run(nodeCount: 4) { bed in
         for index in 0..<4 { try await bed.mount("krb5p", on: index) }
         let before = try await bed.cluster.mds.node.counters().sentBytes
-        try await withThrowingTaskGroup { tasks in
-          for index in 0..<4 { tasks.addTask { try await bed.read("krb5p/closed", on: index) } }
-          for try await served in tasks { #expect(served == fileBytes) }
-        }
+        let served = try await (0..<4).concurrentMap { try await bed.read("krb5p/closed", on: $0) }
+        for byteCount in served { #expect(byteCount == fileBytes) }
         let sent = try await bed.cluster.mds.node.counters().sentBytes - before
         let copies = Double(sent) / Double(fileBytes)
         print("copies from the MDS: \(copies)")

@@ -63,19 +63,14 @@ struct SoakClient: Sendable {
   /// Runs the workers' visits in parallel.
   /// - Throws: if an operation fails or a file has the wrong content.
   func run(_ workers: [[SoakPlan.Visit]], wantsDelegations: Bool, _ tally: SoakTally) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { tasks in
-      for visits in workers {
-        tasks.addTask {
-          for visit in visits {
-            try Task.checkCancellation()
-            let start = ContinuousClock.now
-            let isFromPeer = try await read(
-              visit.file, wantsDelegation: wantsDelegations && !visit.isDirect)
-            tally.record(node: node, isFromPeer: isFromPeer, took: ContinuousClock.now - start)
-          }
-        }
+    try await workers.concurrentMap { visits in
+      for visit in visits {
+        try Task.checkCancellation()
+        let start = ContinuousClock.now
+        let isFromPeer = try await read(
+          visit.file, wantsDelegation: wantsDelegations && !visit.isDirect)
+        tally.record(node: node, isFromPeer: isFromPeer, took: ContinuousClock.now - start)
       }
-      while try await tasks.next() != nil {}
     }
   }
 

@@ -130,7 +130,7 @@ struct ModelCommand: Preset {
     let largestMiB: Int = try (models.map { try locate($0).sizeBytes }.max() ?? 0) >> 20
     let memoryMiB: Int = 768 + (2 * ranks + 1) * largestMiB
     return try await TestBed.temporary(.init(nodeCount: nodes, guestMemoryMiB: memoryMiB)) { bed in
-      _ = try await bed.guests.concurrentMap { try await Self.startLoader(in: $0) }
+      try await bed.guests.concurrentMap { try await Self.startLoader(in: $0) }
       if let megabits {
         for node in bed.nodes + [bed.origin] { try await node.limit(megabitsPerSecond: megabits) }
       }
