@@ -85,11 +85,23 @@ struct DistanceCommand: BenchmarkCommand {
       "\(Text.number(link.roundTripMilliseconds)) ms, \(setup), \(job), \(stage)"
     }
 
+    /// One line of progress.
+    var summary: String {
+      "\(label): \(cost.roundTrips) round trips, \(Text.seconds(cost.seconds))"
+    }
+
     /// For the job `warm`, the time divided by the time that its bytes need on the link.
     var timeOverLink: Double? {
       guard job == Job.warm.rawValue, let rate = link.megabitsPerSecond else { return nil }
       return cost.seconds / (Double(DistanceJob.warmingBytes * 8) / (Double(rate) * 1e6))
     }
+  }
+
+  private struct Series: CustomStringConvertible {
+    var link: Wiretap.Conditions
+    var setup: Setup
+
+    var description: String { "\(Text.number(link.roundTripMilliseconds)) ms, \(setup)" }
   }
 
   func validate() throws {
@@ -150,7 +162,12 @@ struct DistanceCommand: BenchmarkCommand {
     options.filerDelegates = filerDelegates
     options.mountOptions = mountOptions
     options.readAheadKiB = readAhead
-    var rows: [Row] = []
+    let plan: [[Series]] = roundTrips.map { (time: Double) -> [Series] in
+      let link: Wiretap.Conditions = Wiretap.Conditions(
+        roundTripMilliseconds: time, megabitsPerSecond: megabits, lossPercent: loss)
+      return setups.map { Series(link: link, setup: $0) }
+    }
+    let driver: Driver<Row> = Driver(checkpoint: output.file, progress: progress)
 
     func run(_ job: DistanceJob, _ stage: Stage, _ setup: Setup, _ cluster: Cluster?) async throws {
       let link = bed.link.conditions
@@ -174,26 +191,21 @@ struct DistanceCommand: BenchmarkCommand {
       let row: Row = Row(
         link: bed.link.conditions, setup: setup, job: job.name, stage: stage, nodes: guests.count,
         cost: cost)
-      progress.note("\(row.label): \(cost.roundTrips) round trips, \(Text.seconds(cost.seconds))")
-      rows.append(row)
-      // A later run can fail, so the file has the results so far.
-      try writeJSON(rows, to: output.json)
+      try driver.record(row, summary: row.summary)
     }
 
-    for time in roundTrips {
-      bed.link.conditions = Wiretap.Conditions(
-        roundTripMilliseconds: time, megabitsPerSecond: megabits, lossPercent: loss)
-      for setup in setups {
-        try await bed.with(setup, options: options) { cluster in
-          for job in definitions {
-            for stage in stages where stage != .later { try await run(job, stage, setup, cluster) }
-          }
-          guard stages.contains(.later), setup != .direct else { return }
-          try await Task.sleep(for: .seconds(idleSeconds))
-          for job in definitions { try await run(job, .later, setup, cluster) }
+    try await driver.run(plan) { series in
+      let setup: Setup = series.setup
+      bed.link.conditions = series.link
+      try await bed.with(setup, options: options) { cluster in
+        for job in definitions {
+          for stage in stages where stage != .later { try await run(job, stage, setup, cluster) }
         }
+        guard stages.contains(.later), setup != .direct else { return }
+        try await Task.sleep(for: .seconds(idleSeconds))
+        for job in definitions { try await run(job, .later, setup, cluster) }
       }
     }
-    return rows
+    return driver.entries
   }
 }

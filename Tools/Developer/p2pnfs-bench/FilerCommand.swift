@@ -56,6 +56,24 @@ struct FilerCommand: BenchmarkCommand {
     var direct: Double
     var counts: Filer.Counts?
     var directCounts: Filer.Counts?
+
+    /// The lines of progress.
+    var summary: String {
+      let line: String = "\(label): \(Text.number(value)); direct \(Text.number(direct))"
+      guard let counts, let directCounts else { return line }
+      return line + "\n    \(Self.text(counts))\n    direct: \(Self.text(directCounts))"
+    }
+
+    private static func text(_ counts: Filer.Counts) -> String {
+      counts.operations.sorted { $0.value > $1.value }.map { "\($0) \($1)" }.joined(separator: ", ")
+    }
+  }
+
+  private struct Series: CustomStringConvertible {
+    var part: Part
+    var mode: Mode
+
+    var description: String { part == .fscache ? "\(part)" : "\(part), \(mode)" }
   }
 
   private typealias Share = FilerTestBed.Share
@@ -68,25 +86,19 @@ struct FilerCommand: BenchmarkCommand {
   }
 
   func measure(_ progress: ProgressLine) async throws -> [Row] {
-    var rows: [Row] = []
-    for part in parts {
-      for mode in part == .fscache ? [.layouts] : modes {
-        let title: String = part == .fscache ? "\(part)" : "\(part), \(mode)"
-        progress.note("Measuring \(title)")
-        for var row in try await measure(part, Share(nfs, mountsPeers: mode == .metadata)) {
-          progress.note(
-            "  \(row.label): \(Text.number(row.value)); direct \(Text.number(row.direct))")
-          if let counts = row.counts, let direct = row.directCounts {
-            progress.note("    \(Self.text(counts))\n    direct: \(Self.text(direct))")
-          }
-          row.label = "\(title): \(row.label)"
-          rows.append(row)
-        }
-        // A later part can fail, so the file has the results so far.
-        try writeJSON(rows, to: output.json)
+    let plan: [[Series]] = parts.map { (part: Part) -> [Series] in
+      let wanted: [Mode] = part == .fscache ? [.layouts] : modes
+      return wanted.map { Series(part: part, mode: $0) }
+    }
+    let driver: Driver<Row> = Driver(checkpoint: output.file, progress: progress)
+    try await driver.run(plan) { series in
+      let share: Share = Share(nfs, mountsPeers: series.mode == .metadata)
+      for var row in try await measure(series.part, share) {
+        row.label = "\(series): \(row.label)"
+        try driver.record(row, summary: row.summary)
       }
     }
-    return rows
+    return driver.entries
   }
 
   func lines(of rows: [Row]) -> [String] {
@@ -94,10 +106,6 @@ struct FilerCommand: BenchmarkCommand {
       .median("measured", .number, \.value), .median("direct", .number, \.direct),
       .median("ratio", .ratio) { $0.value / $0.direct },
     ])
-  }
-
-  private static func text(_ counts: Filer.Counts) -> String {
-    counts.operations.sorted { $0.value > $1.value }.map { "\($0) \($1)" }.joined(separator: ", ")
   }
 
   private func measure(_ part: Part, _ share: Share) async throws -> [Row] {

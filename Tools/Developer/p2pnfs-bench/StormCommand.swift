@@ -6,7 +6,7 @@ import Lab
 import Terminal
 
 /// Runs a boot storm with real daemons.
-struct StormCommand: AsyncParsableCommand {
+struct StormCommand: BenchmarkCommand {
   static let configuration = CommandConfiguration(
     commandName: "storm",
     abstract: "Measure time and origin egress when many cold nodes read the same files at once.",
@@ -23,8 +23,7 @@ struct StormCommand: AsyncParsableCommand {
   @Option(help: "The number of runs. The report shows medians.")
   var `repeat` = 1
 
-  @Option(help: "Write the results as JSON to this file; - is standard output.")
-  var json: String?
+  @OptionGroup var output: OutputOptions
 
   @Option(help: "Write an SVG chart of the last run to this file.")
   var svg: String?
@@ -36,56 +35,49 @@ struct StormCommand: AsyncParsableCommand {
   var advise = false
 
   func validate() throws {
-    guard !advise || json == nil && svg == nil && !keep else {
+    guard !advise || output.json == nil && svg == nil && !keep else {
       throw ValidationError("--advise cannot be combined with --json, --svg or --keep")
     }
     try check("repeat", `repeat`, 1...100)
   }
 
   func run() async throws {
-    guard !advise else {
-      return try await interruptible {
-        for _ in 1...`repeat` { try await followAdvice(ProgressLine()) }
-      }
+    guard advise else { return try await measureAndPublish() }
+    try await interruptible {
+      for _ in 1...`repeat` { try await followAdvice(ProgressLine()) }
     }
-    try OutputFile.check(json == "-" ? nil : json, svg)
-    let report = try await interruptible { try await measure(ProgressLine()) }
-    try publish(report)
-    guard report.isComplete else { throw ExitCode(1) }
   }
 
   func measure(_ progress: ProgressLine) async throws -> StormReport {
-    var setup: StormSetup?
-    var runs: [StormMeasurement] = []
-    for number in 1...`repeat` {
-      if `repeat` > 1 { progress.note("Run \(number) of \(`repeat`)") }
-      try await Network.temporary { network in
-        let run = try await StormRun.prepare(options, on: network, progress)
-        setup = run.setup
-        runs.append(try await run.measure())
-        guard keep, number == `repeat` else { return }
-        try publish(StormReport(setup: run.setup, runs: runs))
+    try OutputFile.check(svg)
+    let driver: Driver<StormMeasurement> = Driver(
+      rounds: `repeat`, showsElapsedTime: false, progress: progress)
+    var report: StormReport?
+    try await driver.run([["Peers in the storm: \(options.peers)"]]) { (_: String) in
+      try await Network.temporary { (network: Network) async throws -> Void in
+        let run: StormRun = try await StormRun.prepare(options, on: network, progress)
+        let measurement: StormMeasurement = try await run.measure()
+        try driver.record(measurement)
+        guard driver.entries.count == `repeat` else { return }
+        let finished: StormReport = StormReport(setup: run.setup, runs: driver.entries)
+        report = finished
+        if let svg {
+          try Data(StormChart(run.setup, measurement).svg.utf8).write(to: URL(filePath: svg))
+        }
+        guard keep else { return }
+        try publish(finished)
         try await stay(on: network, progress)
       }
     }
-    guard let setup else { throw LabError("nothing was measured") }
-    return StormReport(setup: setup, runs: runs)
+    guard let report else { throw LabError("nothing was measured") }
+    return report
   }
 
-  private func publish(_ report: StormReport) throws {
-    let json = try report.json()
-    if self.json != "-" {
-      try FileHandle.standardOutput.write(contentsOf: Data((report.text + "\n").utf8))
-    }
-    switch self.json {
-    case nil: break
-    case "-": try FileHandle.standardOutput.write(contentsOf: Data(json))
-    case .some(let path): try Data(json).write(to: URL(filePath: path))
-    }
-    if let svg, let last = report.runs.last {
-      try Data(StormChart(report.setup, last).svg.utf8).write(to: URL(filePath: svg))
-    }
-  }
+  func lines(of report: StormReport) -> [String] { [report.text] }
+
+  func json(of report: StormReport) throws -> Data { Data(try report.json()) }
+
+  func passes(_ report: StormReport) -> Bool { report.isComplete }
 
   private func stay(on network: Network, _ progress: ProgressLine) async throws {
     progress.note(

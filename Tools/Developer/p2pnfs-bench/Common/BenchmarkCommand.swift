@@ -7,13 +7,15 @@ import Terminal
 
 /// A command that measures, prints its results, and can also write them as JSON.
 protocol BenchmarkCommand: AsyncParsableCommand, Sendable {
-  associatedtype Results: Encodable & Sendable
+  associatedtype Results: Sendable
 
   var output: OutputOptions { get }
   /// Ctrl-C cancels the measurement. Results that it returns after that are still printed.
   func measure(_ progress: ProgressLine) async throws -> Results
   /// Returns the lines for standard output.
   func lines(of results: Results) -> [String]
+  /// Returns what `--json` writes. By default, it is the encoding of the results.
+  func json(of results: Results) throws -> Data
   /// Whether the command exits with status 0. By default, it does.
   func passes(_ results: Results) -> Bool
 }
@@ -21,18 +23,36 @@ protocol BenchmarkCommand: AsyncParsableCommand, Sendable {
 extension BenchmarkCommand {
   func passes(_ results: Results) -> Bool { true }
 
-  func run() async throws {
-    try OutputFile.check(output.json)
+  func run() async throws { try await measureAndPublish() }
+
+  /// - Throws: the error of the measurement, or an exit status other than 0.
+  func measureAndPublish() async throws {
+    try OutputFile.check(output.file)
     let progress: ProgressLine = ProgressLine()
     let results: Results = try await interruptible {
       try await measure(progress)
     } publish: { results in
       progress.clear()
-      print(lines(of: results).joined(separator: "\n"))
-      try writeJSON(results, to: output.json)
+      try publish(results)
     }
     guard passes(results) else { throw ExitCode(1) }
   }
+
+  /// Prints the results, and writes them as JSON if the options say so.
+  /// - Throws: if they cannot be encoded or written.
+  func publish(_ results: Results) throws {
+    if output.json == "-" {
+      return try FileHandle.standardOutput.write(contentsOf: json(of: results))
+    }
+    print(lines(of: results).joined(separator: "\n"))
+    // With `storm --keep`, the program does not end soon.
+    fflush(nil)
+    if let file = output.file { try json(of: results).write(to: URL(filePath: file)) }
+  }
+}
+
+extension BenchmarkCommand where Results: Encodable {
+  func json(of results: Results) throws -> Data { try results.jsonLine() }
 }
 
 extension BenchmarkCommand where Results == [Metric] {
@@ -41,8 +61,11 @@ extension BenchmarkCommand where Results == [Metric] {
 
 /// The options that every ``BenchmarkCommand`` has.
 struct OutputOptions: ParsableArguments, Sendable {
-  @Option(help: "Write the results as JSON to this file.")
+  @Option(help: "Write the results as JSON to this file; - is standard output.")
   var json: String?
+
+  /// The value of `--json`, if it names a file.
+  var file: String? { json == "-" ? nil : json }
 }
 
 extension AsyncParsableCommand {
@@ -68,12 +91,14 @@ extension AsyncParsableCommand {
     guard let path, !FileManager.default.isExecutableFile(atPath: path) else { return }
     throw ValidationError("--other-daemon: \(path) is not a program")
   }
+}
 
-  /// Writes results to a file as one line of JSON. Does nothing if `path` is nil.
-  func writeJSON(_ results: some Encodable, to path: String?) throws {
-    guard let path else { return }
+extension Encodable {
+  /// Returns the value as one line of JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
+  func jsonLine() throws -> Data {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-    try (encoder.encode(results) + Data("\n".utf8)).write(to: URL(filePath: path))
+    return try encoder.encode(self) + Data("\n".utf8)
   }
 }

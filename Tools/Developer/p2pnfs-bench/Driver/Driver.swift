@@ -1,198 +1,78 @@
 import Foundation
-import Lab
 import Terminal
 
-/// Measures workloads on a test bed.
+/// Runs the series of a benchmark in rounds, shows their progress, and collects their results.
 ///
-/// In each round, each server starts with empty caches, and the nodes run each job of the workload
-/// in each stage. The stage `together` gets a new server. Every output is compared with what the
-/// job prints on the server's own file system.
-struct Driver {
-  let bed: TestBed
-  var servers: [Server]
-  /// The stages. They run in the order in which ``Stage`` declares them.
-  var stages: [Stage]
-  var rounds: Int = 1
-  /// The number of nodes that run the stages of an additional node, or nil for all the others.
-  var additionalNodeCount: Int?
-  /// Whether a failure at one server is only listed in the report, so that the others still run.
-  var continuesAfterFailure: Bool = false
-  /// Receives each run and the RPCs on the server's link, while the server is still running.
-  var observer: ((Run, [ObservedCall]) async throws -> Void)?
-  let progress: ProgressLine
+/// A series is a value that describes what runs between the start of a server with empty caches
+/// and its end. Its description is its title. The test beds know how to start servers and to count.
+final class Driver<Entry: Encodable & Sendable> {
+  /// The results so far, in the order in which they were recorded.
+  private(set) var entries: [Entry] = []
+  private let rounds: Int
+  private let checkpoint: String?
+  private let showsElapsedTime: Bool
+  private let progress: ProgressLine
+  /// The beginning of each line of progress.
+  private var prefix: String
 
-  /// - Throws: `LabError` if a daemon or a job fails, or a result is wrong.
-  func run(_ workloads: [Workload]) async throws -> Report {
-    var report: Report = Report()
-    report.client = try await bed.guests.first?.check("uname -sr")
-      .trimmingCharacters(in: .newlines)
-    for workload in workloads {
-      let reused: PreparedWorkload? =
-        workload.isReusable ? try await PreparedWorkload(workload, on: bed, for: servers) : nil
-      if workload.timing == .commandAlone {
-        var unused: Report = Report()
-        try await measure(workload, reusing: reused, Series.warmUp, into: &unused)
-        report.pingMilliseconds = try await bed.delayLinks()
-      }
-      for series in schedule where series.server.canServe(workload) {
-        do {
-          try await measure(workload, reusing: reused, series, into: &report)
-        } catch let error as LabError where continuesAfterFailure {
-          report.failures.append("\(workload.name), \(series.server.name): \(error)")
-          if try await bed.hasMounts() { return report }
-        }
-      }
-      await reused?.kernel?.stop()
-    }
-    return report
+  /// - Parameters:
+  ///   - prefix: the beginning of each line of progress, if there is only one round.
+  ///   - checkpoint: a file that always has the results so far, because a later series can fail.
+  ///   - showsElapsedTime: false if a series updates the status line itself.
+  init(
+    rounds: Int = 1, prefix: String = "", checkpoint: String? = nil, showsElapsedTime: Bool = true,
+    progress: ProgressLine
+  ) {
+    self.rounds = rounds
+    self.prefix = prefix
+    self.checkpoint = checkpoint
+    self.showsElapsedTime = showsElapsedTime
+    self.progress = progress
   }
 
-  /// The stages that run at one server between its start and its end.
-  private struct Series {
-    static let warmUp: Series = Series(
-      server: Server(mode: .plain), stages: [.together], prefix: "Warming up: ")
-
-    var server: Server
-    var stages: [Stage]
-    /// The beginning of its lines of progress.
-    var prefix: String
-  }
-
-  private var schedule: [Series] {
-    let inTurn: [Stage] = Stage.allCases.filter { $0 != .together }
-    var order: [Server] = servers
-    var schedule: [Series] = []
-    for round in 1...rounds {
-      let prefix: String = rounds > 1 ? "Round \(round) of \(rounds): " : ""
-      for group in [inTurn, [.together]] {
-        schedule += order.map { server in
-          let wanted: [Stage] = group.filter { stages.contains($0) && $0.applies(to: server.mode) }
-          return Series(server: server, stages: wanted, prefix: prefix)
-        }
-      }
-      // What a server has left in the file system can slow the next one, so each takes each place.
-      order = Array(order.dropFirst() + order.prefix(1))
-    }
-    return schedule.filter { !$0.stages.isEmpty }
-  }
-
-  private func steps(of stage: Stage, in workload: Workload) -> [Step] {
-    let count: Int = bed.nodes.count
-    let firstCount: Int = workload.options.contains(.crowd) ? count - 1 : 1
-    switch stage {
-    case .first, .again:
-      return [Step(stage: stage, nodes: 0..<firstCount)]
-    case .cold, .warm:
-      let end: Int = additionalNodeCount.map { firstCount + $0 } ?? count
-      return [Step(stage: stage, nodes: firstCount..<end)]
-    case .together:
-      return zip(1..., workload.epochs).map { number, epoch in
-        Step(
-          stage: stage, nodes: epoch.nodes ?? 0..<count,
-          epoch: workload.epochs.count > 1 ? number : nil, preparation: epoch.preparation)
-      }
-    }
-  }
-
-  /// Prepares the workload unless it is reused, and measures one series.
-  private func measure(
-    _ workload: Workload, reusing reused: PreparedWorkload?, _ series: Series,
-    into report: inout Report
+  /// Measures every series in every round.
+  /// - Parameters:
+  ///   - groups: the series that are compared with each other. What one has left in the file system
+  ///     can slow the next, so each round starts a group one place later.
+  ///   - measure: runs one series, and passes its results to ``record(_:summary:)``.
+  /// - Throws: the error of `measure`.
+  func run<Series: CustomStringConvertible>(
+    _ groups: [[Series]], measure: (Series) async throws -> Void
   ) async throws {
-    let title: String = "\(series.prefix)\(workload.name), \(series.server.name)"
-    let ticker: Task<Void, Never> = Task { [progress, start = ContinuousClock.now] in
+    var order: [[Series]] = groups
+    for round in 1...rounds {
+      if rounds > 1 { prefix = "Round \(round) of \(rounds): " }
+      for series in order.joined() {
+        let ticker: Task<Void, Never>? = announce(prefix + series.description)
+        defer { ticker?.cancel() }
+        try await measure(series)
+      }
+      for index in order.indices where !order[index].isEmpty {
+        let first: Series = order[index].removeFirst()
+        order[index].append(first)
+      }
+    }
+  }
+
+  /// Adds a result.
+  /// - Parameter summary: its line of progress, if it has one.
+  /// - Throws: if the checkpoint cannot be written.
+  func record(_ entry: Entry, summary: String? = nil) throws {
+    entries.append(entry)
+    if let summary { progress.note(prefix + summary) }
+    if let checkpoint { try entries.jsonLine().write(to: URL(filePath: checkpoint)) }
+  }
+
+  /// Shows the title of a series, and returns the task that repeats it with the elapsed time.
+  private func announce(_ title: String) -> Task<Void, Never>? {
+    guard showsElapsedTime else {
+      progress.note(title)
+      return nil
+    }
+    return Task { [progress, start = ContinuousClock.now] in
       while (try? await Task.sleep(for: .seconds(progress.isTerminal ? 1 : 30))) != nil {
         progress.show("\(title): \((.now - start).components.seconds) s so far")
       }
     }
-    defer { ticker.cancel() }
-    if let reused { return try await measure(reused, series, into: &report) }
-    let prepared: PreparedWorkload = try await PreparedWorkload(
-      workload, on: bed, for: [series.server])
-    try await measure(prepared, series, into: &report)
-    await prepared.kernel?.stop()
-  }
-
-  /// Starts the server, runs every job in every stage, and stops the server.
-  private func measure(_ prepared: PreparedWorkload, _ series: Series, into report: inout Report)
-    async throws
-  {
-    let workload: Workload = prepared.workload
-    let mode: Mode = series.server.mode
-    let steps: [Step] = series.stages.flatMap { self.steps(of: $0, in: workload) }
-    let clients: [Client] = bed.nodes.indices.map {
-      Client(prepared: prepared, server: series.server, index: $0)
-    }
-    if try await prepared.prepare(runs: steps.flatMap { $0.nodes.map($0.runName) }, mode) {
-      try await Task.sleep(for: Cluster.settlingTime)
-    }
-    let root: String = mode.isImage ? try await prepared.makeImage(mode) : workload.exported
-    defer { if mode.isImage { try? FileManager.default.removeItem(atPath: root) } }
-    let capture: Capture? =
-      series.server.capturedVersion == nil ? nil : try await Capture.start("nfs", on: bed.origin)
-
-    try await bed.serve(root, from: series.server, options: workload.options) { daemons in
-      for job in workload.jobs {
-        for step in steps {
-          try await prepared.runOnServer(step.preparation, mode)
-          let run: Run = try await measure(job, step, on: Array(clients[step.nodes]), daemons)
-          progress.note(series.prefix + run.summary)
-          report.runs.append(run)
-          if step.stage == .first { try await disturb(prepared, from: clients[0]) }
-        }
-        if series.stages.contains(.first) { try await clients[0].stopCompanion() }
-      }
-    }
-
-    if let dropped = try await capture?.stop().dropped, dropped > 0 {
-      throw LabError("the capture dropped \(dropped) packets")
-    }
-    try await prepared.runOnServer(workload.verification, mode)
-    report.capturePath = capture?.path
-    report.kernelServer = prepared.kernel?.release ?? report.kernelServer
-  }
-
-  /// Runs a job on some clients at once, and checks their outputs.
-  private func measure(
-    _ job: Workload.Job, _ step: Step, on clients: [Client], _ daemons: TestBed.Daemons
-  ) async throws -> Run {
-    let prepared: PreparedWorkload = clients[0].prepared
-    let server: Server = clients[0].server
-    var run: Run = Run(
-      job: job.name, server: server.name, mode: server.mode, stage: step.stage, epoch: step.epoch,
-      nodeCount: Double(clients.count))
-    let mounted: [Client] = prepared.workload.timing == .commandAlone ? clients : []
-    let meter: Meter = Meter(
-      bed: bed, daemons: daemons, nodes: step.nodes, guests: mounted.map(\.guest))
-
-    for client in mounted { try await client.mount() }
-    let calls: Meter.Calls = try await meter.readCalls()
-    let usage: Meter.Usage = try await meter.readUsage()
-    let outcomes: [Client.Outcome] = try await clients.concurrentMap {
-      try await $0.run(job, in: step)
-    }
-    try await bed.waitUntilQuiet()
-    try await meter.record(since: usage, in: &run)
-    for client in mounted { try await client.unmount() }
-    let observed: [ObservedCall] = try await meter.record(since: calls, in: &run)
-
-    try prepared.check(outcomes.map(\.output), of: job)
-    // A node that reports no bytes has only written what the others read.
-    run.seconds = outcomes.filter { $0.readBytes != 0 }.map(\.seconds).max() ?? 0
-    let readBytes: [Double] = outcomes.compactMap(\.readBytes)
-    run.jobReadBytes = readBytes.isEmpty ? nil : readBytes.reduce(0, +) / run.nodeCount
-    try await observer?(run, observed)
-    return run
-  }
-
-  /// Does what happens to a workload between its first node and the further ones.
-  private func disturb(_ prepared: PreparedWorkload, from client: Client) async throws {
-    let options: Set<Workload.Option> = prepared.workload.options
-    if options.contains(.touched) {
-      try await prepared.runOnServer("find . -exec touch -ah {} +", client.server.mode)
-      try await Task.sleep(for: Cluster.settlingTime * 2)
-    }
-    if options.contains(.crowd) { try await Task.sleep(for: Cluster.settlingTime * 3) }
-    try await client.startCompanion()
   }
 }

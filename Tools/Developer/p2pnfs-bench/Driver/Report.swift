@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import Terminal
 
-/// The results of a ``Driver``.
+/// The results of a ``LocalPlan``.
 struct Report: Encodable, Sendable {
   /// The operating system and release of the clients, unless they run in user space.
   var client: String?
@@ -32,7 +32,7 @@ struct Report: Encodable, Sendable {
   }
 }
 
-/// A command that gives workloads to a ``Driver``, and prints tables of the runs.
+/// A command that gives workloads to a ``LocalPlan``, and prints tables of the runs.
 protocol Preset: BenchmarkCommand where Results == Report {
   /// Returns the lines of each table for the runs of one job.
   func tables(of runs: [Run]) -> [[String]]

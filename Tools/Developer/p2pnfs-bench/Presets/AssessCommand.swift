@@ -79,17 +79,17 @@ struct AssessCommand: BenchmarkCommand {
   private func compare(_ workload: Workload, on bed: TestBed, _ progress: ProgressLine)
     async throws -> [Row]
   {
-    var driver: Driver = Driver(
+    var plan: LocalPlan = LocalPlan(
       bed: bed, servers: [Server(mode: .metadata)], stages: [.together], progress: progress)
-    let peers: Report = try await driver.run([workload])
+    let peers: Report = try await plan.run([workload])
     let after: Cost = Cost(of: peers.runs)
     let operations: Counts = peers.runs.reduce([:]) { sums, run in
       sums.merging(run.operations.mapValues { $0 * run.nodeCount }, uniquingKeysWith: +)
     }
     var rows: [Row] = []
     for version in versions {
-      driver.servers = [Server(mode: .kernel, capturedVersion: version)]
-      let kernel: Report = try await driver.run([workload])
+      plan.servers = [Server(mode: .kernel, capturedVersion: version)]
+      let kernel: Report = try await plan.run([workload])
       let before: Cost = Cost(of: kernel.runs)
       guard let capture = kernel.capturePath else { throw LabError("nothing was captured") }
       if let captures {

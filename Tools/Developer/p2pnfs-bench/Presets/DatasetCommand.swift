@@ -104,9 +104,9 @@ struct DatasetCommand: Preset {
         try await guest.check(
           "mkdir -p /dev/shm; mountpoint -q /dev/shm || mount -t tmpfs shm /dev/shm")
       }
-      let driver: Driver = Driver(
+      let plan: LocalPlan = LocalPlan(
         bed: bed, servers: modes.map { Server(mode: $0) }, stages: [.together], progress: progress)
-      return try await driver.run(formats.map(workload))
+      return try await plan.run(formats.map(workload))
     }
   }
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Commands
+import Foundation
 import Lab
 import LoadGenerator
 import Terminal
@@ -77,22 +78,23 @@ struct ImportCommand: Preset {
     if modes.contains(.fscache) { machines.modules.append("cachefiles") }
     return try await TestBed.temporary(machines) { bed in
       for guest in bed.guests where modes.contains(.fscache) { try await guest.startFSCache() }
-      var driver: Driver = makeDriver(on: bed, progress)
-      driver.observer = { run, calls in
-        guard record != nil, run.mode == .plain, run.stage == .cold else { return }
+      var plan: LocalPlan = makePlan(on: bed, progress)
+      plan.observer = { run, calls in
+        guard let record, run.mode == .plain, run.stage == .cold else { return }
         let root: String = workloads[0].exported
-        try writeJSON(try await ImportTrace(calls, root: root, mds: bed.origin), to: record)
+        let trace: ImportTrace = try await ImportTrace(calls, root: root, mds: bed.origin)
+        try trace.jsonLine().write(to: URL(filePath: record))
       }
-      return try await driver.run(workloads)
+      return try await plan.run(workloads)
     }
   }
 
   /// Replays a trace on one node, and then on the further nodes at once.
   private func measure(_ trace: ImportTrace, _ progress: ProgressLine) async throws -> Report {
     try await TestBed.temporary(.init(nodeCount: 1 + clients, guestMemoryMiB: nil)) { bed in
-      var driver: Driver = makeDriver(on: bed, progress)
-      driver.servers.removeAll { !$0.mode.hasMDS || $0.mode.isImage }
-      return try await driver.run([trace.workload(named: "replay", on: bed)])
+      var plan: LocalPlan = makePlan(on: bed, progress)
+      plan.servers.removeAll { !$0.mode.hasMDS || $0.mode.isImage }
+      return try await plan.run([trace.workload(named: "replay", on: bed)])
     }
   }
 
@@ -111,8 +113,8 @@ struct ImportCommand: Preset {
     Mode.allCases.filter(modes.contains).map { Server(mode: $0, isDirect: direct) }
   }
 
-  private func makeDriver(on bed: TestBed, _ progress: ProgressLine) -> Driver {
-    Driver(
+  private func makePlan(on bed: TestBed, _ progress: ProgressLine) -> LocalPlan {
+    LocalPlan(
       bed: bed, servers: servers, stages: stages, continuesAfterFailure: true, progress: progress)
   }
 

@@ -104,10 +104,10 @@ struct JobsCommand: Preset {
     return try await TestBed.temporary(machines) { bed in
       for (index, guest) in bed.guests.enumerated() { try await guest.pin(to: index) }
       bed.cluster.useRuntimeDirectories()
-      let driver: Driver = Driver(
+      let plan: LocalPlan = LocalPlan(
         bed: bed, servers: servers, stages: stages, rounds: rounds, additionalNodeCount: 1,
         progress: progress)
-      return try await driver.run([workload])
+      return try await plan.run([workload])
     }
   }
 

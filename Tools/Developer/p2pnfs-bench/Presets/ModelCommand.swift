@@ -134,10 +134,10 @@ struct ModelCommand: Preset {
       if let megabits {
         for node in bed.nodes + [bed.origin] { try await node.limit(megabitsPerSecond: megabits) }
       }
-      let driver: Driver = Driver(
+      let plan: LocalPlan = LocalPlan(
         bed: bed, servers: modes.map { Server(mode: $0) }, stages: stages, rounds: rounds,
         progress: progress)
-      return try await driver.run(workloads)
+      return try await plan.run(workloads)
     }
   }
 

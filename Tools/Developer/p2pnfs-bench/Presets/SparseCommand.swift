@@ -63,9 +63,9 @@ struct SparseCommand: Preset {
 
   func measure(_ progress: ProgressLine) async throws -> Report {
     try await TestBed.temporary(.init(nodeCount: 1 + clients, guestMemoryMiB: nil)) { bed in
-      let driver: Driver = Driver(
+      let plan: LocalPlan = LocalPlan(
         bed: bed, servers: [Server(mode: .layouts)], stages: [.first, .cold], progress: progress)
-      return try await driver.run([
+      return try await plan.run([
         heads.workload(named: "heads", on: bed), randomPages.workload(named: "random", on: bed),
       ])
     }
