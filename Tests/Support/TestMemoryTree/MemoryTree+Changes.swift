@@ -44,7 +44,7 @@ extension MemoryTree {
       FATTR4.MODE,
       FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.RAWDEV, FATTR4.FILEHANDLE,
       FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET, FATTR4.MODE_UMASK, FATTR4.MODE_SET_MASKED,
-    ]).union(moreAttributes.withLock { $0 })
+    ])
   }
 
   package func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {

@@ -97,8 +97,6 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   /// Makes the whole export read-only.
   package func setReadOnly() { readOnly.withLock { $0 = true } }
   package var isReadOnly: Bool { readOnly.withLock { $0 } }
-  /// Additional attributes that the file system supports.
-  package let moreAttributes = Mutex(Bitmap4())
   /// A closure that runs in the middle of a change, at the point where another change could race
   /// with it.
   package let interlude = Mutex<(@Sendable () -> Void)?>(nil)
