@@ -22,8 +22,13 @@ func problems(_ text: String) -> [String] {
 }
 
 func problems(_ bytes: [UInt8]) -> [String] {
+  problemLines(try NodeSettings.read(bytes, file: "node.yml"))
+}
+
+/// Returns the lines of the error with which `load` fails, or none if it succeeds.
+func problemLines<Value>(_ load: @autoclosure () throws(ConfigurationError) -> Value) -> [String] {
   do throws(ConfigurationError) {
-    _ = try NodeSettings.read(bytes, file: "node.yml")
+    _ = try load()
     return []
   } catch {
     return error.description.split(separator: "\n").map(String.init)

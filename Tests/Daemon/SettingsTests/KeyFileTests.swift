@@ -119,12 +119,5 @@ import Testing
     #expect(KeyFile.newKey().count == 44)
   }
 
-  private func problems(_ file: String) -> [String] {
-    do throws(ConfigurationError) {
-      _ = try KeyFile.load(file: file)
-      return []
-    } catch {
-      return error.description.split(separator: "\n").map(String.init)
-    }
-  }
+  private func problems(_ file: String) -> [String] { problemLines(try KeyFile.load(file: file)) }
 }

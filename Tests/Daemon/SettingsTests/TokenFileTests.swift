@@ -60,12 +60,5 @@ import Testing
     #expect(problems("/nowhere/token").count == 1)
   }
 
-  private func problems(_ file: String) -> [String] {
-    do throws(ConfigurationError) {
-      _ = try TokenFile.load(file: file)
-      return []
-    } catch {
-      return error.description.split(separator: "\n").map(String.init)
-    }
-  }
+  private func problems(_ file: String) -> [String] { problemLines(try TokenFile.load(file: file)) }
 }
