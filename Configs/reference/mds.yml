@@ -36,7 +36,9 @@ exports:
   - # The absolute path of the directory on this machine. Required, unless "filer" is set.
     path: /srv/images
     # A directory of another NFS server, instead of "path" and "mountpoint". The MDS calls that
-    # server itself, and needs no mount. Default: none.
+    # server itself, and needs no mount. A host alone stands for all of its exports, below "pseudo",
+    # with the rights that it gives each node. That needs "filer_version", and no "clients" or
+    # options of clients. Default: none.
     # filer: filer.example.org:/images
     # Its version of NFS: "4.2", "4.1" or "3". Default: the newest that works.
     # filer_version: "4.2"

@@ -35,7 +35,7 @@ if [ -e "root/boot/vmlinuz-$2" ]; then
   mv root/initrd "$3.initrd"
 else
   mkdir -p root/usr/lib/modules
-  cp -a "/usr/lib/uml/modules/$2" root/usr/lib/modules/
+  cp -a "$5/usr/lib/uml/modules/$2" root/usr/lib/modules/
 fi
 sed -i 's/^root:[^:]*:/root::/' root/etc/shadow
 : >root/etc/machine-id
@@ -72,7 +72,7 @@ mv image "$3"
 """
 
 
-def _image(root, version, kernel_root=""):
+def _image(root, version, kernel_root="", uml_root=""):
     """Returns the path of the disk image for a root and a kernel, and builds it if necessary."""
     need_packages("e2fsprogs", "openssh-client")
     image = Path(f"{root}-{version}-{hashlib.sha256(_MAKE_IMAGE.encode()).hexdigest()[:8]}.ext4")
@@ -80,15 +80,19 @@ def _image(root, version, kernel_root=""):
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not image.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as scratch:
-                run(["unshare", "-m", *argv(_MAKE_IMAGE), "-", root, version, image, kernel_root],
-                    cwd=scratch)
+                arguments = [root, version, image, kernel_root, uml_root]
+                run(["unshare", "-m", *argv(_MAKE_IMAGE), "-", *arguments], cwd=scratch)
     return image
 
 
 class Guest(Host):
-    """A User-Mode Linux machine that boots systemd from a copy-on-write disk of 16 GiB."""
+    """A User-Mode Linux machine that boots systemd from a copy-on-write disk of 16 GiB.
 
-    def __init__(self, network, name, memory_mib=1024):
+    `kernel` is a value of `Tools/test --kernel`. The default is the installed user-mode-linux.
+    """
+
+    def __init__(self, network, name, memory_mib=1024, kernel=None):
+        self._version = kernel
         self.name, self.address = name, network.new_address()
         self._network = network
         self._directory = Path(tempfile.mkdtemp(prefix=name, dir=network.directory))
@@ -106,12 +110,16 @@ class Guest(Host):
     def _machine(self, number, memory_mib, parameters):
         """Returns the command that starts the kernel with `parameters`."""
         need_packages("user-mode-linux")
-        image = _image(debian_root(), run(["linux.uml", "--version"]).stdout.strip())
+        script = f'source common.sh; source kernel.sh; use_kernel {self._version} >&2'
+        script += '; echo "${LAB_KERNEL:-}"'
+        root = run(script, cwd=REPOSITORY / "Tools/lib").stdout.strip() if self._version else ""
+        program = f"{root}/usr/bin/linux.uml"
+        image = _image(debian_root(), run([program, "--version"]).stdout.strip(), uml_root=root)
         # A system call in the guest switches between two processes, which is cheapest on one CPU.
         cpus = sorted(os.sched_getaffinity(0))
         return f"""
             taskset --cpu-list {cpus[(os.getpid() + number) % len(cpus)]}
-            linux.uml mem={memory_mib}M ubd0=disk,{image} root=/dev/ubda rootflags=nobarrier
+            {program} mem={memory_mib}M ubd0=disk,{image} root=/dev/ubda rootflags=nobarrier
             uml_dir=. con=null ssl=null con0=null,fd:1
             vec0:transport=tap,ifname=tap{number},depth=128,gro=1""".split() + parameters
 
@@ -126,7 +134,7 @@ class Guest(Host):
         self._network.callback(self._kill)
         self._wait(lambda: self._process.poll() is not None or self.succeeds("true"), "the boot")
         assert self._process.poll() is None, self.console.read_text()
-        if "linux.uml" in self._kernel:
+        if any(word.endswith("linux.uml") for word in self._kernel):
             kernel = os.pidfd_open(self._process.pid)
             threading.Thread(target=_keep_timer_going, args=[kernel], daemon=True).start()
         self.run("systemctl is-system-running --wait", check=False)
