@@ -17,6 +17,8 @@ package struct FilerOptions: Sendable {
   /// nil for a client that takes no locks.
   package var store: (any StateStore)?
   package var documentSuffix: String
+  /// With failover, keeps the sessions of all exports. It is nil for a client that changes nothing.
+  package var fence: NFSv4Fence?
   /// Runs the connections. No thread of it may call the client.
   package var group: any EventLoopGroup
   /// For how long a call that changes nothing is repeated.
@@ -95,6 +97,7 @@ package struct FilerOptions: Sendable {
     if let chosen = route.chosen { options.route.confirm(chosen) }
     options.clientName += " delegations"
     options.store = nil
+    options.fence = nil
     guard let other = try? NFSv4Client(options) else { return nil }
     if other.facts.delegatesTimestamps { return other }
     other.shutDown(keepsLocks: false)

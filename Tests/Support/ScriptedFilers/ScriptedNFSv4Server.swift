@@ -52,6 +52,9 @@ struct ScriptedNFSv4Server {
   /// The next reply that contains this operation is lost with its connection.
   var losesReplyTo: NfsOpnum4?
   var dropsSessionsWithReply = false
+  /// Whether DESTROY_SESSION must arrive on the connection that was last bound to the session.
+  var needsBindingToDestroy = false
+  var keepsDestroyedSessions = false
   var isCutOff = false
   /// Corrupts a quarter of the replies.
   var fuzzer: SplitMix64?
@@ -364,7 +367,13 @@ struct ScriptedNFSv4Server {
       guard sessions[id] != nil else { throw Nfsstat4.NFS4ERR_BADSESSION }
       sessions[id]?.connection = connection
       return BIND_CONN_TO_SESSION4resok(sessid: id, dir: .CDFS4_BOTH, useConnInRdmaMode: false)
-    case .OP_DESTROY_SESSION: sessions[try Sessionid4(from: &input)] = nil
+    case .OP_DESTROY_SESSION:
+      let id = try Sessionid4(from: &input)
+      guard let session = sessions[id] else { throw Nfsstat4.NFS4ERR_BADSESSION }
+      if needsBindingToDestroy, session.connection != connection {
+        throw Nfsstat4.NFS4ERR_CONN_NOT_BOUND_TO_SESSION
+      }
+      if !keepsDestroyedSessions { sessions[id] = nil }
     case .OP_DESTROY_CLIENTID:
       let id = try input.uint64()
       if states.values.contains(where: { $0.client == id }) { throw Nfsstat4.NFS4ERR_CLIENTID_BUSY }

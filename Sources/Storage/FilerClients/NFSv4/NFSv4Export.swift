@@ -5,7 +5,8 @@ import NFSv4
 import ONCRPC
 import RPC
 
-/// The first contact with a filer: a session in the newest version, and the exported directory.
+/// The first contact with a filer: a session in the newest version, and the exported directory. It
+/// succeeds only once the filer refuses the previous leaders.
 struct NFSv4Export {
   /// FH4_VOLATILE_ANY. A handle that expires only with a migration or a rename is then stale, as
   /// on a direct mount.
@@ -22,8 +23,7 @@ struct NFSv4Export {
 
   /// - Parameter name: the owner of the client ID.
   init(_ options: FilerOptions, name: String, until deadline: DispatchTime) throws(StorageError) {
-    let minorversion: UInt32 = options.address.version == .v41 ? 1 : 2
-    table = try Self.connect(options, name: name, minorversion: minorversion, until: deadline)
+    table = try Self.connect(options, name: name, until: deadline)
     do {
       (handle, attributes) = try Self.walk(in: table.session, until: deadline)
     } catch {
@@ -31,13 +31,21 @@ struct NFSv4Export {
       throw error.error
     }
     table.session.setLease(seconds: attributes.leaseTime)
+    do {
+      try options.fence?.excludePredecessors(of: table.session, until: deadline)
+    } catch {
+      table.session.shutDown(keepsState: false)
+      throw error
+    }
   }
 
-  private static func connect(
-    _ options: FilerOptions, name: String, minorversion: UInt32, until end: DispatchTime
+  /// - Parameter minorversion: nil for the configured one, or else the newest that works.
+  static func connect(
+    _ options: FilerOptions, name: String, minorversion: UInt32? = nil, until end: DispatchTime
   )
     throws(StorageError) -> NFSv4StateTable
   {
+    let minorversion = minorversion ?? (options.address.version == .v41 ? 1 : 2)
     // A new verifier makes the filer drop the opens and delegations that it has under the name.
     let owner = ClientOwner4(verifier: .random(in: 0...(.max)), ownerid: Array(name.utf8))
     let table = NFSv4StateTable(NFSv4Session(options, owner: owner, minorversion: minorversion))
@@ -66,6 +74,8 @@ struct NFSv4Export {
         throw StorageError(
           "\(filer) cannot be used with NFSv4.\(minorversion): \(error); set another "
             + "'filer_version'")
+      case is StateStoreError:
+        throw StorageError("cannot store a session at \(filer): \(error)", .outage)
       case is HandshakeFailure:
         throw StorageError("TLS to \(filer) has failed: \(error); check both certificates", .outage)
       default:

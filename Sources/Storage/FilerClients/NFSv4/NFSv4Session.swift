@@ -45,6 +45,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     var nextAudit = Instant.zero
     var nextBind = Instant.zero
     var graceSeenAt: Instant?
+    var entry: NFSv4Fence.Entry?
   }
 
   /// The credential of the operations that manage the session. A filer may squash it.
@@ -94,6 +95,8 @@ final class NFSv4Session: SessionDelegate, RPCService {
   var view: View { state.withLock { $0.view } }
   var verifier: Verifier4 { state.withLock { $0.parameters.owner.verifier } }
   var isShutDown: Bool { state.withLock { $0.isShutDown } }
+  /// Describes the latest session that has been ready for use.
+  var entry: NFSv4Fence.Entry? { state.withLock { $0.entry } }
 
   var hasRecentReply: Bool {
     options.meter.isMoving
@@ -199,10 +202,10 @@ final class NFSv4Session: SessionDelegate, RPCService {
     }
   }
 
-  private func open(to host: String) throws -> RPCConnection {
+  func open(to host: String, port: Int? = nil) throws -> RPCConnection {
     let connection = try Self.wait { [options] in
       try await RPCConnector.connectFromReservedPort(
-        host: host, port: options.address.port ?? 2049, group: options.group,
+        host: host, port: port ?? options.address.port ?? 2049, group: options.group,
         service: self, limits: RPCConnectionLimits(), timeout: .seconds(4),
         security: FilerTLS(options), use: .callServer, logger: options.logger)
     }
@@ -269,7 +272,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
       _ = try send(BIND_CONN_TO_SESSION.self, Self.binding(to: id), on: connection).wait()
     } catch ClientError.status(let status, _) {
       // After another error, SEQUENCE binds the connection or shows what is wrong.
-      return status != .NFS4ERR_BADSESSION && status != .NFS4ERR_DEADSESSION
+      return !status.isEndedSession
     }
     return true
   }
@@ -279,9 +282,10 @@ final class NFSv4Session: SessionDelegate, RPCService {
   }
 
   private func createSession(on connection: RPCConnection) throws {
-    let old = slots.id
+    let old = slots.id ?? entry?.id
     state.withLock { $0.isSessionLost = true }
     slots.end()
+    try options.fence?.confirmLeadership()
     let arguments = state.withLock { $0.parameters.exchangeId }
     let client = try send(EXCHANGE_ID.self, arguments, on: connection).wait()
     let (sequence, isKnown) = state.withLock { state in
@@ -294,28 +298,36 @@ final class NFSv4Session: SessionDelegate, RPCService {
       }
       return (state.sequence ?? client.sequenceid, isKnown)
     }
-    if isKnown, let old {
-      _ = try? send(DESTROY_SESSION.self, .init(sessionid: old), on: connection).wait()
-    }
+    if isKnown, let old, (try? destroy(old, on: connection)) != nil { options.fence?.remove(old) }
     options.meter.requests.add(1, ordering: .relaxed)
-    let granted: ChannelAttrs4
+    let created: CREATE_SESSION4resok
     do {
-      granted = try Self.wait {
+      created = try Self.wait {
         try await self.slots.create(for: client.clientid, sequence: sequence, on: connection)
-      }.foreChanAttrs
+      }
     } catch ClientError.status(.NFS4ERR_SEQ_MISORDERED, let operation) {
       // The filer's sequence ID is tried next. If that fails too, only a new client ID can help.
       state.withLock { if $0.sequence.take() == nil { $0.parameters.owner.verifier &+= 1 } }
       throw ClientError.status(.NFS4ERR_DELAY, operation: operation)
     }
     state.withLock { $0.sequence = sequence &+ 1 }
+    let granted = created.foreChanAttrs
     let bytes = min(granted.maxrequestsize, granted.maxresponsesize)
     guard granted.maxoperations >= Self.minimumOperations, bytes >= 2048 else {
       throw ClientError.unusable(
         "its sessions allow only \(granted.maxoperations) operations and \(bytes) bytes")
     }
+    let new = NFSv4Fence.Entry(
+      export: options.documentSuffix, host: options.address.host,
+      address: connection.remoteAddress?.ipAddress ?? options.address.host,
+      port: connection.remoteAddress?.port ?? 2049,
+      owner: String(decoding: arguments.clientowner.ownerid, as: UTF8.self),
+      clientid: client.clientid, minorversion: minorversion, high: created.sessionid.high,
+      low: created.sessionid.low)
+    try options.fence?.add(new)
     let asked = View().limits
     state.withLock {
+      $0.entry = new
       $0.view.limits = granted
       $0.view.limits.maxoperations = min(granted.maxoperations, asked.maxoperations)
       $0.view.limits.maxrequestsize = min(granted.maxrequestsize, asked.maxrequestsize)
@@ -347,10 +359,11 @@ final class NFSv4Session: SessionDelegate, RPCService {
   }
 
   /// Sends an operation without SEQUENCE.
-  private func send<Op: NfsOperation & SendableMetatype>(
+  func send<Op: NfsOperation & SendableMetatype>(
     _: Op.Type, _ arguments: Op.Arguments, on connection: RPCConnection,
-    timeout: TimeAmount = .seconds(10)
+    minorversion: UInt32? = nil, timeout: TimeAmount = .seconds(10)
   ) -> EventLoopFuture<Op.Resok> {
+    let minorversion = minorversion ?? self.minorversion
     options.meter.requests.add(1, ordering: .relaxed)
     return connection.call(
       program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
@@ -534,6 +547,7 @@ final class NFSv4Session: SessionDelegate, RPCService {
     }
     // If the session is gone, another MDS may have taken over the name.
     guard call(DESTROY_SESSION.self, .init(sessionid: id)) != nil else { return }
+    options.fence?.remove(id)
     // nfs-ganesha 4.3 accepts DESTROY_CLIENTID for a client with locks, and then keeps them.
     let holdsState = state.withLock { $0.table }?.holdsState ?? false
     if !holdsState, call(DESTROY_CLIENTID.self, .init(clientid: clientid)) != nil { return }

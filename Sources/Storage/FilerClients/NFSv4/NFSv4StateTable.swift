@@ -322,6 +322,6 @@ extension OpenDelegation4 {
 
 extension Problem.Kind {
   static let filerStateRefused = Problem.Kind(
-    "filer_state_refused", summary: "the MDS cannot record an open or a lock at a filer",
+    "filer_state_refused", summary: "the MDS cannot record an open, lock or session at a filer",
     remedy: "check state_dir or etcd, or find the client that holds that many opens or locks")
 }
