@@ -86,6 +86,7 @@ package final class FilerExport: Sendable {
       address: address, clientName: "p2pnfs \(context.serverName) \(suffix)", store: store,
       documentSuffix: suffix, group: context.group, problems: problems)
     options.environment = context.environment
+    options.fence = context.fence
     let lockedNames = LockedNames(LockJournal("filer-locked-names-\(suffix)", in: store))
     options.describe = { lockedNames[$0] }
     let rule = definition.clients.first ?? ClientOptions()

@@ -18,6 +18,8 @@ struct FilerContext: Sendable {
   let problems: ProblemTracker
   let environment: NFSv3Environment
   let observer: @Sendable () -> (any TreeObserver)?
+  /// Nil without failover.
+  let fence: NFSv4Fence?
   let inodes = InodeTable()
   var group: any EventLoopGroup { MultiThreadedEventLoopGroup.singleton }
 
@@ -47,7 +49,9 @@ package final class FilerExports: ExportLifecycle {
     // The catalog holds the exports, and they hold the context.
     context = FilerContext(
       key: catalog.key.secret, store: catalog.store, accounts: accounts, problems: catalog.problems,
-      environment: environment, observer: { [weak catalog] in catalog?.observer })
+      environment: environment, observer: { [weak catalog] in catalog?.observer },
+      fence: catalog.store.isShared
+        ? NFSv4Fence(store: catalog.store, problems: catalog.problems) : nil)
     publish(catalog.table.definitions)
   }
 
@@ -147,6 +151,7 @@ package final class FilerExports: ExportLifecycle {
     ]
     return names.map { TableSize($0, 0) } + served.flatMap(\.tableSizes)
       + [TableSize("filer_inodes", context.inodes.count)]
+      + [TableSize("filer_sessions", context.fence?.count ?? 0)]
   }
 }
 
