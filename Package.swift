@@ -120,7 +120,8 @@ let package = Package(
     .library("Tools/Operator/Reports", ["AdminAPI", "Terminal"]),
     .library("Tools/Operator/LoadGenerator", ["NFSClient", "Terminal", .histogram]),
     .library("Tools/Operator/Commands", ["AdminAPI", "LoadGenerator", "Settings", .arguments]),
-    .library("Tools/Operator/Doctor", ["ClusterRPC", "Etcd", "Settings", .subprocess]),
+    .library(
+      "Tools/Operator/Doctor", ["ClusterRPC", "Etcd", "FilerClients", "Settings", .subprocess]),
     .library(
       "Tools/Operator/Setup",
       ["AdminAPI", "CMount", "ClusterRPC", "FilerClients", "Settings", "Terminal", .subprocess]),

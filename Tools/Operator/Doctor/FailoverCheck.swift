@@ -39,10 +39,11 @@ public enum FailoverCheck {
           remedy: "run three members and list them all, so that losing one does not stop the MDS"))
     }
     if server.advertise == nil {
+      let text = "'advertise' is not set, so only mounts of a node's own peer follow a new leader"
+      let remedy = "set serve.metadata in each export, or set 'advertise' to a service address"
       findings.append(
-        Finding(
-          .advice, "'advertise' is not set, so certificates name one host",
-          remedy: "set 'advertise' to the service address that clients mount"))
+        server.exports.allSatisfy(\.serve.metadata)
+          ? Finding(.good, text) : Finding(.advice, text, remedy: remedy))
     }
     if leaseSeconds > 30 {
       findings.append(
@@ -51,6 +52,6 @@ public enum FailoverCheck {
           "lease_seconds is \(leaseSeconds), and writes can wait that long after a failover",
           remedy: "remove lease_seconds to use the default of 20"))
     }
-    return findings
+    return await findings + FencingCheck.findings(server.exports)
   }
 }
