@@ -20,7 +20,7 @@ STAGES = {
 # Tests that run only with --long, or if --filter selects them.
 LONG = (r"StockClientTests\.(LongWritingTests/(Plain|Memory)/|LongFilerTests/|LongDistanceTests/"
         r"|OtherFilerTests/(?!ganesha)|FilerDifferentialTests/(Long/|roundRobin)"
-        r"|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions|FilerFailoverTests/version3))"
+        r"|StockClients/(FilerLockTests/|FilerRightsTests/exportOptions|FilerFailoverTests/(version3|lateWrite)))"
         r"|.*[./](ExportsComparisonTests/histories|GuestFileSystemTests/otherDrivers|AssessTests/prediction"
         r"|SoakTests/shortRun|SerialTimeTests/stages|CacheSimulationTests/thousand|DissectionTests/)")
 # The main read, write and failure tests.

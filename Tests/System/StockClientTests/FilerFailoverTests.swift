@@ -230,6 +230,76 @@ extension StockClients {
       #expect(try await a.guest.run(direct).status == (hasLocalLocks ? 0 : 1))
     }
 
+    /// A lock's client ID outlasts every leader, so only its session's end can stop these writes.
+    private static let writer = """
+      import fcntl, os, signal
+      file = os.open("/mnt/nfs/late", os.O_WRONLY | os.O_SYNC)
+      fcntl.lockf(file, fcntl.LOCK_EX)
+      open("/tmp/locked", "w").close()
+      open("/tmp/go").read()
+      for text in b"old", b"new": os.pwrite(file, text.ljust(4096), 0)
+      open("/tmp/written", "w").close()
+      signal.pause()
+      """
+
+    @Test("the filer refuses a WRITE that arrives after its leader has died")
+    func lateWrite() async throws {
+      try await Network.temporary { try await delayWrite($0) }
+    }
+
+    private func delayWrite(_ network: Network) async throws {
+      let node = try await network.node("bed")
+      let service = try network.reserveAddress()
+      let etcd = try await EtcdCluster.start(on: [node])
+      defer { etcd.stop() }
+      async let filerBoot = Filer(on: node, delegates: false)
+      async let clientBoot = Guest.boot("client", on: node, userland: .whole)
+      async let aBoot = Server("a", on: node, service: service)
+      let b = try await Server("b", on: node, service: service)
+      let a = try await aBoot
+      let (nfsd, client) = try await (filerBoot, clientBoot)
+      let filer = nfsd.guest
+      defer { for guest in [filer, client, a.guest, b.guest] { guest.kill() } }
+      try await nfsd.populate("mkdir /mnt/data; touch /mnt/data/late")
+      for server in [a, b] {
+        try await server.configure(
+          export: filer.address + ":/data", options: ["filer_version: '4.2'"], state: "/tmp/state",
+          etcd: etcd)
+      }
+      _ = try a.start()
+      try await a.lead()
+      _ = try b.start()
+      try await b.wait(forRole: "standby")
+      try await client.mount(service, path: "/data", options: "vers=4.2")
+      try await client.check("mkfifo /tmp/locked /tmp/go /tmp/written")
+      let script = try client.put(Array(Self.writer.utf8), as: "writer")
+      _ = try client.start("python3 \(script) 2>/dev/console")
+      func waitForUnsentBytes(_ condition: String) async throws {
+        try await a.guest.check(
+          """
+          until busybox netstat -tn | busybox awk '$5 == "\(filer.address):2049" { sum += $3 }
+            END { exit !(sum \(condition)) }'; do sleep 0.2; done
+          """, within: .seconds(150))
+      }
+
+      // The first leader's kernel keeps sending the WRITE after the process has ended.
+      try await client.check("cat /tmp/locked")
+      try await a.guest.check("busybox arp -s \(filer.address) 02:00:00:00:00:02")
+      try await client.check("echo >/tmp/go")
+      try await waitForUnsentBytes("> 4096")
+      let source = URL(filePath: #filePath + "/../../../Support/hold-connections.py").standardized
+      let hold = try a.guest.put(copyOf: source.path, as: "hold")
+      try await a.guest.check("python3 \(hold) \(filer.address) $(busybox pidof p2pnfsd)")
+      try await a.guest.check(
+        "busybox killall -KILL p2pnfsd; busybox ip addr del \(service)/32 dev vec0")
+      try await b.lead()
+      try await client.check("cat /tmp/written", within: .seconds(150))
+      try await waitForUnsentBytes("> 4096")
+      try await a.guest.check("busybox arp -d \(filer.address)")
+      try await waitForUnsentBytes("== 0")
+      #expect(try await filer.check("sleep 1; head -c 3 /mnt/data/late") == "new")
+    }
+
     @Test("a client keeps its files and lock when a volume with state_dir moves to another machine")
     func volume() async throws {
       try await Network.temporary { network in try await moveVolume(network) }
