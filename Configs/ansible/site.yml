@@ -1,5 +1,17 @@
 # Installs, configures and upgrades a cluster: ansible-playbook -i inventory.yml site.yml
 # The first batch with a failed host ends the run. See docs/guides/deployment.md.
+- name: Prepare for failover
+  hosts: "{{ ['p2pnfs_mds'] + ['p2pnfs_etcd'] | select('in', groups | default({})) | list }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Check the inventory, and set up etcd
+      ansible.builtin.import_role:
+        name: p2pnfs
+        tasks_from: failover
+      when: p2pnfs_fails_over
+
 - name: Order the metadata servers
   hosts: p2pnfs_mds
   become: true

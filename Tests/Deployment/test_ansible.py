@@ -77,6 +77,21 @@ class Site:
             assert key not in output
         return output
 
+    def offer(self, host, packages):
+        """Lets APT on a host install these packages, although it reaches no mirror."""
+        run(f"mkdir -p apt; cd apt; apt-get download {packages}", cwd=self.directory)
+        for number, package in enumerate((self.directory / "apt").glob("*.deb")):
+            host.copy(package, f"/var/local/apt/{number}.deb")
+        host.run("""
+            cd /var/local/apt
+            for file in ./*.deb; do
+              dpkg-deb --field $file
+              stat --printf 'Filename: %n\\nSize: %s\\n' $file
+              printf 'SHA256: %s\\n\\n' $(sha256sum $file | cut -c -64)
+            done >Packages
+            echo "deb [trusted=yes] file:$PWD ./" >/etc/apt/sources.list
+            apt-get update""")
+
     def processes(self):
         return [h.output("pgrep -x p2pnfsd || true") for h in self.hosts]
 
@@ -194,15 +209,8 @@ def test_a_package_that_cannot_be_installed_leaves_the_peer_serving(site):
 
 def test_a_peer_with_mounts_gets_nftables_and_loads_its_rules_without_a_restart(site):
     node, before = site.peers[0], site.processes()
-    run("apt-get download nftables; mv nftables_*.deb nftables.deb", cwd=site.directory)
-    node.copy(site.directory / "nftables.deb", "/var/local/apt/nftables.deb")
+    site.offer(node, "nftables")
     node.run("""
-        cd /var/local/apt
-        dpkg-deb --field nftables.deb >Packages
-        stat --printf 'Filename: %n\\nSize: %s\\n' ./nftables.deb >>Packages
-        echo SHA256: $(sha256sum nftables.deb | cut -c -64) >>Packages
-        echo "deb [trusted=yes] file:$PWD ./" >/etc/apt/sources.list
-        apt-get update
         nft flush ruleset
         dpkg --purge --force-depends nftables""")
     output = site.play("--limit node1", p2pnfs_mounts=[{**site.mounts[0], "state": "absent"}])

@@ -15,6 +15,18 @@ p2pnfs_config: {}
 # Settings that are merged over p2pnfs_config, such as the locality of a host or of a rack's group.
 p2pnfs_host_config: {}
 
+# Whether the hosts of p2pnfs_mds take over from each other. The playbook installs etcd on them, or
+# on the hosts of the group p2pnfs_etcd; it needs three members. It sets the servers' failover
+# section and the peers' mds, and the entries of p2pnfs_mounts that name a server mount the peer.
+p2pnfs_failover: false
+
+# With p2pnfs_failover, the name or the IP address at which the other hosts reach this server or
+# member of etcd. If it is empty, that is the one to which Ansible connects.
+p2pnfs_address: ""
+
+# Whether a peer serves its node's existing mounts of the filer, by p2pnfs-adopt.service.
+p2pnfs_adopt: false
+
 # Further files for /etc/p2pnfs that only the daemon can read, such as tokens and certificates, as
 # NAME: CONTENTS. They never appear in Ansible's output.
 p2pnfs_secrets: {}

@@ -30,7 +30,7 @@
   ansible.builtin.include_tasks: apply.yml
   when: not ansible_check_mode
 
-# With failover, the mounts name an address that is not among the peer's servers.
+# A service address is not among the peer's servers.
 - name: Set the read-ahead of the cluster's mounts
   ansible.builtin.shell: >-
     sh "$(dirname "$(realpath "$(command -v p2pnfs)")")/../share/p2pnfs/mounts/read-ahead.sh"
@@ -44,3 +44,14 @@
 - name: Mount the exports
   ansible.builtin.include_tasks: mounts.yml
   when: p2pnfs_mounts | length > 0
+
+- name: Serve the node's mounts of the filer through the peer
+  ansible.builtin.systemd:
+    name: p2pnfs-adopt.service
+    enabled: true
+    state: started
+  when: p2pnfs_role == 'peer' and p2pnfs_adopt | bool and not ansible_check_mode
+
+- name: Find out whether failover needs fencing
+  ansible.builtin.include_tasks: fencing.yml
+  when: p2pnfs_role == 'mds' and p2pnfs_fails_over and not ansible_check_mode
