@@ -111,8 +111,11 @@ private final class PortReader: ChannelInboundHandler, Sendable {
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     guard case .reply(let reply)? = try? RPCMessage(record: unwrapInboundIn(data).data),
-      reply.xid == xid, reply.status == .success, let number: UInt32 = reply.results.peekInteger()
+      reply.xid == xid
     else { return }
+    // An MDS refuses the call if its host has no rpcbind.
+    guard reply.status == .success, let number: UInt32 = reply.results.peekInteger()
+    else { return port.fail(ChannelError.operationUnsupported) }
     port.succeed(number)
   }
 
