@@ -136,14 +136,10 @@ def test_the_read_ahead_rule_names_a_server_as_the_kernel_does(tmp_path, endpoin
     assert f"|{entry})" in next(tmp_path.iterdir()).read_text()
 
 
-def test_a_plain_autofs_entry_works_once_mount_wait_disables_the_probe(network, node):
+def test_a_plain_autofs_entry_works_without_rpcbind_on_the_mds(network, node):
     node.write("/etc/auto.master.d/plain.autofs", "/plain /etc/auto.plain\n")
-    node.write("/etc/auto.plain", "data mds.example:/data\n")
+    node.write("/etc/auto.plain", "* mds.example:/&\n")
     node.run("systemctl restart autofs")
-    assert "No such file or directory" in node.run("ls /plain/data", check=False).stderr
-    node.run("""
-        sed -i 's/^#mount_wait =.*/mount_wait = 90/' /etc/autofs.conf
-        systemctl restart autofs""")
     assert mounted_address(node, "/plain/data") == network.address
 
 

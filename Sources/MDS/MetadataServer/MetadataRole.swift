@@ -223,6 +223,9 @@ public struct MetadataRole: Service {
         KernelServer.check(against: now, problems) { try exports.follow($0, in: service) }
       }
     }
+    let announcer = PortAnnouncer(
+      listening: listener.localAddress, secondPort: settings.secondPort, loop: loop, pool: pool,
+      problems: problems)
     func following(every seconds: Int64, _ body: @escaping @Sendable () -> Void) -> RepeatedTask {
       loop.scheduleRepeatedAsyncTask(initialDelay: .zero, delay: .seconds(seconds)) { [live] _ in
         guard case .mds(let now) = live.settings,
@@ -261,6 +264,7 @@ public struct MetadataRole: Service {
     logger.notice("stopping")
     service.maintenance.stop()
     authority.stop()
+    await announcer?.stop()
     await gossip.stop()
     await listener.close()
     service.clientConnections.resetStrandedWhenClosed()

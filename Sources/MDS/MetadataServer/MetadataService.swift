@@ -391,7 +391,7 @@ final class MetadataService: RPCService, ServerParts {
   }
 
   private func receivedNFS(_ call: RPCCall, on connection: RPCConnection) {
-    guard call.vers == NFS4.version else {
+    guard call.vers == NFS4.version || ProbeResponder.isProbe(call) else {
       runner.checkVersion(of: call, from: connection.remoteHost)
       return connection.reply(to: call, .progMismatch(low: NFS4.version, high: NFS4.version))
     }

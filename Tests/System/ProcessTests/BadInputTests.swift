@@ -323,7 +323,9 @@ extension ProcessTests {
         try expect(.rpcMismatch(low: 2, high: 2)) { $0.rpcvers = 0 }
         try expect(.progUnavail) { $0.prog = 100_005 }
         try expect(.progUnavail) { $0.prog = .max }
-        try expect(.progMismatch(low: 4, high: 4)) { $0.vers = 3 }
+        // autofs probes the MDS with the NULL of NFSv3.
+        try expect(target == .mds ? .success : .progMismatch(low: 4, high: 4)) { $0.vers = 3 }
+        try expect(.progMismatch(low: 4, high: 4)) { ($0.vers, $0.proc) = (3, 1) }
         try expect(.progMismatch(low: 4, high: 4)) { $0.vers = .max }
         try expect(.procUnavail) { $0.proc = 2 }
         if target == .mds {

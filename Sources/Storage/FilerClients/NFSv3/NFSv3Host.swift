@@ -67,4 +67,14 @@ struct NFSv3Host: Sendable {
     guard (1...65535).contains(port) else { throw NFSv3Link.Failure.refused(.progUnavail) }
     return port
   }
+
+  /// Calls PMAPPROC_SET for a port, or PMAPPROC_UNSET for nil.
+  /// - Returns: whether rpcbind has agreed.
+  func register(_ program: NFSv3Program, over transport: NIOIPProtocol, port: Int?) throws -> Bool {
+    let request = NFSv3Request(.rpcbind, port == nil ? 2 : 1) {
+      $0.uint32s(program.number, program.version)
+      $0.uint32s(UInt32(transport.rawValue), UInt32(port ?? 0))
+    }
+    return try call(request) { try $0.bool() }
+  }
 }

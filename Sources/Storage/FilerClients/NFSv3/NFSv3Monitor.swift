@@ -89,13 +89,11 @@ final class NFSv3Monitor: Sendable {
     encoder.uint32(Self.callbackProcedure)
   }
 
-  /// Calls PMAPPROC_SET for a UDP port, or PMAPPROC_UNSET for nil.
+  /// Registers the UDP port for callbacks, or removes it for nil.
   private func register(port: Int?) throws -> Bool {
-    let request = NFSv3Request(.rpcbind, port == nil ? 2 : 1) {
-      $0.uint32s(NFSv3Program.nlm.number, version)
-      $0.uint32s(17, UInt32(port ?? 0))
-    }
-    return try host.call(request) { try $0.bool() }
+    var program = NFSv3Program.nlm
+    program.version = version
+    return try host.register(program, over: .udp, port: port)
   }
 
   private final class Callback: ChannelInboundHandler, Sendable {
