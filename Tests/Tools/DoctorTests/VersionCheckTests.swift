@@ -20,7 +20,7 @@ import Testing
       ["/etc/fstab": "mds:/a /a nfs noauto,nfsvers=3 0 0"],
       ["/etc/fstab": "mds:/a /a nfs mountport=20048"],
       ["/etc/systemd/system/a.mount": "[Mount]\nWhat=mds:/a\nOptions=vers=4.0"],
-      ["/etc/auto.master": "/home auto.home", "/etc/auto.home": "* -rw \\\n mds:/home/&"],
+      ["/etc/auto.master": "/home auto.home", "/etc/auto.home": "* -vers=3 \\\n mds:/home/&"],
       ["/etc/auto.master.d/a.autofs": "/- file:/etc/a -vers=3", "/etc/a": "/a other,mds:/a"],
       ["/usr/lib/systemd/system/a.mount": "What=mds:/a\nOptions=vers=3"],
       [
@@ -49,12 +49,12 @@ import Testing
     #expect(found.allSatisfy { $0.contains("vers=3,mountproto=tcp") })
   }
 
-  @Test("other servers, comments and NFSv4 are left alone")
+  @Test("other servers, comments, NFSv4 and entries without a version are left alone")
   func leftAlone() {
     let found = findings([
       "/etc/fstab": "other:/a /a nfs vers=3\n#mds:/a /a nfs vers=3\nmds:/b /b nfs vers=4.2,hard",
       "/etc/auto.master": "#/net -hosts\n/home /etc/auto.home",
-      "/etc/auto.home": "a -fstype=nfs4 mds:/a\nb other:/b",
+      "/etc/auto.home": "a -fstype=nfs4 mds:/a\nb other:/b\n* mds:/home/&",
       "/etc/nfsmount.conf": "# Defaultvers=3\n[ Server \"other\" ]\nNfsvers=3",
     ])
     #expect(found == [])

@@ -61,7 +61,7 @@ public struct VersionCheck {
       if entry[1] == "-hosts" || entry[1].hasSuffix("auto.net") {
         add(
           "\(place): \(entry[0]) lists exports with the MOUNT protocol",
-          "use a map with -fstype=nfs4 for this server")
+          "use a map that names the exports of this server")
       }
       let shared = Array(entry.dropFirst(2))
       let ours = mapRows(entry[1]).filter { $0.words.dropFirst().contains(where: isOurs) }
@@ -69,11 +69,6 @@ public struct VersionCheck {
       for (words, place) in ours {
         let own = words.dropFirst().filter { $0.hasPrefix("-") }
         checkOptions(own, of: "\(words[0])", at: place)
-        if !(shared + own).contains(where: { $0.contains("fstype=nfs4") || $0.contains("vers=") }) {
-          add(
-            "\(place): \(words[0]) sets no version, so autofs first looks for NFSv3",
-            "add -fstype=nfs4 to the entry, and reload autofs")
-        }
       }
     }
   }
