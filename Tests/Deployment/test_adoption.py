@@ -1,5 +1,6 @@
 """Follows docs/guides/adopting.md on Linux 6.1 and the newest. The tests run in order."""
 
+import json
 import os
 import random
 import re
@@ -93,10 +94,11 @@ def test_paths_options_and_owners_are_the_same(site):
         assert site.filer.output(owners).split() == ["4201", "4201", "65534"]
         for path, option in {"/data": "nosuid", "/sw": "ro", "/scratch": "noexec",
                              "/homes/alice": "nosuid"}.items():
-            assert option in node.output(f"findmnt -no VFS-OPTIONS {path}").split()[-1].split(",")
+            assert option in node.output(f"findmnt -t nfs4 -no VFS-OPTIONS {path}").split()[-1].split(",")
         assert node.output("cksum </sw/tool") == site.filer.output("cksum </sw/tool")
-    filers = site.server.output("p2pnfs status --json")
-    assert f'"filer_read_bytes" : {8 << 20}' not in filers and "filer:/sw" in filers.replace("\\", "")
+    filers = json.loads(site.server.output("p2pnfs status --json"))["filers"]
+    (sent,) = (export["filer_read_bytes"] for export in filers if export["source"] == "filer:/sw")
+    assert 4 << 20 <= sent < 6 << 20, "one copy for both nodes"
 
 
 def test_configuration_management_changes_nothing(site):

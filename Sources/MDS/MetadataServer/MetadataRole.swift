@@ -96,7 +96,7 @@ public struct MetadataRole: Service {
     let named = NamedClients(
       names: HostNames(problems: problems, metrics: metrics, now: MonotonicClock.now),
       now: MonotonicClock.now)
-    let followed = FollowedFilers(store: store, stateDirectory: settings.stateDirectory)
+    let followed = try FollowedFilers(store: store, stateDirectory: settings.stateDirectory)
     let exports = ExportLoader(settings, store: store, named: named, followed: followed)
     let disk: PosixTree
     do throws(StorageError) {

@@ -23,7 +23,9 @@ import VFS
   init() { grants = NodeGrants { [clock] in .seconds(clock.seconds.withLock { $0 }) } }
 
   private func report(_ rights: NodeRights, epoch: UInt32? = nil) {
-    #expect(grants.record(["/data": RightsCall.Finding(rights: rights, epoch: epoch)], of: host))
+    let questions: [Witness.Kind] = epoch == nil ? [] : [.userReads]
+    let finding = RightsCall.Finding(rights: rights, epoch: epoch ?? 0, openQuestions: questions)
+    #expect(grants.record(["/data": finding], of: host))
   }
 
   private var access: Resolution<[ClientOptions.Access]> {
@@ -40,7 +42,20 @@ import VFS
     report(.refused)
     #expect(access == .known([]) && grants.review().changed == ["/data"])
     clock.seconds.withLock { $0 = 91 }
-    #expect(grants.review().changed == ["/data"] && access == .failed)
+    #expect(grants.review().changed.isEmpty && access == .failed)
+  }
+
+  @Test("the stored rights hold until the nodes have had time to return")
+  func storedRights() throws {
+    let rights = #"{"isAdmitted":true,"mayWrite":false,"exceedsMDS":false,"resemblesUser":false}"#
+    let sample = #"[{"rights":{"/data":\#(rights)},"hosts":[[10,0,0,7]]}]"#
+    let stored = try JSONDecoder().decode([NodeGrants.Stored].self, from: Data(sample.utf8))
+    grants.restore(stored)
+    #expect(
+      access == .known([.readOnly]) && grants.stored == stored && !grants.record(nil, of: host))
+    clock.seconds.withLock { $0 = 16 }
+    _ = grants.review()
+    #expect(access == .failed)
   }
 
   @Test("the first private object holds up a host that could not test its users")
@@ -63,7 +78,7 @@ import VFS
 
   @Test("the stored list becomes exports, and an entry of the file keeps its path")
   func storedOffers() throws {
-    let sample = #"{"nas":{"\/data":["10.0.0.0\/24"],"\/sw":[],"\/own":["*"]}}"#
+    let sample = #"{"\/":{"\/data":["10.0.0.0\/24"],"\/data\/a":[],"\/sw":[],"\/own":["*"]}}"#
     let offers = try JSONDecoder().decode(FollowedFilers.Offers.self, from: Data(sample.utf8))
     let text = """
       {role: mds, state_dir: /s, exports: [{filer: nas, filer_version: 4.2},

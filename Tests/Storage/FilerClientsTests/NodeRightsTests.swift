@@ -18,7 +18,9 @@ import VFS
   }
 
   private static let objects = [(0, 0), (0, 50), (1000, 1000), (1001, 50)].flatMap { uid, gid in
-    [0o755, 0o750, 0o700, 0o770, 0o777].map { directory(mode: $0, uid: UInt32(uid), gid: UInt32(gid)) }
+    [0o755, 0o750, 0o700, 0o770, 0o777].map {
+      directory(mode: $0, uid: UInt32(uid), gid: UInt32(gid))
+    }
   }
 
   private static func directory(mode: UInt32, uid: UInt32, gid: UInt32) -> Witness {
@@ -60,11 +62,11 @@ import VFS
         update(&rights, by: [first, second], node: node, mds: mds)
         let granted = try #require(rights.options)
         for object in [first, second] {
-          let (direct, relayed) = (replies(object, through: node), replies(object, through: granted, mds))
+          let (direct, relayed) = (
+            replies(object, through: node), replies(object, through: granted, mds)
+          )
           let isWider = zip(relayed, direct).contains { $0 & ~$1 != 0 }
-          // A node creates a directory to find out about a root that may write.
-          let isSettled = rights.difference == nil && (rights.keepsRoot != nil || node.squash != .none)
-          if isWider || isSettled && relayed != direct {
+          if isWider || rights.difference == nil && relayed != direct {
             Issue.record("\(node) under \(mds) gets \(rights) from \(first) and \(second)")
             return
           }

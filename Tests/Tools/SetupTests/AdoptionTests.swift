@@ -6,22 +6,28 @@ import Testing
   private let policy = RoutePolicy(
     hosts: ["10.0.0.1": "nas"],
     offers: [
-      .init(host: "nas", path: "/data", pseudo: "/data"), .init(host: "nas", path: "/sw", pseudo: "/sw"),
+      .init(host: "nas", path: "/data", pseudo: "/data"),
+      .init(host: "nas", path: "/sw", pseudo: "/sw"),
       .init(host: "nas", path: "/sw/secret", pseudo: "/sw/secret", obstacle: "no entry"),
     ], absence: nil, mountAddress: "127.80.0.1")
 
-  private func mount(_ path: String, _ options: String = "rw", on directory: String? = nil) -> AdoptedMount {
-    let line = MountEntry(source: "10.0.0.1:\(path)", directory: directory ?? path, options: options)
+  private func mount(_ path: String, _ options: String = "rw", on directory: String? = nil)
+    -> AdoptedMount
+  {
+    let line = MountEntry(
+      source: "10.0.0.1:\(path)", directory: directory ?? path, options: options)
     return AdoptedMount(line: line, host: "nas", route: .filer)
   }
 
   @Test(
     "a mount whose results would differ stays on the filer",
     arguments: [
-      ("/data", "sec=krb5", "sec=krb5"), ("/data", "xprtsec=tls", "xprtsec"), ("/data", "noac", "noac"),
+      ("/data", "sec=krb5", "sec=krb5"), ("/data", "xprtsec=tls", "xprtsec"),
+      ("/data", "noac", "noac"),
       ("/data", "actimeo=1", "actimeo"), ("/data", "lookupcache=pos", "lookupcache"),
       ("/data", "vers=3,nolock", "locks"), ("/data", "port=2050", "port"),
-      ("/database", "rw", "no export"), ("/sw", "ro", "no entry"), ("/sw/secret/a", "ro", "no entry"),
+      ("/database", "rw", "no export"), ("/sw", "ro", "no entry"),
+      ("/sw/secret/a", "ro", "no entry"),
     ])
   func obstacles(path: String, options: String, reason: String) {
     #expect(policy.obstacle(to: mount(path, options))?.contains(reason) == true)
@@ -29,11 +35,13 @@ import Testing
 
   @Test("the peer's line keeps the filer's name and the options that it can have")
   func line() {
-    let options = #"ro,nosuid,vers=3,proto=tcp,soft,timeo=50,context="a:b:c0,c1",local_lock=none,bg"#
+    let options =
+      #"ro,nosuid,vers=3,proto=tcp,soft,timeo=50,context="a:b:c0,c1",local_lock=none,bg"#
     #expect(policy.obstacle(to: mount("/sw/bin", options)) == nil)
     let line = policy.line(for: mount("/sw/bin/", options))
     #expect(line?.source == "10.0.0.1:/sw/bin" && line?.server?.host == "127.80.0.1")
-    #expect(line?.options.hasPrefix(#"ro,nosuid,soft,timeo=50,context="a:b:c0,c1",vers=4.2"#) == true)
+    #expect(
+      line?.options.hasPrefix(#"ro,nosuid,soft,timeo=50,context="a:b:c0,c1",vers=4.2"#) == true)
   }
 
   @Test("overlapping paths share a route only if one of them is writable")
@@ -44,7 +52,9 @@ import Testing
         == [["/data/a", "/data/a/x"], ["/data/a-b"], ["/data/b"]])
     let strict = mount("/data", "ro,noac", on: "/strict")
     #expect(policy.reasonsForFiler(in: [strict, mount("/data/a", "ro")]).count == 1)
-    #expect(policy.reasonsForFiler(in: [strict, mount("/data/a")])["/data/a"] == "it shares files with /strict")
+    #expect(
+      policy.reasonsForFiler(in: [strict, mount("/data/a")])["/data/a"]
+        == "it shares files with /strict")
   }
 
   @Test("hidden mounts, the kernel's own and triggers are told from those to exchange")
@@ -73,7 +83,8 @@ import Testing
     let words = ["nas:/data", "/my data/", "-s", "-o", "rw,nosuid"]
     #expect(
       MountEntry(helper: "mount.nfs", words)
-        == MountEntry(source: "nas:/data", directory: "/my data", options: "rw,nosuid", type: "nfs"))
+        == MountEntry(source: "nas:/data", directory: "/my data", options: "rw,nosuid", type: "nfs")
+    )
     for other in [words + ["-f"], words + ["-o", "remount,ro"], ["-V"]] {
       #expect(MountEntry(helper: "mount.nfs", other) == nil)
     }
@@ -84,9 +95,13 @@ import Testing
     let homes = (1...1000).map { "  user\($0) | 10.0.0.1:/data/&\n" }.joined()
     let found =
       SiteMounts.parse(
-        maps: "Mount point: /home\n\n  map: /etc/auto.home\n\n\(homes)  * | -sec=krb5 10.0.0.1:/data/x/&\n")
+        maps:
+          "Mount point: /home\n\n  map: /etc/auto.home\n\n\(homes)  * | -sec=krb5 10.0.0.1:/data/x/&\n"
+      )
       + SiteMounts.parse(
-        units: "# /etc/o.mount\nWhat=10.0.0.1:/sw\nWhere=/o\n# /etc/o.mount.d/a.conf\nWhat = 10.0.0.2:/a\n")
+        units:
+          "# /etc/o.mount\nWhat=10.0.0.1:/sw\nWhere=/o\n# /etc/o.mount.d/a.conf\nWhat = 10.0.0.2:/a\n"
+      )
     let lines = Adoption.plan(found, policy)
     #expect(lines.count == 9 && lines.last == "995 more mounts in /etc/auto.home are adopted.")
     #expect(lines[6].hasPrefix("/home/*") && lines[6].hasSuffix("left alone: it uses sec=krb5"))

@@ -50,6 +50,22 @@ static inline int cmount_refresh(const char *path) {
   return cmount_result(syscall(SYS_statx, AT_FDCWD, path, FORCE_SYNC, BASIC_STATS, status));
 }
 
+// Writes the dirty pages of an NFS file system, and calls its server for nothing else. syncfs needs
+// an open directory, and a reconfiguration that succeeds asks the server for its limits. NFS writes
+// first, and then refuses another `retrans` (nfs_reconfigure in fs/nfs/super.c, Linux 5.10 to 7.2).
+static inline int cmount_write_back(const char *path) {
+  enum { PICK_CLOSE_ON_EXEC = 1, SET_STRING = 1, RECONFIGURE = 7 };
+  int context = cmount_result(syscall(SYS_fspick, AT_FDCWD, path, PICK_CLOSE_ON_EXEC));
+  if (context < 0) return context;
+  int result = cmount_result(syscall(SYS_fsconfig, context, SET_STRING, "retrans", "32749", 0));
+  if (result == 0) {
+    result = cmount_result(syscall(SYS_fsconfig, context, RECONFIGURE, NULL, NULL, 0));
+    if (result == -EINVAL) result = 0;
+  }
+  close(context);
+  return result;
+}
+
 // Makes the caller's process group the daemon of an autofs mount at `path`, which others may cover.
 // Returns a descriptor for `cmount_release`.
 static inline int cmount_control(const char *path, unsigned major, unsigned minor, int pipe) {
@@ -100,6 +116,7 @@ static inline bool cmount_is_passing(long number) {
     case SYS_llistxattr: case SYS_read: case SYS_pread64: case SYS_readv: case SYS_write:
     case SYS_pwrite64: case SYS_writev: case SYS_fsync: case SYS_fdatasync: case SYS_fstat:
     case SYS_fstatfs: case SYS_fcntl: case SYS_flock: case SYS_getdents64: case SYS_umount2:
+    case SYS_fsconfig:
       return true;
     default:
       return false;

@@ -14,7 +14,7 @@ public enum KernelCheck {
       module("nfsv4", "the NFSv4 client", release, machine),
       module(layoutModule, "the pNFS layout driver needed to read from peers", release, machine),
     ]
-    return findings + mounts(machine.read("/proc/self/mounts") ?? "")
+    return findings + mounts(machine.mounts)
   }
 
   private static func version(_ release: String) -> Finding {
@@ -57,8 +57,8 @@ public enum KernelCheck {
         + "linux-image-$(uname -r); in a container, check the host instead")
   }
 
-  private static func mounts(_ text: String) -> [Finding] {
-    text.split(separator: "\n").compactMap { line -> Finding? in
+  private static func mounts(_ lines: [Substring]) -> [Finding] {
+    lines.compactMap { line -> Finding? in
       let fields = line.split(separator: " ")
       guard fields.count >= 4, fields[2] == "nfs4" || fields[2] == "nfs" else { return nil }
       let options = fields[3].split(separator: ",")

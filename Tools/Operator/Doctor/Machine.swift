@@ -16,6 +16,15 @@ public struct Machine: Sendable {
     self.list = list
   }
 
+  /// The lines of the mount table, without those that a later mount at the same path covers.
+  var mounts: [Substring] {
+    let lines = (read("/proc/self/mounts") ?? "").split(separator: "\n")
+    var seen = Set<Substring?>()
+    return lines.reversed().filter {
+      seen.insert($0.split(separator: " ").dropFirst().first).inserted
+    }.reversed()
+  }
+
   /// The local machine.
   public static let this = Machine(
     read: { path in

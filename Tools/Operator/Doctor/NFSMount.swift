@@ -29,7 +29,7 @@ struct NFSMount: Hashable {
         }
       }
     }
-    return (machine.read("/proc/self/mounts") ?? "").split(separator: "\n").compactMap { line in
+    return machine.mounts.compactMap { line in
       let fields = line.split(separator: " ")
       guard fields.count >= 4, fields[2] == "nfs4" || fields[2] == "nfs",
         let version = option("vers", in: fields[3]), version.hasPrefix("4."), version != "4.0",

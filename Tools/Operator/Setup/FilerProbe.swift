@@ -111,21 +111,32 @@ final class FilerProbe {
   static func findings(of export: ExportSettings, timeLimit: Duration) -> [String] {
     guard let filer = export.filer else { return [] }
     do {
-      if filer.isFollowed {
-        return try exports(of: filer).map { single in
-          do throws(StorageError) {
-            return
-              "\(single.path) is served with NFSv\(try FilerProbe(single).client.facts.version.rawValue)."
-          } catch {
-            return "\(single.path) stays on the filer: \(error)."
-          }
-        }
-      }
+      if filer.isFollowed { return try findings(ofAll: filer) }
       return try FilerProbe(filer).findings(for: export, timeLimit: timeLimit)
     } catch {
       let effect = error.cause == .missingDirectory ? "It is not served" : "Its clients wait"
       return ["Warning: \(error). \(effect) until then."]
     }
+  }
+
+  private static func findings(ofAll filer: FilerSettings) throws(StorageError) -> [String] {
+    let all = try exports(of: filer)
+    let lines = all.prefix(RightsCall.exportLimit).map { export -> String in
+      let refusal = "\(export.path) stays on the filer: "
+      guard export.path.utf8.count <= RightsCall.pathLimitBytes else {
+        return refusal + "its path is too long."
+      }
+      do throws(StorageError) {
+        let version = try FilerProbe(export).client.facts.version
+        return "\(export.path) is served with NFSv\(version.rawValue)."
+      } catch {
+        // The remedies that follow are those for a single export.
+        return refusal + error.description.prefix { $0 != ";" } + "."
+      }
+    }
+    let rest = all.count - lines.count
+    return lines
+      + (rest > 0 ? ["The MDS follows no more exports, so \(rest) stay on the filer."] : [])
   }
 
   private func findings(for export: ExportSettings, timeLimit: Duration) -> [String] {

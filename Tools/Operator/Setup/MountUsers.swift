@@ -60,7 +60,9 @@ struct MountUsers {
         let folder: String = "/proc/\(pid)/task/\(thread)/"
         let status: String = text(folder + "status")
         // Kernel threads have no memory of their own.
-        guard status.contains("State:\tD"), status.contains("VmSize:") else { return false }
+        guard status.contains("State:\tD"), status.contains("VmSize:"),
+          !text(folder + "wchan").hasPrefix("autofs")
+        else { return false }
         let number = Int(text(folder + "syscall").prefix { $0 != " " })
         return number.map { !cmount_is_passing($0) } ?? true
       }

@@ -46,7 +46,6 @@ public struct PeerRemoval: Sendable {
     if !force, let remote = await ClusterMounts.describeRemote() {
       throw SetupError("the peer serves \(remote). Nothing was changed. Unmount, or add --force.")
     }
-    try await Adoption.remove(force: force)
     let table = try MountEntry.all()
     let directories = keepsMounts ? [] : table.filter(\.isAdded).map(\.directory)
     if let dependent = table.first(where: {
@@ -94,6 +93,7 @@ public struct PeerRemoval: Sendable {
       }
     }
 
+    try await Adoption.remove(force: force)
     let successor = server ?? replacement ?? peer.mds[0]
     var entries = try mountsToRestore(from: successor)
     // Until the lease of an abandoned mount ends, the MDS would refer the new one to the peer.

@@ -148,7 +148,10 @@ public struct ServerSetup {
   /// - Parameter running: the daemon's settings. What it serves without metadata stays so.
   func withOptions(_ original: ServerFile, running: [String: String]?) throws -> ServerFile {
     var file = original
-    let path = directory.map { FilerSettings(source: $0)?.source ?? $0.normalizedPath }
+    let path = directory.map { name in
+      file.settings.exports.first { $0.path == name }?.path
+        ?? FilerSettings(source: name)?.source ?? name.normalizedPath
+    }
     if let path, !file.settings.exports.contains(where: { $0.path == path }) {
       throw SetupError("\(path) is not exported; to export only that directory, add --clients")
     }

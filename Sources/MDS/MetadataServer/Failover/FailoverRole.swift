@@ -198,7 +198,8 @@ public struct FailoverRole: Service {
         try EtcdStorage(
           client: node.client, prefix: node.settings.keyPrefix, leaderKey: node.keys.leader,
           leaderRevision: revision, stateDirectory: settings.stateDirectory,
-          leaseSeconds: UInt32(settings.leaseSeconds), otherDocuments: ClusterDocuments.all,
+          leaseSeconds: UInt32(settings.leaseSeconds),
+          otherDocuments: ClusterDocuments.all + [FollowedFilers.document],
           logger: logger)
       }
       let loaded = reloadedSettings

@@ -14,7 +14,7 @@ final class FilerSurvey {
     var clients: [String]
     /// In how many lists in a row it was missing.
     var absences = 0
-    /// Whether the MDS could use it at some time.
+    /// Whether the MDS could use it at some time, on its own or within another.
     var isOffered = false
     var obstacle: String?
     var fsid: Fsid4?
@@ -31,7 +31,11 @@ final class FilerSurvey {
         !witnesses.contains(where: { $0.witness.handle == handle }),
         witnesses.isEmpty
           || Witness.kinds(of: found).contains(where: { kind in
-            witnesses.count { $0.witness.kinds.contains(kind) } < 2
+            let same = witnesses.map(\.witness).filter { $0.kinds.contains(kind) }
+            // Only objects of two users show that root is not mapped to one of them.
+            return same.count < 2
+              || same.count == 2 && same[0].hasOwners(of: same[1])
+                && !same[0].hasOwners(of: Witness(handle, found))
           })
       else { return }
       witnesses.append((Witness(handle, found), found.fsid))
@@ -42,6 +46,8 @@ final class FilerSurvey {
   private static let absenceLimit = 3
   /// The most directories in which one search looks. Other witnesses come from the nodes' calls.
   private static let searchLimit = 8
+  /// The most new exports that one round examines.
+  private static let newLimit = 256
   private static let root = AuthsysParms(uid: 0, gid: 0)
 
   let entry: ExportSettings
@@ -69,10 +75,8 @@ final class FilerSurvey {
 
   deinit { client?.shutDown(keepsLocks: false) }
 
-  /// The clients of each export that the MDS serves. The others lie within them, or are unusable.
-  var offered: [String: [String]] {
-    areas.filter { $0.value.isOffered && outer(of: $0.key) == $0.key }.mapValues(\.clients)
-  }
+  /// The clients of each export that the MDS could use.
+  var offered: [String: [String]] { areas.filter(\.value.isOffered).mapValues(\.clients) }
 
   /// What the nodes need to find their rights.
   var published: [RightsCall.Area] {
@@ -104,8 +108,7 @@ final class FilerSurvey {
       list()
     }
     var next: [String: UInt32] = [:]
-    var urgent: Set<String> = Set(
-      areas.filter { $0.value.checkedAt == nil }.keys.sorted().prefix(64))
+    var urgent: [String] = []
     let members: [String: [String]] = Dictionary(grouping: areas.keys.sorted(), by: outer)
     for (outer, paths) in members {
       let (candidates, epoch) = grants.takeCandidates(in: pseudo(of: outer))
@@ -113,18 +116,24 @@ final class FilerSurvey {
       for found in candidates {
         let path: String = paths.first { areas[$0]?.fsid == found.fsid } ?? outer
         areas[path]?.consider(found)
-        areas[path]?.checkedAt = nil
-        urgent.insert(path)
+        if !urgent.contains(path) { urgent.append(path) }
       }
     }
+    urgent += areas.filter { $0.value.checkedAt == nil }.keys.sorted().prefix(Self.newLimit)
     let due: [String] = areas.compactMap { path, area in area.checkedAt.map { (path, $0) } }
       .filter { now - $0.1 >= RightsCall.interval }.sorted { $0.1 < $1.1 }
-      .prefix(RightsCall.callsPerSecond / 4).map(\.0)
-    for path in urgent.sorted() + due {
-      guard check(path) else { return }
+      .prefix(RightsCall.areasPerSecond).map(\.0)
+    for path in urgent + due {
+      // The others come first next time, because only this one may be offline.
+      guard check(path) else { break }
     }
-    epochs = next
+    epochs = epochs.filter { members[$0.key] != nil }
     for (outer, paths) in members {
+      let witnesses = paths.lazy.flatMap { self.areas[$0]?.witnesses ?? [] }
+      guard areas[outer]?.witnesses.isEmpty == false,
+        witnesses.allSatisfy({ !$0.witness.replies.isEmpty })
+      else { continue }
+      epochs[outer] = next[outer]
       var gaps: NodeGrants.Gaps = [nil: areas[outer]?.gaps ?? []]
       for area in paths.reversed().compactMap({ areas[$0] }) where area.fsid != nil {
         gaps[area.fsid] = area.gaps
@@ -154,9 +163,11 @@ final class FilerSurvey {
     for (path, area) in areas where listed[path] == nil {
       areas[path]?.absences += 1
       // A directory that still works is kept, because its clients would get ESTALE.
-      if area.absences >= Self.absenceLimit, area.obstacle != nil || outer(of: path) != path {
-        areas[path] = nil
-      }
+      guard area.absences >= Self.absenceLimit, area.obstacle != nil || outer(of: path) != path
+      else { continue }
+      // The exports within it start anew, under the limits for those that lie within no other.
+      for inner in areas.keys where outer(of: inner) == path { areas[inner]?.isOffered = false }
+      areas[path] = nil
     }
     for (path, clients) in listed.sorted(by: { $0.key < $1.key }) {
       guard areas[path] != nil || areas.count < RightsCall.areaLimit else {
@@ -172,7 +183,9 @@ final class FilerSurvey {
   private func check(_ path: String) -> Bool {
     guard var area = areas[path] else { return true }
     area.checkedAt = MonotonicClock.now()
+    areas[path] = area
     do throws(StorageError) {
+      if !area.isOffered, outer(of: path) == path { try checkNewExport(path) }
       let count: Int = area.witnesses.count
       try examine(&area)
       if count == 0 || area.witnesses.count < count {
@@ -188,6 +201,21 @@ final class FilerSurvey {
     }
     areas[path] = area
     return true
+  }
+
+  private func checkNewExport(_ path: String) throws(StorageError) {
+    let served: [String] = offered.keys.filter { outer(of: $0) == $0 }
+    // Its filehandles depend on the path of the export.
+    if let inner = served.filter({ $0.isWithin(path) }).min() {
+      throw StorageError("it contains \(inner), which the MDS has served first")
+    }
+    guard served.count < RightsCall.exportLimit,
+      pseudo(of: path).utf8.count <= RightsCall.pathLimitBytes
+    else {
+      throw StorageError(
+        "the MDS follows at most \(RightsCall.exportLimit) exports that lie within no other, "
+          + "with paths of up to \(RightsCall.pathLimitBytes) bytes")
+    }
   }
 
   private func examine(_ area: inout Area) throws(StorageError) {
@@ -210,15 +238,6 @@ final class FilerSurvey {
 
   /// Finds an export's directory, and lists the first directories in it.
   private func search(_ area: inout Area, at path: String) throws(StorageError) {
-    if !area.isOffered, outer(of: path) == path {
-      guard offered.count < RightsCall.exportLimit,
-        pseudo(of: path).utf8.count <= RightsCall.pathLimitBytes
-      else {
-        throw StorageError(
-          "the MDS follows at most \(RightsCall.exportLimit) exports that lie within no other, with "
-            + "paths of up to \(RightsCall.pathLimitBytes) bytes")
-      }
-    }
     let handle: NfsFh4 =
       if let known = area.witnesses.first { known.witness.handle } else { try find(path) }
     guard let client, var top = try? client.attributes(of: [handle], as: Self.root)[0].get() else {
@@ -244,18 +263,20 @@ final class FilerSurvey {
     let outer: String = outer(of: path)
     // A session for each of thousands of nested exports would use up the reserved ports.
     if outer != path, filer.version != .v3, let client,
-      var handle = areas[outer]?.witnesses.first?.witness.handle
+      var directory = areas[outer]?.witnesses.first?.witness
     {
       for name in path.dropFirst(outer.count).split(separator: "/") {
         do throws(Nfsstat4) {
-          let found = try client.lookup(Array(name.utf8), in: handle, as: Self.root).attributes
-          handle = found.filehandle ?? handle
+          let found = try client.lookup(
+            Array(name.utf8), in: directory.handle, as: directory.credential(of: .member)
+          ).attributes
+          directory = Witness(found.filehandle ?? directory.handle, found)
         } catch {
           let cause: StorageError.Cause = error == .NFS4ERR_DELAY ? .outage : .other
           throw StorageError("the MDS cannot look up \(path) at the filer: \(error)", cause)
         }
       }
-      return handle
+      return directory.handle
     }
     let connected: any FilerClient = try options(for: path).connect()
     if client == nil { client = connected } else { connected.shutDown(keepsLocks: false) }

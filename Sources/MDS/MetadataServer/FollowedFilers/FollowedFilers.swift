@@ -21,7 +21,8 @@ import Telemetry
 ///       └──── ACCESS ──── node ◀──────┘
 ///                          └── findings ──▶ NodeGrants
 final class FollowedFilers: Sendable {
-  /// The clients of each offered directory, by the filer's host.
+  /// The clients of each usable export of a filer, by the pseudo path of the filer's entry. Each
+  /// server of a failover cluster may know the filer by another name.
   typealias Offers = [String: [String: [String]]]
 
   private struct Published {
@@ -31,7 +32,9 @@ final class FollowedFilers: Sendable {
   }
 
   /// Without this copy, a start during a filer's outage would make all its filehandles stale.
-  private static let document = "followed-exports"
+  static let document = "followed-exports"
+  /// A copy of the nodes' rights.
+  private static let rightsDocument = "followed-rights"
 
   let grants = NodeGrants(now: MonotonicClock.now)
   let storedOffers: Offers
@@ -42,14 +45,17 @@ final class FollowedFilers: Sendable {
   private let lastOffers: Mutex<Offers>
   private let queue = DispatchQueue(label: "p2pnfs.FollowedFilers")
   private let isBusy = Atomic<Bool>(false)
+  private let savedRights = Mutex<Set<NodeGrants.Stored>>([])
+  private let hasNewRights = Atomic<Bool>(false)
   private let isStopped = Atomic<Bool>(false)
   private let hasSurveyed = Atomic<Bool>(false)
 
   /// Reads from the disk, so do not call it on an event loop.
-  init(store: any StateStore, stateDirectory: String) {
+  init(store: any StateStore, stateDirectory: String) throws(StorageError) {
     self.store = store
     bypassFile = RightsCall.bypassFile(in: stateDirectory)
-    storedOffers = (try? store.readJSON(Offers.self, from: Self.document)) ?? [:]
+    storedOffers = try store.readJSON(Offers.self, from: Self.document) ?? [:]
+    grants.restore(try store.readJSON([NodeGrants.Stored].self, from: Self.rightsDocument) ?? [])
     lastOffers = Mutex(storedOffers)
     published = Mutex(Published(isBypassed: access(bypassFile, F_OK) == 0))
   }
@@ -58,9 +64,15 @@ final class FollowedFilers: Sendable {
   static func expand(_ entries: [ExportSettings], with offers: Offers) -> [ExportSettings] {
     var exports: [ExportSettings] = entries.filter { $0.filer?.isFollowed != true }
     for entry in entries {
-      guard let filer = entry.filer, filer.isFollowed else { continue }
-      for (path, clients) in (offers[filer.host] ?? [:]).sorted(by: { $0.key < $1.key }) {
-        let export: ExportSettings = entry.following(path, for: ClientFiles.patterns(in: clients))
+      guard entry.filer?.isFollowed == true, let own = offers[entry.pseudo] else { continue }
+      var outer: [String] = []
+      for (path, clients) in own.sorted(by: { $0.key < $1.key })
+      where !outer.contains(where: path.isWithin) {
+        outer.append(path)
+        // FreeBSD lists a network without its mask, so only the node can tell whether it is in it.
+        let isExact: Bool = !clients.contains { $0.hasSuffix(".0") && IPAddress($0) != nil }
+        let export: ExportSettings = entry.following(
+          path, for: isExact ? ClientFiles.patterns(in: clients) : nil)
         if !exports.contains(where: { $0.pseudo == export.pseudo }) { exports.append(export) }
       }
     }
@@ -70,7 +82,10 @@ final class FollowedFilers: Sendable {
   /// Call it about once a second. Never blocks.
   func tick(_ loader: ExportLoader, in service: MetadataService, group: any EventLoopGroup) {
     let (changed, hasNewHosts) = grants.review()
-    if hasNewHosts { service.operations.withState { $0.devices.invalidateRankings() } }
+    if hasNewHosts {
+      service.operations.withState { $0.devices.invalidateRankings() }
+      hasNewRights.store(true, ordering: .relaxed)
+    }
     if !changed.isEmpty {
       let exports: [ExportDefinition] = service.operations.fileSystem.definitions
       let ids = Set(exports.filter { changed.contains($0.pseudo) }.map(\.exportID))
@@ -102,11 +117,11 @@ final class FollowedFilers: Sendable {
         guard let filer = entry.filer, !isStopped.load(ordering: .relaxed) else { continue }
         surveys.append(
           FilerSurvey(
-            entry, filer, offered: previous[filer.host] ?? [:], grants: grants, group: group,
+            entry, filer, offered: previous[entry.pseudo] ?? [:], grants: grants, group: group,
             problems: service.problems))
       }
       for survey in surveys { survey.advance() }
-      let offers = Offers(surveys.map { ($0.entry.filer?.host ?? "", $0.offered) }) { $1 }
+      let offers = Offers(surveys.map { ($0.entry.pseudo, $0.offered) }) { $1 }
       return (offers, surveys.flatMap(\.published))
     }
     guard !isStopped.load(ordering: .relaxed) else { return }
@@ -115,6 +130,7 @@ final class FollowedFilers: Sendable {
       try loader.offer(offers, in: service)
       if offers != previous { try store.writeJSON(offers, to: Self.document) }
       lastOffers.withLock { $0 = offers }
+      if hasNewRights.exchange(false, ordering: .relaxed) { try saveRights() }
     } catch {
       let problem = Problem(.filerNotFollowed, subject: Self.document, detail: "\(error)")
       service.problems.report(problem, for: RightsCall.interval)
@@ -125,6 +141,13 @@ final class FollowedFilers: Sendable {
       published.version &+= 1
     }
     hasSurveyed.store(true, ordering: .relaxed)
+  }
+
+  private func saveRights() throws {
+    let rights = Set(grants.stored)
+    guard rights != savedRights.withLock({ $0 }) else { return }
+    try store.writeJSON(rights, to: Self.rightsDocument)
+    savedRights.withLock { $0 = rights }
   }
 
   /// Handles FILER_RIGHTS.
@@ -143,7 +166,8 @@ final class FollowedFilers: Sendable {
     reply.isBypassed = current.isBypassed
     reply.isInGrace = service.operations.recovery.standing.graceSecondsLeft > 0
     reply.admitting = service.operations.fileSystem.exports.map(\.definition)
-      .filter { $0.onRemoteObject != nil && $0.servesMetadata && $0.isPeerAllowed?(host) != false }
+      .filter { $0.onRemoteObject != nil && $0.servesMetadata }
+      .filter { $0.isPeerAllowed?(host) != false || grants.isAsking(host, about: $0.pseudo) }
       .map(\.pseudo)
     var sizeBytes: Int = 0
     for area in current.areas.dropFirst(max(0, request.offset ?? .max)) {

@@ -11,18 +11,26 @@ package struct NodeRights: Codable, Hashable, Sendable {
   package var keepsRoot: Bool?
   /// Whether the node may do something that the MDS may not.
   package var exceedsMDS = false
+  /// Whether root has the rights of a user, but may just be mapped to that user.
+  package var resemblesUser = false
 
   package static let refused = NodeRights(isAdmitted: false)
 
-  /// Whether no further witness could change `options`.
-  var isComplete: Bool {
-    !isAdmitted || keepsUsers == false || mayWrite != nil && keepsUsers != nil && keepsRoot != nil
+  /// The kinds of witness that could change `options`.
+  var openQuestions: Set<Witness.Kind> {
+    guard isAdmitted, keepsUsers != false else { return [] }
+    let writes: Set<Witness.Kind> = mayWrite == false ? [] : [.userWrites, .openDirectory]
+    var kinds: Set<Witness.Kind> = mayWrite == nil ? writes.union([.openFile]) : []
+    if keepsUsers == nil { kinds.formUnion(writes.union([.userReads])) }
+    if keepsRoot == nil { kinds.formUnion(writes.union([.userReads, .rootReads])) }
+    if keepsRoot == nil, mayWrite != false { kinds.insert(.rootWrites) }
+    return kinds
   }
 
   /// What the MDS allows the node; nil for nothing. The filer then applies the MDS's own options.
   ///
-  /// An unknown right makes no difference to any object that the MDS has seen. Root is the
-  /// exception, because an object of another user does not prove that it is not squashed.
+  /// An unknown right makes no difference to the mode of any object that the MDS has seen. Root is
+  /// the exception, because an object of another user does not prove that it is not squashed.
   package var options: ClientOptions? {
     guard isAdmitted else { return nil }
     var options = ClientOptions()
@@ -36,6 +44,9 @@ package struct NodeRights: Codable, Hashable, Sendable {
     if !isAdmitted { return "the filer does not admit this node with sec=sys" }
     if exceedsMDS {
       return "the filer gives this node more than the MDS; give the MDS at least the same options"
+    }
+    if resemblesUser, keepsRoot == nil {
+      return "no file shows whether the filer squashes root; a private file of root would"
     }
     guard keepsUsers == false, mayWrite != false else { return nil }
     return "the filer maps all of this node's users to one, and the MDS cannot tell to which"
@@ -69,6 +80,7 @@ package struct NodeRights: Codable, Hashable, Sendable {
 
     let stranger: Int = Witness.Caller.stranger.rawValue
     let closed = evidence.filter { $0.witness.replies[stranger] & shown != shown }
+    resemblesUser = closed.contains { $0.witness.uid != 65534 && favors(.root, $0.replies) }
     if closed.contains(where: { favors(.root, $0.witness.replies) && !favors(.root, $0.replies) }) {
       keepsRoot = false
     } else if Set(closed.map(\.witness.uid)).count > 1 || closed.first?.witness.uid == 0 {
@@ -91,6 +103,7 @@ package struct NodeRights: Codable, Hashable, Sendable {
     return NodeRights(
       isAdmitted: isAdmitted && other.isAdmitted, mayWrite: least(mayWrite, other.mayWrite),
       keepsUsers: least(keepsUsers, other.keepsUsers), keepsRoot: least(keepsRoot, other.keepsRoot),
-      exceedsMDS: exceedsMDS || other.exceedsMDS)
+      exceedsMDS: exceedsMDS || other.exceedsMDS,
+      resemblesUser: resemblesUser || other.resemblesUser)
   }
 }

@@ -13,7 +13,7 @@ package enum RightsCall {
     package var obstacle: String?
     /// The first is the directory itself. There are none until the MDS has looked for them.
     package var witnesses: [Witness] = []
-    /// Changes when the export shows an object that can reveal what no witness did.
+    /// Increases when the export shows an object that can reveal what no witness did.
     package var epoch: UInt32 = 0
 
     package init(host: String, version: String, path: String, export: String) {
@@ -27,8 +27,16 @@ package enum RightsCall {
   /// A node's rights to an export of the MDS.
   package struct Finding: Codable, Hashable, Sendable {
     package var rights: NodeRights
-    /// That of the areas from which they follow; nil if no further witness could change them.
-    package var epoch: UInt32?
+    /// That of the areas from which they follow; 0 if a witness that matters was missing.
+    package var epoch: UInt32 = 0
+    /// The kinds of witness that could change them.
+    package var openQuestions: [Witness.Kind] = []
+
+    package init(rights: NodeRights, epoch: UInt32 = 0, openQuestions: [Witness.Kind] = []) {
+      self.rights = rights
+      self.epoch = epoch
+      self.openQuestions = openQuestions
+    }
   }
 
   package struct Request: Codable, Sendable {
@@ -68,12 +76,12 @@ package enum RightsCall {
   /// The most areas of one filer.
   package static let areaLimit = 4096
   /// The longest path of an export of the MDS, with which all findings fit in one call.
-  package static let pathLimitBytes = 180
+  package static let pathLimitBytes = 160
   /// For how long findings stay valid without being confirmed.
   package static let lifetime = Duration.seconds(90)
-  /// How often both sides ask a filer about an area, as far as `callsPerSecond` allows.
+  /// How often both sides ask a filer about an area, as far as `areasPerSecond` allows.
   package static let interval = Duration.seconds(10)
-  package static let callsPerSecond = 20
+  package static let areasPerSecond = 5
 
   /// The file that makes an MDS send all nodes to the filers for as long as it exists.
   package static func bypassFile(in stateDirectory: String) -> String { stateDirectory + "/bypass" }

@@ -11,7 +11,7 @@ import VFS
 /// each from its own address, and ``NodeRights`` follows from the differences.
 package struct Witness: Codable, Hashable, Sendable {
   /// What an object can reveal.
-  package enum Kind: CaseIterable, Sendable {
+  package enum Kind: Int, CaseIterable, Codable, Sendable {
     /// Its owner or group may read it, and others may not.
     case userReads
     case userWrites
@@ -100,7 +100,16 @@ package struct Witness: Codable, Hashable, Sendable {
 
   package func hasOwners(of other: Witness) -> Bool { uid == other.uid && gid == other.gid }
 
-  func credential(of caller: Caller) -> AuthsysParms {
+  /// Whether an object still is as the MDS has found it. Two hosts may map a name differently.
+  func matches(_ found: FileAttributes) -> Bool {
+    func isSame(_ owner: OwnerName?, _ id: UInt32) -> Bool {
+      if case .id(let number) = owner { number == id } else { true }
+    }
+    return (found.mode ?? mode) & 0o777 == mode && isSame(found.owner, uid)
+      && isSame(found.ownerGroup, gid)
+  }
+
+  package func credential(of caller: Caller) -> AuthsysParms {
     let stranger: UInt32 = Self.strangerID
     return switch caller {
     case .member: AuthsysParms(uid: uid == 0 ? stranger : uid, gid: gid == 0 ? stranger : gid)

@@ -92,6 +92,8 @@ extension AdoptedMount.Table {
         found = known
       } else if let host = policy.hosts[server.host] {
         found = AdoptedMount(line: stack.top.entry, host: host, route: route)
+        // mountd may have another port by the time of the next mount.
+        found?.line.options = stack.top.entry.options(without: "mountport", "mountproto")
       } else if route == .peer {
         found = bindMount(stack.top, in: stacks)
       }

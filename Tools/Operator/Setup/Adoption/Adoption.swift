@@ -30,8 +30,8 @@ public enum Adoption {
     let rights: RightsFinder.Result = await RightsFinder().find(in: await link.areas)
     guard !rights.areas.isEmpty else {
       throw SetupError(
-        "\(server) follows no filer, or has not reached it. Run 'p2pnfs init FILER' there, with the "
-          + "filer's name alone. Nothing was changed.")
+        "\(server) follows no filer, or has not reached it. Run 'p2pnfs init FILER' there, with "
+          + "the filer's name alone. Nothing was changed.")
     }
     var policy = RoutePolicy(
       hosts: rights.hosts, offers: rights.offers(admitting: nil), absence: nil)
@@ -66,7 +66,7 @@ public enum Adoption {
       .map { "\($0.value - repeatLimit) more mounts in \($0.key[0].printable) are adopted." }
       .sorted()
     guard !rows.isEmpty else { return ["This node has no NFS mount yet. Later ones are adopted."] }
-    return TextTable.lines([["PATH", "SOURCE", "FROM", "PLAN"]] + rows) + rest
+    return TextTable.lines([["PATH", "SOURCE", "FROM", "PLAN"]] + rows, alignedRight: []) + rest
   }
 
   static func check() throws {
@@ -171,7 +171,7 @@ public enum Adoption {
             "this mount is busy:\n  \(line)\nNothing was changed. Stop its users, and try again.")
         }
         do {
-          try exchange.flush(MountStack.visible(), isThorough: true)
+          try exchange.flush(MountStack.visible())
         } catch  where !force {
           throw SetupError(
             "\(exchange.changes[0].line.directory): \(error). Nothing was changed. Start the MDS, "

@@ -11,6 +11,8 @@ enum AdoptionFiles {
   static let bypass = "/etc/p2pnfs/bypass"
   /// While it exists, busy mounts are exchanged too.
   static let haste = directory + "/now"
+  /// The longest wait for the lock, whose holder may be waiting for the caller's automounter.
+  private static let lockSeconds = 120
 
   static func read<Value: Decodable>(_ name: String) -> Value? {
     guard let bytes = try? WholeFile.read("\(directory)/\(name)") else { return nil }
@@ -27,7 +29,11 @@ enum AdoptionFiles {
     let file: Int32 = open(directory + "/lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     guard file >= 0 else { throw SetupError.system("open", directory + "/lock") }
     defer { close(file) }
-    while flock(file, LOCK_EX | LOCK_NB) != 0 { try await Task.sleep(for: .milliseconds(10)) }
+    let deadline: Int = now + lockSeconds
+    while flock(file, LOCK_EX | LOCK_NB) != 0 {
+      guard now < deadline else { throw SetupError("an exchange of mounts does not end") }
+      try await Task.sleep(for: .milliseconds(10))
+    }
     return try await body()
   }
 

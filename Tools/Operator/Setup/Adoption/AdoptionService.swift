@@ -31,6 +31,7 @@ public final class AdoptionService: Sendable {
   private let peer: PeerSettings
   private let link: MDSLink
   private let knowledge = Mutex(Knowledge())
+  private let policy = Mutex<RoutePolicy?>(nil)
 
   /// - Throws: ``SetupError`` or `ConfigurationError` if this machine is no peer.
   public init() throws {
@@ -52,7 +53,7 @@ public final class AdoptionService: Sendable {
       tasks.addTask { try await self.askFilers() }
       tasks.addTask { try await self.watchPeer() }
       tasks.addTask { try await self.keepPolicy() }
-      tasks.addTask { try await MountKeeper().run() }
+      tasks.addTask { try await MountKeeper { self.policy.withLock { $0 } }.run() }
       try await tasks.next()
     }
   }
@@ -106,6 +107,7 @@ public final class AdoptionService: Sendable {
     var policy: RoutePolicy = saved ?? RoutePolicy()
     var failedAt: Int?
     var isSettled = false
+    let mountTable = MountTableWatch()
     policy.connections = NodeSize.local.connections
     policy.hasKerberos = LocalHost.exists("/etc/krb5.keytab")
     while true {
@@ -140,11 +142,8 @@ public final class AdoptionService: Sendable {
       if known.reply?.isBypassed == true { fault = "'p2pnfs bypass' was run on the MDS" }
       if LocalHost.exists(AdoptionFiles.bypass) { fault = RoutePolicy.nodeBypass }
       policy.absence = fault
-      for mount in AdoptedMount.load().values where mount.route == .filer && policy.hasKerberos {
-        guard MountStack.visible()[mount.line.directory]?.top.entry.option("sec") == "sys",
-          let offer = policy.offer(for: mount)
-        else { continue }
-        policy.plainOffers.insert(offer.pseudo)
+      if policy.hasKerberos, mountTable.hasChanged() || policy.offers != saved?.offers {
+        policy.notePlainMounts()
       }
       if isSettled, policy != saved {
         if policy.absence != saved?.absence || saved == nil {
@@ -153,6 +152,7 @@ public final class AdoptionService: Sendable {
         try policy.save()
         saved = policy
       }
+      if isSettled { self.policy.withLock { [policy] in $0 = policy } }
       try await Task.sleep(for: .milliseconds(250))
     }
   }

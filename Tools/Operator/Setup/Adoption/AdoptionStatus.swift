@@ -65,6 +65,6 @@ public struct AdoptionStatus: Codable, Equatable, Sendable {
     return (bypassed.map { ["New mounts use the filer, because \($0)."] } ?? [])
       + (rows.isEmpty
         ? ["Nothing of the filer is mounted."]
-        : TextTable.lines([["PATH", "SOURCE", "ROUTE", ""]] + rows))
+        : TextTable.lines([["PATH", "SOURCE", "ROUTE", ""]] + rows, alignedRight: []))
   }
 }

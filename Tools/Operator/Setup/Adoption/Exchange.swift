@@ -17,6 +17,9 @@ struct Exchange {
     var isQuick = false
   }
 
+  /// The places on the stage that have what a path may get.
+  private typealias Parts = (gate: String, tree: String)
+
   /// The most layers at one path. The last ones are kept for the filer.
   private static let layerLimit = 16
 
@@ -32,11 +35,12 @@ struct Exchange {
 
   private var needsIdleness: Bool { !isForced && group.contains(where: \.isWritable) }
 
-  /// The changing mounts that lie below no other one.
+  /// The changing mounts that lie below no other one. A bind mount follows the one that it is of,
+  /// because what covers it is propagated there.
   private var roots: [AdoptedMount] {
     changes.filter { mount in
       !changes.contains { $0 != mount && mount.line.directory.isWithin($0.line.directory) }
-    }
+    }.sorted { $0.path < $1.path }
   }
 
   /// The programs and containers that use the group. A container's mount can be at any path.
@@ -58,14 +62,21 @@ struct Exchange {
   /// - Throws: ``Postponed``, or ``SetupError`` if a mount fails. The paths are then as before.
   func run() async throws {
     let stacks: [String: MountStack] = MountStack.visible()
+    try requireReach(stacks)
     if needsIdleness {
-      try requireQuiet(stacks)
+      try requireQuiet(group.compactMap { stacks[$0.line.directory] })
       try requireNoUsers()
     }
     let stage = try Stage()
-    var trees: [String: String] = [:]
-    for root in roots { trees[root.line.directory] = try await build(root, stacks, on: stage) }
-    if needsIdleness { try flush(stacks, isThorough: true) }
+    var parts: [String: Parts] = [:]
+    for root in roots {
+      // Programs take the last line of the mount table for the top, and it lists mounts by age.
+      let gate: String = try stage.place()
+      try Gate.make(at: gate)
+      parts[root.line.directory] = (gate, try await build(root, stacks, on: stage))
+    }
+    if needsIdleness { try flush(stacks) }
+    try requireReach(stacks)
     try await AdoptionFiles.exclusively {
       let table: AdoptedMount.Table = AdoptedMount.load()
       let present: [String: MountStack] = MountStack.visible()
@@ -73,12 +84,12 @@ struct Exchange {
       guard members.allSatisfy({ member in group.contains { $0.line == member.line } }),
         group.allSatisfy({ present[$0.line.directory] == stacks[$0.line.directory] })
       else { throw Postponed(description: "its mounts are changing", isQuick: true) }
-      try await replace(stacks, by: trees, on: stage)
+      try await replace(stacks, by: parts, on: stage)
       try AdoptedMount.save(table.updated(to: MountStack.visible(), policy))
     }
   }
 
-  /// Leaves one direct mount at each path, for a node that leaves its cluster. Nothing may use them.
+  /// Leaves one direct mount at each path, for a node that leaves. Nothing may use them.
   func flatten() async throws {
     let stacks: [String: MountStack] = MountStack.visible()
     let stage = try Stage()
@@ -113,7 +124,7 @@ struct Exchange {
         }
         try await Stage.mount(line, on: target, by: mount.route)
         try Stage.refresh(target)
-      } else if !stack.isAutomatic {
+      } else if !stack.isAutomatic || group.contains(where: { $0.line.directory == directory }) {
         try Stage.copy(directory, to: target)
         continue
       }
@@ -122,12 +133,14 @@ struct Exchange {
     return place
   }
 
-  private func replace(_ stacks: [String: MountStack], by trees: [String: String], on stage: Stage)
+  private func replace(_ stacks: [String: MountStack], by parts: [String: Parts], on stage: Stage)
     async throws
   {
     var gates: [Gate] = []
-    // The paths that are closed, each with a copy of what it had.
-    var closed: [String: String] = [:]
+    // A copy of what each path had.
+    var copies: [String: String] = [:]
+    var closed: [String] = []
+    var isConfirmed = true
     var targets: [String] = []
     defer { for gate in gates { gate.open() } }
     do {
@@ -136,6 +149,7 @@ struct Exchange {
         let directory: String = stack.directory
         let copy: String = try stage.place()
         try Stage.copy(directory, to: copy)
+        copies[directory] = copy
         let layers: [KernelMount] = stack.ownLayers
         // The automounter is the gate, and the helper waits for this exchange.
         if stack.isAutomounted, layers.count == 1, cmount_unmount(directory, 0) == 0 { continue }
@@ -144,44 +158,49 @@ struct Exchange {
           let gate = try Gate(below)
           if cmount_unmount(directory, 0) == 0 {
             gates.append(gate)
-            closed[directory] = copy
+            closed.append(directory)
             continue
           }
         }
-        guard needsIdleness || stack.below.isEmpty && isIdle(directory) && !stack.isAutomounted
+        guard let place = parts[directory]?.gate,
+          needsIdleness || stack.below.isEmpty && isIdle(directory) && !stack.isAutomounted
         else { continue }
-        let place: String = try stage.place()
-        try Gate.make(at: place)
         guard let made = KernelMount.all(of: "self").last(where: { $0.entry.directory == place })
         else { throw SetupError("the gate at \(place) is gone") }
         let gate = try Gate(made)
-        if needsIdleness { try requireQuiet([directory: stack]) }
+        if needsIdleness, try !requireQuiet([stack]) { isConfirmed = false }
         try Stage.move(place, to: directory)
         gates.append(gate)
-        closed[directory] = copy
+        closed.append(directory)
       }
       if needsIdleness {
         // A call that has just passed the path shows in /proc only when it has opened something.
         try await Task.sleep(for: .milliseconds(50))
         try requireNoUsers()
-        try flush(stacks, isThorough: false)
+        if !isConfirmed, policy.isPeerSilent, MountUsers.hasBlockedCall {
+          throw Postponed(description: "it is in use")
+        }
+        try flush(stacks, at: copies)
       }
       if changes.contains(where: { $0.route == .peer }) { try await reachConsistency() }
     } catch {
-      for (directory, copy) in closed { try Stage.move(copy, to: directory) }
+      for (directory, copy) in copies where closed.contains(directory) {
+        try Stage.move(copy, to: directory)
+      }
       throw error
     }
     for directory in targets {
-      if let tree = trees[directory] { try Stage.move(tree, to: directory) }
+      if let tree = parts[directory]?.tree { try Stage.move(tree, to: directory) }
     }
   }
 
-  /// Keeps a new mount from being propagated to a bind mount, which may have other options.
+  /// Keeps a new mount from being propagated to a bind mount of the same directory, which may have
+  /// other options.
   private func separateBindMounts(_ stacks: [String: MountStack]) throws {
     var seen: Set<String> = []
     for stack in group.compactMap({ stacks[$0.line.directory] }) {
       guard let tag = stack.top.propagation.first(where: { $0.hasPrefix("shared:") }),
-        !seen.insert(tag).inserted
+        !seen.insert(tag + stack.top.entry.export).inserted
       else { continue }
       for flag in [CMOUNT_PRIVATE, CMOUNT_SHARED] { try Stage.mount("", on: stack.directory, flag) }
     }
@@ -197,11 +216,29 @@ struct Exchange {
     return cmount_unmount(directory, Int32(CMOUNT_EXPIRE)) == -EAGAIN
   }
 
-  private func requireQuiet(_ stacks: [String: MountStack]) throws {
-    let tops: [MountStack] = group.compactMap { stacks[$0.line.directory] }
-    guard tops.contains(where: { $0.below.isEmpty && !isIdle($0.directory) }) else { return }
-    if policy.isPeerSilent, !MountUsers.hasBlockedCall { return }
-    throw Postponed(description: "it is in use", isQuick: true)
+  /// Fails if a call is in progress on one of the mounts.
+  /// - Returns: whether the kernel has confirmed that.
+  @discardableResult
+  private func requireQuiet(_ stacks: [MountStack]) throws -> Bool {
+    let busy: [MountStack] = stacks.filter { !$0.below.isEmpty || !isIdle($0.directory) }
+    guard !busy.isEmpty else { return true }
+    // While the peer replies, a call that is in progress soon shows in /proc, or has ended.
+    guard policy.isPeerSilent ? MountUsers.hasBlockedCall : busy.contains(where: \.below.isEmpty)
+    else { return false }
+    throw Postponed(description: "it is in use", isQuick: !policy.isPeerSilent)
+  }
+
+  /// Returns the stacks of some mounts, and those of all mounts below them.
+  private func subtrees(of mounts: [AdoptedMount], in stacks: [String: MountStack]) -> [MountStack]
+  {
+    stacks.values.filter { stack in mounts.contains { stack.directory.isWithin($0.line.directory) }
+    }
+  }
+
+  private func requireReach(_ stacks: [String: MountStack]) throws {
+    for stack in subtrees(of: group, in: stacks) where !Stage.isReachable(stack.directory) {
+      throw Postponed(description: "the way to \(stack.directory) leads through a mount that hangs")
+    }
   }
 
   private func requireNoUsers() throws {
@@ -210,16 +247,16 @@ struct Exchange {
   }
 
   /// Makes sure that the old mounts have no data that a closed memory mapping has left behind.
-  /// - Parameter isThorough: whether to write such data, which takes time.
-  func flush(_ stacks: [String: MountStack], isThorough: Bool) throws {
-    for stack in changes.compactMap({ stacks[$0.line.directory] }) where !stack.top.entry.isReadOnly
-    {
-      let isDirty: Bool? = Stage.hasDirtyPages(stack.top.device)
-      guard isDirty != false else { continue }
-      if policy.isPeerSilent, policy.route(of: stack.top) == .peer {
-        throw Postponed(description: "it may have data that only the MDS can take")
+  /// - Parameter places: where the mounts of some roots are now.
+  func flush(_ stacks: [String: MountStack], at places: [String: String] = [:]) throws {
+    for stack in subtrees(of: changes, in: stacks)
+    where stack.top.entry.server != nil && !stack.top.entry.isReadOnly {
+      let moved = places.first { stack.directory.isWithin($0.key) }
+      let path: String = moved.map { $1 + stack.directory.dropFirst($0.count) } ?? stack.directory
+      let seconds: Int = policy.isPeerSilent ? 2 : Stage.patienceSeconds
+      guard Stage.writeBack(path, of: stack.top, seconds: seconds) else {
+        throw Postponed(description: "it has data that its server has not taken")
       }
-      if isThorough { try Stage.refresh(stack.directory) }
     }
   }
 }

@@ -98,7 +98,11 @@ public enum MountHelper {
       if name.hasPrefix("u") {
         if let status = try await unmount(arguments, policy) { return status }
       } else if let line = MountEntry(helper: name, arguments), let host = policy.filer(of: line) {
-        return try await mount(AdoptedMount(line: line, host: host, route: .filer), words)
+        let wanted = AdoptedMount(line: line, host: host, route: .filer)
+        while true {
+          if let status = try await mount(wanted, words) { return status }
+          try await Task.sleep(for: .seconds(2))
+        }
       }
     }
     return try await runOriginal(words)
@@ -112,7 +116,8 @@ public enum MountHelper {
     return status
   }
 
-  private static func mount(_ wanted: AdoptedMount, _ words: [String]) async throws -> Int32 {
+  /// - Returns: the exit status; nil to try again.
+  private static func mount(_ wanted: AdoptedMount, _ words: [String]) async throws -> Int32? {
     let directory: String = wanted.line.directory
     guard let choice = try await AdoptionFiles.exclusively({ try reserve(wanted) }) else {
       return 0
@@ -122,6 +127,9 @@ public enum MountHelper {
       do {
         if choice.hasChanged { try await MDSLink.reachConsistency() }
         try await Stage.mount(line, on: directory, by: .peer)
+      } catch  where choice.isBound && RoutePolicy.load()?.isPeerSilent == true {
+        // The program waits for the MDS, as it would on the mount that dictates the route.
+        return nil
       } catch  where !choice.isBound {
         mount.route = .filer
         let isFree: Bool = try await AdoptionFiles.exclusively {
@@ -135,6 +143,14 @@ public enum MountHelper {
       }
     }
     let status: Int32 = mount.route == .peer ? 0 : try await runOriginal(words)
+    if status != 0 {
+      // Any user can make an automounter try names that do not exist.
+      try await AdoptionFiles.exclusively {
+        var table: AdoptedMount.Table = AdoptedMount.load()
+        table[directory] = choice.previous
+        try AdoptedMount.save(table)
+      }
+    }
     if status == 0, choice.hasChanged || mount.route != choice.mount.route,
       MountStack.visible()[directory]?.top.entry.server != nil
     {
@@ -145,6 +161,8 @@ public enum MountHelper {
 
   private struct Choice {
     var mount: AdoptedMount
+    /// What the table had for the mount point.
+    var previous: AdoptedMount?
     var policy: RoutePolicy
     /// Whether another mount dictates the route.
     var isBound: Bool
@@ -173,9 +191,11 @@ public enum MountHelper {
     let bound: Route? = isAllowed ? route(bindingFor: mount, in: table) : nil
     mount.route = bound ?? (isAllowed && policy.absence == nil ? .peer : .filer)
     let hasChanged: Bool = table.values.contains { $0.overlaps(mount) && $0.route != mount.route }
-    table[directory] = mount
+    let previous: AdoptedMount? = table.updateValue(mount, forKey: directory)
     try AdoptedMount.save(table)
-    return Choice(mount: mount, policy: policy, isBound: bound != nil, hasChanged: hasChanged)
+    return Choice(
+      mount: mount, previous: previous, policy: policy, isBound: bound != nil,
+      hasChanged: hasChanged)
   }
 
   /// The route of the mounts that show the same files, if one of them or this one is writable.
@@ -198,9 +218,9 @@ public enum MountHelper {
       (letters.contains("l") ? CMOUNT_DETACH : 0) | (letters.contains("f") ? CMOUNT_FORCE : 0)
     // The next mount would not see the data.
     if flags == 0, policy.isPeerSilent, policy.route(of: stack.top) == .peer,
-      !stack.top.entry.isReadOnly, Stage.hasDirtyPages(stack.top.device) == true
+      !stack.top.entry.isReadOnly, !Stage.writeBack(directory, of: stack.top, seconds: 2)
     {
-      throw SetupError("\(directory) may have data that only the MDS can take; -f or -l loses it")
+      throw SetupError("\(directory) has data that only the MDS can take; -f or -l loses it")
     }
     guard stack.ownLayers.count > 1 else { return nil }
     let stage = try Stage()

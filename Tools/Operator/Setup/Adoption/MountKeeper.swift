@@ -5,24 +5,35 @@ import Settings
 struct MountKeeper {
   /// The pause after an attempt that had to look at all processes, or to wait for a server.
   private static let retrySeconds = 3
+  /// How often the mounts are looked at while nothing changes.
+  private static let reviewSeconds = 5
+
+  /// Returns the policy; nil until the service has settled on one.
+  let current: @Sendable () -> RoutePolicy?
 
   func run() async throws {
     // The last failure of each group, by its first mount point.
     var failures: [String: (text: String, route: Route, retryAt: Int)] = [:]
     var lastFault: String?
+    var last: (policy: RoutePolicy, at: Int)?
+    let mountTable = MountTableWatch()
     while true {
+      try await Task.sleep(for: .milliseconds(500))
       var fault: String?
       do { try await MountHelper.install() } catch { fault = "\(error)" }
       if let fault, fault != lastFault { LocalHost.report(fault) }
       lastFault = fault
-      guard var policy = RoutePolicy.load() else {
-        try await Task.sleep(for: .milliseconds(100))
+      let isForced: Bool = LocalHost.exists(AdoptionFiles.haste)
+      // The policy must first follow the bypass that is to be forced.
+      if isForced { try await Task.sleep(for: .seconds(3)) }
+      guard var policy = current() else { continue }
+      policy.absence = policy.absence ?? fault
+      if !mountTable.hasChanged(), failures.isEmpty, !isForced, let last, last.policy == policy,
+        AdoptionFiles.now - last.at < Self.reviewSeconds
+      {
         continue
       }
-      let isForced: Bool = LocalHost.exists(AdoptionFiles.haste)
-      if isForced { try await Task.sleep(for: .seconds(3)) }
-      policy = RoutePolicy.load() ?? policy
-      policy.absence = policy.absence ?? fault
+      last = (policy, AdoptionFiles.now)
       let groups: [[AdoptedMount]] = AdoptedMount.groups(of: try await present(policy))
       let keys = Set(groups.map { $0[0].line.directory })
       failures = failures.filter { keys.contains($0.key) }
@@ -61,11 +72,10 @@ struct MountKeeper {
           failures[key] = ("\(error)", route, AdoptionFiles.now + pause)
         }
         // The other groups must not follow a policy that this attempt has outlasted.
-        if RoutePolicy.load()?.absence != policy.absence, fault == nil { break }
+        if current()?.absence != policy.absence, fault == nil { break }
       }
       try AdoptionStatus(policy, AdoptedMount.load(), failures: failures.mapValues(\.text)).save()
       if isForced { unlink(AdoptionFiles.haste) }
-      try await Task.sleep(for: .milliseconds(500))
     }
   }
 

@@ -12,22 +12,29 @@ struct MountStack: Equatable {
   var top: KernelMount { layers[layers.count - 1] }
   var directory: String { top.entry.directory }
 
-  /// The layers that are not an automounter's trigger.
-  var ownLayers: [KernelMount] { Array(layers.drop { $0.entry.type == "autofs" && !$0.isGate }) }
+  /// The topmost layers that are gates or mounts of the same directory, by either route.
+  var ownLayers: [KernelMount] {
+    let path: String = layers.last { $0.entry.server != nil }?.entry.export ?? "/"
+    return layers.reversed().prefix { layer in
+      let other: String = layer.entry.export
+      return layer.isGate
+        || layer.entry.server != nil && (other.hasSuffix(path) || path.hasSuffix(other))
+    }.reversed()
+  }
 
   /// Whether an automounter makes the mount again at its next use.
   var isAutomounted: Bool {
-    ownLayers.count < layers.count || parent?.entry.type == "autofs"
+    top.entry.server != nil
+      && (layers.dropLast(ownLayers.count).last ?? parent)?.entry.type == "autofs"
   }
 
-  /// Whether the kernel has made the mount, on crossing into another file system of its server.
+  /// Whether the kernel makes the mount by itself, on crossing into another file system of its
+  /// server. With NFSv3, that depends on the server's options.
   var isAutomatic: Bool {
-    guard let outer = parent?.entry, outer.server != nil, outer.server == top.entry.server,
-      layers.count == 1
-    else { return false }
+    guard let outer = parent?.entry, outer.type == "nfs4", layers.count == 1 else { return false }
     let rest: Substring = directory.dropFirst(outer.directory.count)
     return (outer.export + "/" + rest).normalizedPath == top.entry.export
-      && outer.isReadOnly == top.entry.isReadOnly
+      && outer.options(without: "rsize", "wsize") == top.entry.options(without: "rsize", "wsize")
   }
 
   /// Returns the stacks that no other mount hides, by mount point.

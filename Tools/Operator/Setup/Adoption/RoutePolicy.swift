@@ -53,6 +53,17 @@ struct RoutePolicy: Codable, Equatable, Sendable {
     mountAddress != nil && mount.entry.server?.host == mountAddress ? .peer : .filer
   }
 
+  /// Updates `plainOffers` from the direct mounts whose lines have left the choice to the kernel.
+  mutating func notePlainMounts() {
+    let stacks: [String: MountStack] = MountStack.visible()
+    for (directory, mount) in AdoptedMount.load() where mount.line.option("sec") == nil {
+      guard let top = stacks[directory]?.top, route(of: top) == .filer,
+        top.entry.option("sec") == "sys", let offer = offer(for: mount)
+      else { continue }
+      plainOffers.insert(offer.pseudo)
+    }
+  }
+
   /// The innermost export that has a path.
   func offer(for mount: AdoptedMount) -> Offer? {
     offers.filter { $0.host == mount.host && mount.path.isWithin($0.path) }

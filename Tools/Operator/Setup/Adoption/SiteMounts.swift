@@ -12,7 +12,8 @@ enum SiteMounts {
     var found: [Found] = try MountEntry.all().map { ($0, MountEntry.table, $0.source) }
     let units: String = await output(
       """
-      systemctl list-unit-files --type mount --no-legend | awk '$2 != "generated" && $1 !~ /@/ { print $1 }' |
+      systemctl list-unit-files --type mount --no-legend |
+        awk '$2 != "generated" && $1 !~ /@/ { print $1 }' |
         xargs -r -d '\\n' systemctl cat --
       """)
     found += parse(units: units) + parse(maps: await output("automount --dumpmaps"))

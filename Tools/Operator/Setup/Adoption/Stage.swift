@@ -1,9 +1,9 @@
 import CMount
-import Dispatch
 import Glibc
 import NodeIdentity
 import Subprocess
 import Support
+import Synchronization
 
 /// A private place where mounts are prepared, so that all that can block happens before or after a
 /// path is closed to programs.
@@ -11,6 +11,7 @@ final class Stage {
   /// The time for a server to reply to a mount.
   static let patienceSeconds = 20
   private static let parent = AdoptionFiles.directory + "/stage"
+  private static let blocked = Mutex<[String: TimedBlockingCalls]>([:])
 
   private let root = "\(parent)/\(UInt64.random(in: 0...(.max)))"
   private var count = 0
@@ -28,17 +29,13 @@ final class Stage {
 
   /// The last unmount of a file system waits for its server, which may be down.
   deinit {
-    DispatchQueue(label: "p2pnfs.Stage").async { [root] in
-      _ = cmount_unmount(root, Int32(CMOUNT_DETACH))
-      rmdir(root)
-    }
+    _ = Self.limited(root, seconds: 1) { [root] in cmount_unmount(root, Int32(CMOUNT_DETACH)) }
+    rmdir(root)
   }
 
   /// Removes what a process has left behind that was killed. No other one may be using a stage.
   static func clear() {
-    _ = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }.run {
-      cmount_unmount(parent, Int32(CMOUNT_DETACH))
-    }
+    _ = limited(parent, seconds: 1) { cmount_unmount(parent, Int32(CMOUNT_DETACH)) }
     for name in (try? LocalHost.names(in: parent)) ?? [] { rmdir("\(parent)/\(name)") }
   }
 
@@ -88,16 +85,37 @@ final class Stage {
   /// Makes the kernel write the dirty pages of a mount's file system, and forget its cached names
   /// and attributes. Another mount may have kept those alive since this route was last used.
   static func refresh(_ path: String) throws {
-    let calls = TimedBlockingCalls(timeLimit: .seconds(patienceSeconds)) { _ in }
-    let result: Int32 = calls.run { cmount_refresh(path) } ?? -ETIMEDOUT
+    let result: Int32 =
+      limited(path, seconds: patienceSeconds) { cmount_refresh(path) } ?? -ETIMEDOUT
     guard result == 0 else { throw SetupError.system("refresh", "a mount", code: -result) }
   }
 
-  /// Whether the kernel has pages of a file system that it has not written; nil if it does not say.
-  static func hasDirtyPages(_ device: String) -> Bool? {
-    guard let text = try? PrivateFile.read("/sys/kernel/debug/bdi/\(device)/stats") else {
-      return nil
+  /// Writes the data that a closed memory mapping has left in a mount's file system.
+  /// - Returns: false if its server does not take that in time.
+  static func writeBack(_ path: String, of mount: KernelMount, seconds: Int) -> Bool {
+    limited(mount.device, seconds: seconds) { cmount_write_back(path) } == 0
+  }
+
+  /// Whether a path can be looked up now. It cannot if it leads through a mount that hangs.
+  static func isReachable(_ path: String) -> Bool {
+    limited(path, seconds: 2) {
+      var byte: CChar = 0
+      return Int32(readlink(path, &byte, 1))
+    } != nil
+  }
+
+  /// Runs a call that may block for good, unless an earlier one with the same key still does.
+  private static func limited(_ key: String, seconds: Int, _ call: @escaping @Sendable () -> Int32)
+    -> Int32?
+  {
+    let isFree: Bool = blocked.withLock { blocked in
+      blocked = blocked.filter(\.value.areOff)
+      return blocked[key] == nil
     }
-    return text.contains(#/Bdi(Writeback|Reclaimable): +[1-9]/#)
+    guard isFree else { return nil }
+    let calls = TimedBlockingCalls(timeLimit: .seconds(seconds)) { _ in }
+    let result: Int32? = calls.run(call)
+    if result == nil { blocked.withLock { $0[key] = calls } }
+    return result
   }
 }
