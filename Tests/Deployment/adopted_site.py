@@ -84,7 +84,8 @@ class Site:
 
 def routes(node):
     """The route of the top mount at each path, as the kernel shows it."""
-    mounts = re.findall(r"^\S+ (\S+) nfs4? \S*\baddr=([\d.]+)", node.output("cat /proc/mounts"), re.M)
+    table = node.output("grep -v p2pnfs-adopt /proc/mounts")
+    mounts = re.findall(r"^\S+ (\S+) nfs4? \S*\baddr=([\d.]+)", table, re.M)
     return {path: "p2pnfs" if host.startswith("127.80.") else "filer" for path, host in mounts}
 
 
@@ -106,11 +107,11 @@ class Job:
     """Holds a lock, and numbers the lines of a log until it is told to end."""
 
     SCRIPT = """exec 3>$0.lock 4>$0.log; flock 3; n=0
-        until [ -e $0.end ]; do echo $((n += 1)) >&4; sync $0.log; sleep 0.3; done
+        until [ -e /run/${0##*/}.end ]; do echo $((n += 1)) >&4; sync $0.log; sleep 0.3; done
         echo $n >$0.done"""
 
     def __init__(self, site, node, path):
-        self.filer, self.path = site.filer, path
+        self.filer, self.node, self.path = site.filer, node, path
         node.run(["systemd-run", *USER.split(), "sh", "-ec", self.SCRIPT.replace("$", "$$"), path])
         wait_until(lambda: self.filer.succeeds(f"test -s {path}.log"), "the job")
 
@@ -118,6 +119,6 @@ class Job:
         """Checks that the job still has its lock, and that all its writes have arrived."""
         lock = f"""python3 -c 'import fcntl; fcntl.lockf(open("{self.path}.lock", "a"), 6)'"""
         assert not self.filer.succeeds(lock)
-        self.filer.run(f"touch {self.path}.end")
+        self.node.run(f"touch /run/$(basename {self.path}).end")
         wait_until(lambda: self.filer.succeeds(f"test -s {self.path}.done"), "the end of the job")
         self.filer.run(f"seq $(cat {self.path}.done) | cmp - {self.path}.log")

@@ -94,7 +94,8 @@ def test_paths_options_and_owners_are_the_same(site):
         assert site.filer.output(owners).split() == ["4201", "4201", "65534"]
         for path, option in {"/data": "nosuid", "/sw": "ro", "/scratch": "noexec",
                              "/homes/alice": "nosuid"}.items():
-            assert option in node.output(f"findmnt -t nfs4 -no VFS-OPTIONS {path}").split()[-1].split(",")
+            top = node.output(f"findmnt -no VFS-OPTIONS {path}").split()[-1]
+            assert option in top.split(",")
         assert node.output("cksum </sw/tool") == site.filer.output("cksum </sw/tool")
     filers = json.loads(site.server.output("p2pnfs status --json"))["filers"]
     (sent,) = (export["filer_read_bytes"] for export in filers if export["source"] == "filer:/sw")
@@ -107,7 +108,9 @@ def test_configuration_management_changes_nothing(site):
         node.write("/etc/fstab", FSTAB)
         node.run("systemctl daemon-reload; mount -a; systemctl start /data")
         assert node.output("grep -c nfs /proc/mounts") == mounts
-        node.run("umount /data; ! mountpoint -q /data; mount /data; systemctl restart scratch.mount")
+        node.run("umount /data")
+        assert not node.succeeds("mountpoint /data")
+        node.run("mount /data; systemctl restart scratch.mount")
         assert routes(node)["/data"] == routes(node)["/scratch"] == "p2pnfs"
 
 

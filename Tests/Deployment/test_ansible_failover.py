@@ -123,7 +123,8 @@ def test_a_job_keeps_writing_and_keeps_its_lock_when_the_leader_is_cut_off(
     assert "BlockingIOError" in filer.run(["python3", "-c", lock], check=False).stderr
     await_progress()
     node.run("touch /run/end")
-    count, pause = wait_until(lambda: filer.output("cat /data/done", check=False), "the end").split()
+    done = wait_until(lambda: filer.output("cat /data/done", check=False), "the end")
+    count, pause = done.split()
     print(f"The job paused for {pause} seconds.")
     filer.run(f"seq {count} | cmp - /data/log")
     node.run("umount /mnt/data; mount /mnt/data; test -s /mnt/data/done")

@@ -93,15 +93,21 @@ import Testing
   @Test("the plan names each mount that stays, and sums up a long map")
   func plan() {
     let homes = (1...1000).map { "  user\($0) | 10.0.0.1:/data/&\n" }.joined()
-    let found =
-      SiteMounts.parse(
-        maps:
-          "Mount point: /home\n\n  map: /etc/auto.home\n\n\(homes)  * | -sec=krb5 10.0.0.1:/data/x/&\n"
-      )
-      + SiteMounts.parse(
-        units:
-          "# /etc/o.mount\nWhat=10.0.0.1:/sw\nWhere=/o\n# /etc/o.mount.d/a.conf\nWhat = 10.0.0.2:/a\n"
-      )
+    let maps = """
+      Mount point: /home
+
+        map: /etc/auto.home
+
+      \(homes)  * | -sec=krb5 10.0.0.1:/data/x/&
+      """
+    let units = """
+      # /etc/o.mount
+      What=10.0.0.1:/sw
+      Where=/o
+      # /etc/o.mount.d/a.conf
+      What = 10.0.0.2:/a
+      """
+    let found = SiteMounts.parse(maps: maps) + SiteMounts.parse(units: units)
     let lines = Adoption.plan(found, policy)
     #expect(lines.count == 9 && lines.last == "995 more mounts in /etc/auto.home are adopted.")
     #expect(lines[6].hasPrefix("/home/*") && lines[6].hasSuffix("left alone: it uses sec=krb5"))

@@ -199,7 +199,11 @@ public struct FailoverRole: Service {
           client: node.client, prefix: node.settings.keyPrefix, leaderKey: node.keys.leader,
           leaderRevision: revision, stateDirectory: settings.stateDirectory,
           leaseSeconds: UInt32(settings.leaseSeconds),
-          otherDocuments: ClusterDocuments.all + [FollowedFilers.document],
+          otherDocuments: { local throws(StateStoreError) in
+            var documents = try ClusterDocuments.all(in: local)
+            documents[FollowedFilers.document] = try local.read(FollowedFilers.document)
+            return documents
+          },
           logger: logger)
       }
       let loaded = reloadedSettings

@@ -5,8 +5,8 @@ import Support
 /// What the nodes have found out about their rights at the followed filers.
 ///
 /// A host without a valid finding waits, because a refusal would lose the writes that it has
-/// cached. It also waits for a moment when an export first shows an object that could reveal a right
-/// that it could not test so far, so that it asks about that object before it uses it.
+/// cached. It also waits for a moment when an export first shows an object that could reveal a
+/// right that it could not test so far, so that it asks about that object before it uses it.
 final class NodeGrants: Sendable {
   /// The kinds of witness that each file system lacks. Nil stands for those that are not listed.
   typealias Gaps = [Fsid4?: Set<Witness.Kind>]
@@ -96,7 +96,7 @@ final class NodeGrants: Sendable {
     }
   }
 
-  /// Whether a host that had rights to an export is only waiting for its answer about a new witness.
+  /// Whether a host has had rights to an export, and has yet to ask about a new witness.
   func isAsking(_ host: HostAddress, about pseudo: String) -> Bool {
     state.withLock { $0.nodes[host]?.findings[pseudo] != nil }
       && options(of: host, in: pseudo) == .pending
