@@ -149,7 +149,8 @@ public struct MetadataRole: Service {
     let service = MetadataService(
       tree: tree, namedClients: named, policy: policy(localities), identity: identity(tree),
       reclaims: reclaims,
-      intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients),
+      intents: try leadership?.intents ?? IntentDocument(store: store, logger: logger),
+      sessionLimits: SessionLimits(clients: settings.limits.clients),
       security: credentials, kerberos: kerberos, authority: authority,
       cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads,

@@ -94,7 +94,7 @@ import Testing
   func unreferred() {
     let paths = ["/env", "/env/lib", "/.direct/env", "/", "/envs"]
     let table =
-      paths.map { "[fd00::1]:\($0) /m nfs4 ro,vers=4.2,addr=fd00::1 0 0\n" }.joined()
+      paths.map { "[fd00::1]:\($0) /m\($0) nfs4 ro,vers=4.2,addr=fd00::1 0 0\n" }.joined()
       + "[fd00::1]:/env /k nfs4 ro,vers=4.2,sec=krb5p,addr=fd00::1 0 0\n"
     let exports = ["/env", "/envs"].map {
       ClientStatus.Export(path: $0, isWritable: false, servesMetadata: $0 == "/env")

@@ -19,7 +19,7 @@ package struct EtcdStorage: Sendable {
 
   package let store: EtcdStateStore
   package let reclaims: EtcdRecoveryStore
-  package let intents: EtcdIntentStore
+  package let intents: IntentDocument
 
   /// Opens the stores. It blocks, and must be called only once after each election.
   /// - Parameters:
@@ -44,7 +44,7 @@ package struct EtcdStorage: Sendable {
     }
     self.store = store
     reclaims = try EtcdRecoveryStore(store: store, leaseSeconds: leaseSeconds, logger: logger)
-    intents = try EtcdIntentStore(store: store, logger: logger)
+    intents = try IntentDocument(store: store, logger: logger)
   }
 
   /// Keeps a single MDS from using revocations and recovery records that are out of date.

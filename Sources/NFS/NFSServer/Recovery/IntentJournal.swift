@@ -8,7 +8,8 @@ import VFS
 import XDR
 
 /// A persistent reply cache for the changes that would fail if they ran twice (compare RFC 8881
-/// §2.10.6.5). It is used only with failover.
+/// §2.10.6.5). Without failover, it covers only remote file systems, whose direct clients would
+/// not notice a crash of the MDS. The previous leader is then the previous process.
 ///
 ///     lock the names ─▶ store the intent ─▶ make the change ─▶ queue the outcome ─▶ unlock
 ///
@@ -45,7 +46,7 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
     var allowance = 0
   }
 
-  private let store: any IntentStore
+  let store: any IntentStore
   private let fileSystem: FileSystem
   /// The changes of previous leaders that took effect.
   private let inherited: [CallID: [Intent]]
@@ -250,7 +251,8 @@ extension MetadataOperations {
     source: (FileSystem.Object, [UInt8])? = nil, _ context: inout Context,
     created: KeyPath<Value, FileSystem.Object>? = nil, body: () throws(Nfsstat4) -> Value
   ) throws(Nfsstat4) -> Value {
-    guard let intents else { return try body() }
+    guard let intents, intents.store.coversDisks || fileSystem.revalidateTime(of: object) != nil
+    else { return try body() }
     let intent = Intent(
       call: CallID(context.ticket), position: UInt32(context.position),
       fingerprint: context.ticket.fingerprint, caller: context.caller,

@@ -76,6 +76,9 @@ public protocol IntentStore: Sendable {
   /// The journal that the previous leader left.
   var inheritedIntents: [IntentRecord] { get }
 
+  /// Whether changes of local file systems are recorded too, and not only those of remote ones.
+  var coversDisks: Bool { get }
+
   /// Appends records, or replaces the journal if `replacing` is true, atomically and durably.
   /// - Returns: false if they cannot be stored.
   func write(_ records: [IntentRecord], replacing: Bool) -> Bool

@@ -12,6 +12,7 @@ import XDR
 @Suite struct IntentTests {
   /// Keeps the journal in its stored form.
   private final class Store: IntentStore {
+    let coversDisks = true
     enum Fault { case none, failsBeforeWrite, failsAfterWrite }
 
     let bytes = Mutex(ByteBuffer())
