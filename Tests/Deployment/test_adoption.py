@@ -114,6 +114,25 @@ def test_configuration_management_changes_nothing(site):
         assert routes(node)["/data"] == routes(node)["/scratch"] == "p2pnfs"
 
 
+def test_mounts_below_a_path_and_bind_mounts_follow_it(site):
+    site.filer.run("mkdir /data/local /data/inner; echo inner >/data/inner/file")
+    for node in site.nodes:
+        node.run("""p2pnfs bypass; mkdir /view /part
+            mount -t tmpfs tmpfs /data/local; echo local >/data/local/file
+            mount -o noexec filer:/data/inner /data/inner
+            mount -o bind,ro /data /view; mount --bind /data/project /part""")
+        for command, route in ("bypass --off", "p2pnfs"), ("bypass", "filer"):
+            node.run(f"p2pnfs {command}")
+            wait_for_route(node, route, ["/data", "/data/inner", "/view", "/part"])
+            assert node.output("cat /data/local/file /data/inner/file").split() == ["local", "inner"]
+            assert "noexec" in node.output("findmnt -no VFS-OPTIONS /data/inner").split()[-1]
+            node.run(f"{USER} touch /part/{route}; test -e /view/project/{route}")
+            assert "Read-only" in node.run(f"{USER} touch /view/project/a", check=False).stderr
+        node.run("umount /part /view /data/inner /data/local /data; mount /data")
+        node.run("p2pnfs bypass --off")
+        wait_for_route(node, "p2pnfs")
+
+
 def test_a_private_file_in_a_public_export_is_readable_at_once(site):
     site.filer.run("mkdir -p /sw/a/b; echo key | install -m 600 -o 4201 /dev/stdin /sw/a/b/licence")
     for node in site.nodes:

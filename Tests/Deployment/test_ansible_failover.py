@@ -134,8 +134,10 @@ def test_a_job_keeps_writing_and_keeps_its_lock_when_the_leader_is_cut_off(
 
 def test_a_reinstalled_member_of_etcd_joins_again(site: Site) -> None:
     working, _, failed = site.servers
-    failed.run("systemctl stop etcd; rm -r /var/lib/etcd/default /etc/default/etcd /etc/p2pnfs-etcd")
-    etcdctl = f"""etcdctl --endpoints https://{working.address}:2379 --cacert /etc/p2pnfs-etcd/ca.crt \
+    failed.run("systemctl stop etcd")
+    failed.run("rm -r /var/lib/etcd/default /etc/default/etcd /etc/p2pnfs-etcd")
+    etcdctl = f"""etcdctl --endpoints https://{working.address}:2379 \
+        --cacert /etc/p2pnfs-etcd/ca.crt \
         --cert /etc/p2pnfs-etcd/host.crt --key /etc/p2pnfs-etcd/host.key member"""
     working.run(f"{etcdctl} remove $({etcdctl} list | grep ', c,' | cut -d , -f 1)")
     # etcd refuses this until its members have been connected for some seconds.

@@ -12,6 +12,13 @@ struct KernelMount: Sendable, Equatable {
   /// Whether mounts and unmounts below this one are propagated to it.
   var isPropagated: Bool { propagation.contains { $0.contains(":") } }
 
+  /// Whether what is mounted on another mount is propagated to this one.
+  func follows(_ other: KernelMount) -> Bool {
+    other.propagation.filter { $0.hasPrefix("shared:") }.contains { tag in
+      propagation.contains(tag) || propagation.contains(tag.replacing("shared", with: "master"))
+    }
+  }
+
   static func all(of process: String) -> [KernelMount] {
     parse((try? PrivateFile.read("/proc/\(process)/mountinfo")) ?? "")
   }

@@ -81,8 +81,11 @@ struct MountUsers {
       return false
     }
     return table.contains { original in
-      original.device == copy.device && copy.entry.directory.hasSuffix(original.entry.directory)
-        && table.contains { $0.id == original.parent && $0.device == parent.device }
+      guard original.device == copy.device,
+        let outer = table.first(where: { $0.id == original.parent })
+      else { return false }
+      return copy.follows(original) && parent.follows(outer)
+        || copy.entry.directory.hasSuffix(original.entry.directory) && outer.device == parent.device
     }
   }
 
