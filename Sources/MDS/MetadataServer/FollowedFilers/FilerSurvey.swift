@@ -115,7 +115,8 @@ final class FilerSurvey {
       next[outer] = epoch
       for found in candidates {
         let path: String = paths.first { areas[$0]?.fsid == found.fsid } ?? outer
-        areas[path]?.consider(found)
+        // The first witness must be the directory itself.
+        if areas[path]?.witnesses.isEmpty == false { areas[path]?.consider(found) }
         if !urgent.contains(path) { urgent.append(path) }
       }
     }
@@ -240,7 +241,9 @@ final class FilerSurvey {
   private func search(_ area: inout Area, at path: String) throws(StorageError) {
     let handle: NfsFh4 =
       if let known = area.witnesses.first { known.witness.handle } else { try find(path) }
-    guard let client, var top = try? client.attributes(of: [handle], as: Self.root)[0].get() else {
+    let reply = client?.attributes(of: [handle], as: Self.root)[0]
+    if case .failure(.NFS4ERR_DELAY)? = reply { throw StorageError("no reply", .outage) }
+    guard let client, var top = try? reply?.get() else {
       throw StorageError("the filer does not show \(path)")
     }
     top.filehandle = handle
@@ -260,27 +263,39 @@ final class FilerSurvey {
   }
 
   private func find(_ path: String) throws(StorageError) -> NfsFh4 {
-    let outer: String = outer(of: path)
+    let reached: FileAttributes? = try walk(to: path)
     // A session for each of thousands of nested exports would use up the reserved ports.
-    if outer != path, filer.version != .v3, let client,
-      var directory = areas[outer]?.witnesses.first?.witness
-    {
-      for name in path.dropFirst(outer.count).split(separator: "/") {
-        do throws(Nfsstat4) {
-          let found = try client.lookup(
-            Array(name.utf8), in: directory.handle, as: directory.credential(of: .member)
-          ).attributes
-          directory = Witness(found.filehandle ?? directory.handle, found)
-        } catch {
-          let cause: StorageError.Cause = error == .NFS4ERR_DELAY ? .outage : .other
-          throw StorageError("the MDS cannot look up \(path) at the filer: \(error)", cause)
-        }
-      }
-      return directory.handle
-    }
+    if filer.version != .v3, let handle = reached?.filehandle { return handle }
     let connected: any FilerClient = try options(for: path).connect()
+    let handle: NfsFh4 = connected.facts.root
+    let top = try? connected.attributes(of: [handle], as: Self.root)[0].get()
     if client == nil { client = connected } else { connected.shutDown(keepsLocks: false) }
-    return connected.facts.root
+    // With NFSv3, a lookup finds the directory that another file system covers.
+    guard reached == nil || reached?.fsid == top?.fsid && reached?.fileid == top?.fileid else {
+      throw StorageError("NFSv3 does not show \(path) within the export that contains it")
+    }
+    return handle
+  }
+
+  /// Looks up a nested export as a client of the outer one does; nil for an outer export.
+  private func walk(to path: String) throws(StorageError) -> FileAttributes? {
+    let outer: String = outer(of: path)
+    guard outer != path else { return nil }
+    guard let client, var directory = areas[outer]?.witnesses.first?.witness else {
+      throw StorageError("the MDS cannot use \(outer), which contains it")
+    }
+    var found: FileAttributes?
+    for name in path.dropFirst(outer.count).split(separator: "/") {
+      do throws(Nfsstat4) {
+        let user: AuthsysParms = directory.credential(of: .member)
+        let next = try client.lookup(Array(name.utf8), in: directory.handle, as: user).attributes
+        (directory, found) = (Witness(next.filehandle ?? directory.handle, next), next)
+      } catch {
+        let cause: StorageError.Cause = error == .NFS4ERR_DELAY ? .outage : .other
+        throw StorageError("the MDS cannot look up \(path) at the filer: \(error)", cause)
+      }
+    }
+    return found
   }
 }
 

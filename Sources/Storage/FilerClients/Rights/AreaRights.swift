@@ -14,7 +14,9 @@ struct AreaRights {
   /// The rights that replies to ACCESS have shown. The other tests are repeated, not remembered.
   private var shown = NodeRights()
   private var witnesses: [Witness] = []
-  /// The kinds of the witnesses that had changed or were gone.
+  /// Those of them about which the filer has replied at some time.
+  private var examined: Set<Witness> = []
+  /// The kinds of the others, which had changed or were gone.
   private var skipped: Set<Witness.Kind> = []
   private var checks: [(witness: Witness, caller: Witness.Caller, reply: UInt32)] = []
   /// The last result of `isReadOnly`, if that was needed.
@@ -58,7 +60,8 @@ struct AreaRights {
     }
     rights.keepsRoot = rights.keepsRoot ?? Self.isKept(.root, by: evidence, client)
     rights.keepsUsers = rights.keepsUsers ?? Self.isKept(.stranger, by: evidence, client)
-    skipped = Set(current.filter { !evidence.map(\.witness).contains($0) }.flatMap(\.kinds))
+    examined = examined.intersection(current).union(evidence.map(\.witness))
+    skipped = Set(current.filter { !examined.contains($0) }.flatMap(\.kinds))
     checks = Self.checks(from: evidence)
     (witnesses, examinedAt, failedAt) = (current, MonotonicClock.now(), nil)
   }

@@ -23,6 +23,7 @@ package final class RightsProbe {
   private var known: [String: AreaRights] = [:]
   /// When each area was last asked about, whether or not the filer has replied.
   private var askedAt: [String: (time: Instant, witnesses: [Witness])] = [:]
+  private var doubtedAt: [String: Instant] = [:]
   /// The exports that have had a finding.
   private var settled: Set<String> = []
   private var failure = "the filer has not been asked yet"
@@ -40,6 +41,7 @@ package final class RightsProbe {
     let paths = Set(areas.map(\.path))
     known = known.filter { paths.contains($0.key) }
     askedAt = askedAt.filter { paths.contains($0.key) }
+    doubtedAt = doubtedAt.filter { paths.contains($0.key) }
     settled.formIntersection(areas.map(\.export))
     let usable: [RightsCall.Area] = areas.filter { !$0.witnesses.isEmpty }
     let now: Instant = MonotonicClock.now()
@@ -53,7 +55,7 @@ package final class RightsProbe {
       do throws(StorageError) {
         var rights: AreaRights = known[area.path] ?? AreaRights()
         try rights.update(by: area.witnesses, with: try connect(to: usable))
-        known[area.path] = rights
+        if !isDoubtful(rights, of: area, among: usable) { known[area.path] = rights }
       } catch {
         // The others come first next time, because only this one may be offline.
         failure = error.description
@@ -62,6 +64,23 @@ package final class RightsProbe {
       }
     }
     return Dictionary(grouping: areas, by: \.export).mapValues(outcome)
+  }
+
+  /// Whether a refusal may only mean that a nested export has been removed. That would take the
+  /// whole outer export from the node's jobs, so the MDS first gets the time to notice it.
+  private func isDoubtful(
+    _ found: AreaRights, of area: RightsCall.Area, among areas: [RightsCall.Area]
+  ) -> Bool {
+    guard !found.rights.isAdmitted,
+      areas.contains(where: { $0.export == area.export && $0.path < area.path })
+    else {
+      doubtedAt[area.path] = nil
+      return false
+    }
+    let since: Instant = doubtedAt[area.path] ?? MonotonicClock.now()
+    doubtedAt[area.path] = since
+    return MonotonicClock.now() - since < RightsCall.interval
+      + .seconds(5 + areas.count / RightsCall.areasPerSecond)
   }
 
   private func outcome(of all: [RightsCall.Area]) -> Outcome {

@@ -1,5 +1,6 @@
 import AdminAPI
 import ClusterRPC
+import Dispatch
 import FilerClients
 import Glibc
 import Settings
@@ -31,7 +32,7 @@ public final class AdoptionService: Sendable {
   private let peer: PeerSettings
   private let link: MDSLink
   private let knowledge = Mutex(Knowledge())
-  private let policy = Mutex<RoutePolicy?>(nil)
+  private let policy = Mutex<RoutePolicy?>(RoutePolicy.load())
 
   /// - Throws: ``SetupError`` or `ConfigurationError` if this machine is no peer.
   public init() throws {
@@ -48,6 +49,15 @@ public final class AdoptionService: Sendable {
   public func run() async throws {
     try LocalHost.makeDirectory(AdoptionFiles.directory, mode: 0o700)
     Stage.clear()
+    // Programs that wait at a gate would fail if the process ended during an exchange. A handler,
+    // unlike SIG_IGN, is not inherited by the mount commands.
+    signal(SIGTERM) { _ in }
+    let termination = DispatchSource.makeSignalSource(signal: SIGTERM)
+    termination.setEventHandler {
+      Task { try await AdoptionFiles.exclusively { () -> Void in _exit(0) } }
+    }
+    termination.resume()
+    defer { termination.cancel() }
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask { try await self.callMDS() }
       tasks.addTask { try await self.askFilers() }

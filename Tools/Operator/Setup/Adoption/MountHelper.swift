@@ -123,12 +123,24 @@ public enum MountHelper {
       return 0
     }
     var mount: AdoptedMount = choice.mount
+    func cancel() async throws {
+      try await AdoptionFiles.exclusively {
+        var table: AdoptedMount.Table = AdoptedMount.load()
+        table[directory] = choice.previous
+        try AdoptedMount.save(table)
+      }
+    }
+    // The program waits for the MDS, or for the exchange of the mount that dictates the route.
+    if choice.isBound, mount.route == .peer, choice.policy.isPeerSilent {
+      try await cancel()
+      return nil
+    }
     if mount.route == .peer, let line = choice.policy.line(for: mount) {
       do {
         if choice.hasChanged { try await MDSLink.reachConsistency() }
         try await Stage.mount(line, on: directory, by: .peer)
       } catch  where choice.isBound && RoutePolicy.load()?.isPeerSilent == true {
-        // The program waits for the MDS, as it would on the mount that dictates the route.
+        try await cancel()
         return nil
       } catch  where !choice.isBound {
         mount.route = .filer
@@ -143,14 +155,8 @@ public enum MountHelper {
       }
     }
     let status: Int32 = mount.route == .peer ? 0 : try await runOriginal(words)
-    if status != 0 {
-      // Any user can make an automounter try names that do not exist.
-      try await AdoptionFiles.exclusively {
-        var table: AdoptedMount.Table = AdoptedMount.load()
-        table[directory] = choice.previous
-        try AdoptedMount.save(table)
-      }
-    }
+    // Any user can make an automounter try names that do not exist.
+    if status != 0 { try await cancel() }
     if status == 0, choice.hasChanged || mount.route != choice.mount.route,
       MountStack.visible()[directory]?.top.entry.server != nil
     {

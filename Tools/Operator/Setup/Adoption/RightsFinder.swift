@@ -28,7 +28,9 @@ final class RightsFinder: Sendable {
           ? "the MDS does not serve it to this node; see 'p2pnfs status' there" : nil
         return RoutePolicy.Offer(
           host: area.host, path: area.path, pseudo: (area.export + "/" + rest).normalizedPath,
-          obstacle: area.obstacle ?? outcomes[area.export]?.obstacle ?? refusal)
+          obstacle: area.obstacle
+            ?? (area.witnesses.isEmpty ? "the MDS has not reached it yet" : nil) ?? outcomes[
+              area.export]?.obstacle ?? refusal)
       }
     }
   }
