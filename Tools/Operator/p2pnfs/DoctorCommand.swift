@@ -38,7 +38,8 @@ struct DoctorCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Also check the Kerberos set-up against this MDS, even if it is not mounted.",
+      "Also check this machine against this MDS, even if it is not mounted: its Kerberos set-up, "
+        + "and mounts that need NFSv3 or 4.0.",
       valueName: "HOST[:PORT]"))
   var server: String?
 

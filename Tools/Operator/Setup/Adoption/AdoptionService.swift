@@ -18,8 +18,10 @@ public final class AdoptionService: Sendable {
     var reply: RightsCall.Reply?
     var failure: String?
     var admitting: [String] = []
-    var peerReadyAt: Int?
-    var peerRepliedAt: Int?
+    var hasPeerBeenReady = false
+    /// Whether the peer has refused or missed all checks for longer than a restart takes.
+    var isPeerAway = false
+    var isPeerDrained = false
   }
 
   /// For how long a peer may be away for a restart.
@@ -63,7 +65,9 @@ public final class AdoptionService: Sendable {
       tasks.addTask { try await self.askFilers() }
       tasks.addTask { try await self.watchPeer() }
       tasks.addTask { try await self.keepPolicy() }
-      tasks.addTask { try await MountKeeper { self.policy.withLock { $0 } }.run() }
+      tasks.addTask(executorPreference: BlockingExecutor()) {
+        try await MountKeeper { self.policy.withLock { $0 } }.run()
+      }
       try await tasks.next()
     }
   }
@@ -98,14 +102,19 @@ public final class AdoptionService: Sendable {
   private func watchPeer() async throws {
     let address: Endpoint = peer.admin.listen.local
     let client = AdminClient(host: address.host, port: address.port, timeout: .seconds(4))
+    // Failures count, and not the age of a success, because jobs may starve this process too.
+    var failedAt: Int?
     while true {
       let reply = try? await client.get("/readyz")
       let isDrained: Bool = ["draining", "not serving"].contains {
         reply?.body.starts(with: $0.utf8) == true
       }
-      knowledge.withLock { knowledge in
-        if reply?.status == 200 { knowledge.peerReadyAt = AdoptionFiles.now }
-        if reply?.status == 200 || isDrained { knowledge.peerRepliedAt = AdoptionFiles.now }
+      let now: Int = AdoptionFiles.now
+      failedAt = reply?.status == 200 || isDrained ? nil : failedAt ?? now
+      knowledge.withLock { [failedAt] knowledge in
+        if reply?.status == 200 { knowledge.hasPeerBeenReady = true }
+        knowledge.isPeerAway = now - (failedAt ?? now) >= Self.restartSeconds
+        knowledge.isPeerDrained = isDrained
       }
       try await Task.sleep(for: .seconds(1))
     }
@@ -130,9 +139,9 @@ public final class AdoptionService: Sendable {
         policy.offers = known.rights.offers(admitting: known.admitting)
       }
       policy.mountAddress = policy.mountAddress ?? ClusterMounts(includesMDS: false).mountAddress
-      let isPeerReady: Bool = known.peerReadyAt.map { now - $0 <= Self.restartSeconds } ?? false
+      let isPeerReady: Bool = known.hasPeerBeenReady && !known.isPeerAway && !known.isPeerDrained
       policy.isPeerSilent =
-        known.failure != nil || now - (known.peerRepliedAt ?? start) > Self.restartSeconds
+        known.failure != nil || known.isPeerAway
       var fault: String? = known.failure.map { "the MDS is out of reach (\($0))" }
       if known.reply?.isInGrace == true { fault = "the MDS is in its grace period" }
       if !isPeerReady { fault = fault ?? "this node's peer is not ready" }
@@ -165,5 +174,16 @@ public final class AdoptionService: Sendable {
       if isSettled { self.policy.withLock { [policy] in $0 = policy } }
       try await Task.sleep(for: .milliseconds(250))
     }
+  }
+}
+
+/// Runs a task that blocks in system calls, which would otherwise hold up the checks of the MDS and
+/// the peer on a machine with few processors.
+private final class BlockingExecutor: TaskExecutor {
+  private let queue = DispatchQueue(label: "p2pnfs.MountKeeper")
+
+  func enqueue(_ job: consuming ExecutorJob) {
+    let job = UnownedJob(job)
+    queue.async { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
   }
 }
