@@ -115,6 +115,11 @@ class Job:
         node.run(["systemd-run", *USER.split(), "sh", "-ec", self.SCRIPT.replace("$", "$$"), path])
         wait_until(lambda: self.filer.succeeds(f"test -s {path}.log"), "the job")
 
+    def wait_for_progress(self):
+        count = f"wc -l <{self.path}.log"
+        lines = int(self.filer.output(count))
+        wait_until(lambda: int(self.filer.output(count)) > lines + 20, "the job")
+
     def end(self):
         """Checks that the job still has its lock, and that all its writes have arrived."""
         lock = f"""python3 -c 'import fcntl; fcntl.lockf(open("{self.path}.lock", "a"), 6)'"""

@@ -60,7 +60,7 @@ def test_init_needs_only_the_filers_name(site):
 
 
 def test_a_dry_run_names_each_mount_and_changes_nothing(site):
-    for node, before in zip(site.nodes, site.before):
+    for node, before in zip(site.nodes, site.before, strict=True):
         plan = node.output(site.join + " --dry-run")
         print(plan)
         for path in "/data", "/sw", "/scratch", r"/homes/\*":
@@ -136,7 +136,7 @@ def test_mounts_below_a_path_and_bind_mounts_follow_it(site):
 def test_a_private_file_in_a_public_export_is_readable_at_once(site):
     site.filer.run("mkdir -p /sw/a/b; echo key | install -m 600 -o 4201 /dev/stdin /sw/a/b/licence")
     for node in site.nodes:
-        wait_until(lambda: node.succeeds("test -d /sw/a"), "the directory")
+        wait_until(lambda node=node: node.succeeds("test -d /sw/a"), "the directory")
         assert node.output(f"{USER} cat /sw/a/b/licence") == "key"
         assert not node.succeeds("cat /sw/a/b/licence")
 
@@ -190,7 +190,7 @@ def test_bypass_works_for_one_node_and_for_all(site):
     with site.outage("kill"):
         site.server.run("p2pnfs bypass")
     for host in site.nodes:
-        wait_until(lambda: "run on the MDS" in host.output("p2pnfs status"), "the bypass")
+        wait_until(lambda host=host: "run on the MDS" in host.output("p2pnfs status"))
         wait_for_route(host, "filer")
     site.server.run("p2pnfs bypass --off")
     for host in site.nodes:
@@ -206,11 +206,11 @@ def test_new_jobs_start_during_an_outage_and_old_ones_go_on_after_it(site, kind)
         start = time.monotonic()
         for node in site.nodes:
             wait_for_route(node, "filer", ["/sw", "/scratch"])
-            wait_until(lambda: "/homes/alice" not in routes(node), "the end of the automount")
+            wait_until(lambda node=node: "/homes/alice" not in routes(node), "the unmount")
             node.run(f"cksum /sw/tool; {USER} touch /scratch/{kind} /homes/alice/{kind}")
             assert routes(node)["/data"] == "p2pnfs"
         print(f"{kind}: new jobs have run after {time.monotonic() - start:.1f} s")
-    for node, job in zip(site.nodes, jobs):
+    for node, job in zip(site.nodes, jobs, strict=True):
         wait_for_route(node, "p2pnfs")
         job.end()
 
@@ -238,9 +238,9 @@ def test_exchanges_with_faults_lose_no_write_and_show_no_old_data(site):
             time.sleep(chance.uniform(0, 9))
         for node in site.nodes:
             wait_for_route(node, "p2pnfs")
-    for node, job in zip(site.nodes, jobs):
+    for node, job in zip(site.nodes, jobs, strict=True):
         node.run("touch /run/churn.end")
-        wait_until(lambda: node.output("systemctl show -P SubState churn") != "running", "the end")
+        wait_until(lambda node=node: node.output("systemctl show -P SubState churn") != "running")
         log = node.output("journalctl -o cat _SYSTEMD_UNIT=churn.service")
         assert log.isdigit(), log
         count_file = f"/data/project/churn-{node.name}/count"
@@ -262,7 +262,7 @@ def test_a_node_boots_on_p2pnfs_or_else_on_the_filer(site):
 
 
 def test_leave_restores_what_was_there(site):
-    for node, before in zip(site.nodes, site.before):
+    for node, before in zip(site.nodes, site.before, strict=True):
         node.run(f"{USER} ls /homes/alice")
         assert not node.succeeds("dpkg --remove p2pnfs")
         assert "busy" in node.run("cd /data; p2pnfs leave", check=False).stderr

@@ -36,9 +36,7 @@ def test_a_job_outlasts_restarts_of_all_services(site):
     for host, unit in ((site.node, "p2pnfs-adopt"), (site.node, "p2pnfs-peer"),
                        (site.server, "p2pnfs-mds"), (site.filer, "nfs-server")):
         host.run(f"systemctl restart {unit}")
-        size = "wc -l </data/project/restarts.log"
-        lines = int(site.filer.output(size))
-        wait_until(lambda: int(site.filer.output(size)) > lines + 20, f"the job after {unit}")
+        job.wait_for_progress()
     job.end()
     wait_for_route(site.node, "p2pnfs")
 
