@@ -3,6 +3,7 @@ import ClusterRPC
 import NodeIdentity
 import Settings
 import Support
+import Terminal
 
 /// The mounts of this node's cluster in all mount namespaces, and what uses them.
 ///
@@ -115,7 +116,8 @@ public struct ClusterMounts: Sendable {
   public func describe(onlyBusy: Bool = false) -> [String] {
     users().sorted { $0.key < $1.key }.compactMap { name, users in
       if users.isEmpty, onlyBusy { return nil }
-      return "\(name): \(MountUsers.describe(users))".printable
+      // Any user can choose the name of a process, and the line goes to root's terminal.
+      return TextTable.printable("\(name): \(MountUsers.describe(users))")
     }
   }
 

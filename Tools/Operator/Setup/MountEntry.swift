@@ -84,9 +84,11 @@ extension MountEntry {
   /// The server of an NFS mount; nil for other types.
   var server: Endpoint? {
     guard type == "nfs" || type == "nfs4" else { return nil }
-    let host = source.prefix { $0 != "/" }.dropLast().filter { !"[]".contains($0) }
-    return Endpoint(host: option("addr") ?? String(host), port: port)
+    return Endpoint(host: option("addr") ?? host, port: port)
   }
+
+  /// The host in the source, without brackets.
+  var host: String { String(source.prefix { $0 != "/" }.dropLast().filter { !"[]".contains($0) }) }
 
   /// The path at the server.
   var export: String { String(source.drop { $0 != "/" }) }

@@ -36,12 +36,6 @@ extension String {
     }.joined()
   }
 
-  /// The text without control characters. Any user can choose the name of a process, and a message
-  /// goes to root's terminal.
-  var printable: String {
-    String(unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : Character($0) })
-  }
-
   /// The text as a field of fstab(5).
   var fstabField: String {
     escaping {

@@ -60,9 +60,6 @@ struct AdoptedMount: Codable, Equatable, Sendable {
 extension MountEntry {
   /// Whether `ro` is the last of the options `ro` and `rw`.
   var isReadOnly: Bool { options.split(separator: ",").last { $0 == "ro" || $0 == "rw" } == "ro" }
-
-  /// The host in the source, without brackets.
-  var host: String { String(source.prefix { $0 != "/" }.dropLast().filter { !"[]".contains($0) }) }
 }
 
 extension AdoptedMount.Table {

@@ -59,11 +59,13 @@ public enum Adoption {
       let result: String = reason.map { "left alone: " + $0 } ?? "adopted"
       counts[[origin, result], default: 0] += 1
       if reason != nil || counts[[origin, result]] ?? 0 <= repeatLimit {
-        rows.append([line.directory, shown, origin, result].map(\.printable))
+        rows.append([line.directory, shown, origin, result])
       }
     }
     let rest: [String] = counts.filter { $0.key[1] == "adopted" && $0.value > repeatLimit }
-      .map { "\($0.value - repeatLimit) more mounts in \($0.key[0].printable) are adopted." }
+      .map {
+        "\($0.value - repeatLimit) more mounts in \(TextTable.printable($0.key[0])) are adopted."
+      }
       .sorted()
     guard !rows.isEmpty else { return ["This node has no NFS mount yet. Later ones are adopted."] }
     return TextTable.lines([["PATH", "SOURCE", "FROM", "PLAN"]] + rows, alignedRight: []) + rest
@@ -165,8 +167,8 @@ public enum Adoption {
       for exchange in leftovers(policy) {
         let users: [String] = exchange.users()
         guard users.isEmpty else {
-          let line = "\(exchange.changes[0].line.directory): \(MountUsers.describe(users))"
-            .printable
+          let line = TextTable.printable(
+            "\(exchange.changes[0].line.directory): \(MountUsers.describe(users))")
           throw SetupError(
             "this mount is busy:\n  \(line)\nNothing was changed. Stop its users, and try again.")
         }
@@ -187,7 +189,7 @@ public enum Adoption {
         for exchange in leftovers(policy) {
           try await exchange.flatten()
           for mount in exchange.changes {
-            LocalHost.report("\(mount.line.directory) uses the filer again".printable)
+            LocalHost.report(TextTable.printable("\(mount.line.directory) uses the filer again"))
           }
         }
         try await MountHelper.uninstall()

@@ -60,7 +60,7 @@ public struct AdoptionStatus: Codable, Equatable, Sendable {
         "waits to use \($0.name)" + (path.reason.map { ": " + $0 } ?? "")
       }
       let note: String = wait ?? (path.reason == bypassed ? nil : path.reason) ?? ""
-      return [path.path, path.source, path.route.rawValue, note].map(\.printable)
+      return [path.path, path.source, path.route.rawValue, note]
     }
     return (bypassed.map { ["New mounts use the filer, because \($0)."] } ?? [])
       + (rows.isEmpty

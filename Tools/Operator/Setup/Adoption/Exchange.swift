@@ -30,8 +30,6 @@ struct Exchange {
   let policy: RoutePolicy
   /// Whether programs may go on using the old mounts although one is writable.
   var isForced = false
-  /// Makes the peer see all that the filer has.
-  var reachConsistency: () async throws -> Void = {}
 
   private var needsIdleness: Bool { !isForced && group.contains(where: \.isWritable) }
 
@@ -182,7 +180,7 @@ struct Exchange {
         }
         try flush(stacks, at: copies)
       }
-      if changes.contains(where: { $0.route == .peer }) { try await reachConsistency() }
+      if changes.contains(where: { $0.route == .peer }) { try await MDSLink.reachConsistency() }
     } catch {
       for (directory, copy) in copies where closed.contains(directory) {
         try Stage.move(copy, to: directory)

@@ -6,6 +6,7 @@ import NodeIdentity
 import Settings
 import Subprocess
 import Support
+import Terminal
 
 /// Takes the place of mount.nfs, through which fstab, systemd and autofs all make their mounts.
 ///
@@ -233,7 +234,8 @@ public enum MountHelper {
     try await AdoptionFiles.exclusively {
       let layers: [KernelMount] = MountStack.visible()[directory]?.ownLayers ?? []
       if flags == 0, let users = MountUsers(of: layers.contains).byDirectory[directory] {
-        throw SetupError("\(directory) is busy: it is \(MountUsers.describe(users))".printable)
+        throw SetupError(
+          TextTable.printable("\(directory) is busy: it is \(MountUsers.describe(users))"))
       }
       for layer in layers.reversed() {
         if !layer.isGate { try Stage.copy(directory, to: try stage.place()) }

@@ -1,5 +1,6 @@
 import Glibc
 import Settings
+import Terminal
 
 /// Exchanges the mounts that are not on the route that the `RoutePolicy` wants.
 struct MountKeeper {
@@ -56,17 +57,17 @@ struct MountKeeper {
         }
         do {
           try await Exchange(
-            group: group, changes: changes, policy: policy, isForced: isForced,
-            reachConsistency: MDSLink.reachConsistency
+            group: group, changes: changes, policy: policy, isForced: isForced
           ).run()
           failures[key] = nil
           for mount in changes {
-            LocalHost.report("\(mount.line.directory) now uses \(mount.route.name).".printable)
+            LocalHost.report(
+              TextTable.printable("\(mount.line.directory) now uses \(mount.route.name)."))
           }
         } catch {
           let postponed = error as? Exchange.Postponed
           if postponed == nil, failures[key]?.text != "\(error)" {
-            LocalHost.report("\(key): \(error)".printable)
+            LocalHost.report(TextTable.printable("\(key): \(error)"))
           }
           let pause: Int = postponed?.isQuick == true ? 0 : Self.retrySeconds
           failures[key] = ("\(error)", route, AdoptionFiles.now + pause)
