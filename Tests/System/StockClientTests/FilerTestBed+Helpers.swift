@@ -23,16 +23,21 @@ extension FilerTestBed {
   func readFromPeer(
     _ script: String, in share: Share, at location: SourceLocation = #_sourceLocation
   ) async throws {
+    var attempts: [(peer: Int, mds: Int)] = []
     for _ in 0..<8 {
       let before = try await status().readBytes
       let served = try await cluster.peers[0].daemon.served {
         try await run(script + " > /dev/null", on: clients[0], in: share)
       }
-      if served > 0, try await status().readBytes == before { return }
+      let relayed = try await status().readBytes - before
+      if served > 0, relayed == 0 { return }
+      attempts.append((served, relayed))
       try await Task.sleep(for: .seconds(1))
-      try await clients[0].dropCaches()
+      // Linux remembers a refused layout in the inode, which can outlast the drop of its name.
+      for _ in 0..<2 { try await clients[0].dropCaches() }
     }
-    Issue.record("\(share): the peer did not serve: \(script)", sourceLocation: location)
+    Issue.record(
+      "\(share): the peer did not serve: \(script); bytes: \(attempts)", sourceLocation: location)
   }
 
   /// Runs `before` on the first node, and returns a function that runs `after` in the same shell

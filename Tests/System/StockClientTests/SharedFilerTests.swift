@@ -136,6 +136,9 @@ extension StockClients {
         for m in maps: m[:3] = b"two"' \(paths)
         """)
       try await bed.filer.guest.wait(for: "/tmp/mapped")
+      // A file that has just changed gets no layout, and Linux would not ask again for two minutes.
+      for share in shares { try await bed.run("stat mapped/file", on: bed.clients[0], in: share) }
+      try await Task.sleep(for: Self.staleTime)
       for share in shares { try await bed.readFromPeer("cat mapped/file", in: share) }
       try await bed.filer.guest.check("echo > /tmp/mapped")
       try await writer.check()
