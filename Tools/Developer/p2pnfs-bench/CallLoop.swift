@@ -16,9 +16,10 @@ final class CallLoop {
     case close = "CLOSE"
   }
 
-  /// The kinds that take turns. READ and CLOSE need the opens of OPEN.
+  /// The kinds that take turns. READ needs open files, and has rounds of its own: a peer tells the
+  /// MDS of opens that last, and that work must not fall into every round.
   static let cycles: [[Kind]] = [
-    [.lookup], [.missing], [.getattr], [.access], [.open, .read, .close],
+    [.lookup], [.missing], [.getattr], [.access], [.open, .close], [.read],
   ]
 
   /// The files are named 0, 1 and so on.
