@@ -1,4 +1,5 @@
-# Builds and tests the artefacts. For a tag, it also publishes a release. See docs/guides/releasing.md.
+# Builds and tests the artefacts. For a tag, it also publishes a release.
+# See "Building and releasing" in docs/CONTRIBUTING.md.
 name: Release
 
 on:

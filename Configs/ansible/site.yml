@@ -1,5 +1,5 @@
 # Installs, configures and upgrades a cluster: ansible-playbook -i inventory.yml site.yml
-# The first batch with a failed host ends the run. See docs/guides/deployment.md.
+# The first batch with a failed host ends the run. See docs/deploy/hosts.md.
 - name: Prepare for failover
   hosts: "{{ ['p2pnfs_mds'] + ['p2pnfs_etcd'] | select('in', groups | default({})) | list }}"
   become: true

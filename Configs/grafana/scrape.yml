@@ -1,5 +1,5 @@
 # Prometheus scrape jobs. Set admin.metrics_listen to 0.0.0.0:9700 on each node. That port names no
-# paths or clients; for alerts that do, scrape admin.listen with a token (see docs/guides/securing-a-cluster.md).
+# paths or clients; for alerts that do, scrape admin.listen with a token (see docs/deploy/security.md).
 scrape_configs:
   - job_name: p2pnfs-mds
     # The MDS lists the problems of all peers, so this interval decides how soon an alert fires.

@@ -139,7 +139,7 @@ exports:
       # See "Metadata on peers" in docs/reference/exports.md. Default false.
       # metadata: true
       # Whether peers also serve files that not every user may read. They are then stored
-      # unencrypted on the cache disks. See "Private files" in docs/guides/securing-a-cluster.md. Default false.
+      # unencrypted on the cache disks. See "Private files" in docs/deploy/security.md. Default false.
       # private: true
       # Whether a peer asks for a user's rights to each file. By default it asks once for all files
       # with the same owner, group, mode, ACL and SELinux label. Set it if a security module
@@ -159,7 +159,7 @@ state_dir: /var/lib/p2pnfs
 # lease_seconds: 90
 
 # Lets several metadata servers with this configuration elect a leader in etcd, which then also
-# stores their state. The others wait as standbys. See docs/guides/failover.md. Default: a single server.
+# stores their state. The others wait as standbys. See docs/deploy/failover.md. Default: a single server.
 failover:
   # The name that these servers share. Their keys in etcd are under /p2pnfs/NAME/. Required.
   # Before you start a second cluster in one etcd, run `etcdctl put /p2pnfs/NAME/new yes`.
@@ -188,7 +188,7 @@ layouts: files
 
 placement:
   # Use the same placement section on all nodes; each role reads the keys that apply to it. See
-  # docs/guides/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
+  # docs/operate/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
   #
   # Clients that mount the metadata server get no layout for a file smaller than this, and read it
   # from that server. For a small file, authorizing a peer costs about as much as serving the file.
@@ -203,7 +203,7 @@ placement:
   # within that distance reads from the metadata server. "node" keeps a faulty or compromised node
   # from affecting the clients of other nodes, unless it can advertise their addresses; see
   # peer_addresses. It does not limit where peers fetch blocks. With another value, clients
-  # without a peer should run p2pnfs-watchdog; see docs/guides/mounting.md. Only the
+  # without a peer should run p2pnfs-watchdog; see docs/deploy/mounting.md. Only the
   # metadata server uses this key. Default node.
   max_distance: node
   # In a zone of 64 peers or more, the number of peers in a rack that share the upload to another

@@ -56,7 +56,7 @@ cache:
 
 placement:
   # Use the same placement section on all nodes; a peer ignores the metadata server's keys. See
-  # docs/guides/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
+  # docs/operate/tuning.md, and "p2pnfs-tune advise" to learn whether a change would help.
   #
   # In a zone of 64 peers or more, the number of peers in a rack that share the upload to another
   # rack (1 to 256). Lower values reach the last rack sooner but reduce throughput. With 16, a

@@ -121,8 +121,8 @@ class ClusterWithPods(Cluster):
 
 
 def example(heading, language="sh"):
-    """Returns the first block in a language under a heading of docs/guides/kubernetes.md."""
-    page = (REPOSITORY / "docs/guides/kubernetes.md").read_text()
+    """Returns the first block in a language under a heading of docs/deploy/kubernetes.md."""
+    page = (REPOSITORY / "docs/deploy/kubernetes.md").read_text()
     return re.search(f"# {heading}\n.*?```{language}\n(.*?)```", page, re.S)[1]
 
 

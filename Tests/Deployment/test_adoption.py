@@ -1,4 +1,7 @@
-"""Follows docs/guides/adopting.md on Linux 6.1 and the newest. The tests run in order."""
+"""Follows "Adopting a site in place" in docs/start/existing-server.md on Linux 6.1 and the newest.
+
+The tests run in order.
+"""
 
 import json
 import os
@@ -52,7 +55,7 @@ def site(network, deb):
 def test_init_needs_only_the_filers_name(site):
     assert "no directory here" in site.server.run("p2pnfs init ./typo || p2pnfs init 127.0.0.1",
                                                   check=False).stderr
-    output = site.server.output(commands("1.", "adopting.md"))
+    output = site.server.output(commands("1. Set up the MDS", "start/existing-server.md"))
     print(output)
     assert "/data is served" in output and "/kerberos stays on the filer" in output
     assert f"p2pnfs join {site.server.address} --adopt" in output

@@ -1,4 +1,4 @@
-"""Follows the section "Active Directory" of docs/guides/kerberos.md.
+"""Follows the section "Active Directory" of docs/deploy/security.md.
 
 The tests share the domain and run in order.
 """
@@ -19,8 +19,8 @@ CHANGE_PASSWORD = """adcli update --domain example.org --domain-controller dc.ex
 
 
 def guide():
-    text = (REPOSITORY / "docs/guides/kerberos.md").read_text().replace("10.0.0.", "10.42.0.")
-    section = text.split("\n## Active Directory")[1].split("\n## ")[0]
+    text = (REPOSITORY / "docs/deploy/security.md").read_text().replace("10.0.0.", "10.42.0.")
+    section = text.split("\n### Active Directory")[1].split("\n##")[0]
     return [block.split("```")[0] for block in section.split("```sh\n")[1:]]
 
 

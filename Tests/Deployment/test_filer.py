@@ -1,4 +1,4 @@
-"""Follows docs/guides/filer.md in front of the kernel's NFS server. The tests run in order."""
+"""Follows docs/start/existing-server.md in front of the kernel's NFS server. The tests run in order."""
 
 import json
 
@@ -8,7 +8,7 @@ from support import wait_until
 from test_quick_start import STATE, commands, join_command
 from test_setup import refusal
 
-INIT = commands("1.", "filer.md")
+INIT = commands("1. Export a directory", "start/existing-server.md")
 CONFIGURATION = "/etc/p2pnfs/mds.yml"
 SIZE = 4 << 20
 
@@ -61,7 +61,7 @@ def test_init_needs_no_mount_and_says_what_the_filer_allows(hosts):
     assert "filer_version: 4.2" in server.output(f"cat {CONFIGURATION}")
     assert not server.succeeds("grep filer /etc/fstab /proc/mounts || pgrep rpc.statd")
     assert "filer:/data" not in server.output("p2pnfs doctor", check=False)
-    assert commands("2.", "filer.md") + "\n" in output
+    assert commands("2. Join two nodes", "start/existing-server.md") + "\n" in output
     before = server.output(STATE)
     server.run(f"{INIT}; p2pnfs init")
     assert "differs" in refusal(server, INIT.replace(" --writable", ""))
@@ -87,7 +87,7 @@ def test_status_shows_that_the_filer_sent_one_copy_for_two_nodes(hosts):
 def test_a_second_export_is_added_and_can_be_warmed_before_any_job(hosts):
     server, _, node, _ = hosts
     server.run(f"cp {CONFIGURATION} /root/one.yml")
-    output = server.output(commands("Add another export", "filer.md"))
+    output = server.output(commands("Add another export", "start/existing-server.md"))
     assert "Export /data (rw)" in output and "Export /sw (ro)" in output
     assert "--export /sw --mount /mnt/sw" in output
     wait_until(lambda: len(status(server)["filers"]) == 2, "both exports")
@@ -189,6 +189,6 @@ def test_a_filer_with_only_nfsv3_gets_statd_for_its_locks(hosts):
 
 def test_going_back_leaves_the_files(hosts):
     server, filer, *_ = hosts
-    server.run(commands("Go back", "filer.md"))
+    server.run(commands("Go back", "start/existing-server.md"))
     assert not server.succeeds("pgrep p2pnfsd")
     assert filer.output("ls /data").split() == ["group", "out", "sample"]

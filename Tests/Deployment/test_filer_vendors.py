@@ -1,4 +1,4 @@
-"""Follows docs/guides/filer.md in front of each profile of Tests/Support/vendor-filer.py."""
+"""Follows docs/start/existing-server.md in front of each profile of Tests/Support/vendor-filer.py."""
 
 import pytest
 from guests import Guest
@@ -57,10 +57,10 @@ def test_two_nodes_share_one_copy(network, hosts, deb, profile, version, shows_a
     # A `Guest` lacks nftables.
     assert set(problems(server)) <= {"mount_port_unprotected"}
 
-    output = server.output(commands("Add another export", "filer.md"))
+    output = server.output(commands("Add another export", "start/existing-server.md"))
     assert "Export /data (rw)" in output and "Export /sw (ro)" in output
     for node in nodes:
         node.run(commands("Remove it"))
     if version == "3":
         assert "seem to belong to nobody" in server.output(f"{INIT} --filer-version 4.2 --force")
-    server.run(commands("Go back", "filer.md"))
+    server.run(commands("Go back", "start/existing-server.md"))

@@ -29,7 +29,7 @@ def open_ports(network, host):
 def test_the_service_opens_the_ports_of_a_cluster_and_no_others(network, hosts):
     for host in hosts:
         assert open_ports(network, host) == []
-        host.run(commands("Ports", "deployment.md"))
+        host.run(commands("Ports", "deploy/hosts.md"))
         assert open_ports(network, host) == ["tcp/2049", "tcp/2050", "tcp/2051", "udp/7946"]
 
 

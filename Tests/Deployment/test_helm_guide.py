@@ -1,4 +1,4 @@
-"""The first example of docs/guides/kubernetes.md. Each test continues the one before."""
+"""The first example of docs/deploy/kubernetes.md. Each test continues the one before."""
 
 import hashlib
 import json

@@ -178,7 +178,7 @@ def test_a_node_can_leave_while_the_server_is_down(server, node):
 
 @pytest.mark.parametrize("name", ["*", "mount-port"])
 def test_a_firewall_that_includes_the_rules_loads_after_a_purge(machine, deb, name):
-    line = re.search("^include .*", (REPOSITORY / "docs/guides/mounting.md").read_text(), re.M)[0]
+    line = re.search("^include .*", (REPOSITORY / "docs/deploy/mounting.md").read_text(), re.M)[0]
     if not machine.succeeds("command -v p2pnfs"):
         machine.install(deb)
     machine.run("cat >>/etc/nftables.conf", input=line.replace("*", name) + "\n")

@@ -38,7 +38,7 @@ RARE_LABELS = {
 INTRODUCTION = """\
 # Metrics reference
 
-Use this page to look up a metric on `/metrics`. [Monitoring](../guides/monitoring.md) explains how to collect
+Use this page to look up a metric on `/metrics`. [Monitoring](../operate/monitoring.md) explains how to collect
 them and how NFS requests are counted.
 
 - A name has the same type, labels and meaning in every role that exports it.
@@ -291,7 +291,7 @@ def test_grafana_and_documented_queries_return_data(cluster, prometheus):
                                    cwd=cluster.directory, stderr=subprocess.DEVNULL)
     panels = json.loads((REPOSITORY / "Configs/grafana/dashboard.json").read_text())["panels"]
     queries = [target["expr"] for panel in panels for target in panel["targets"]]
-    queries += re.findall(r"(?s)```promql(.*?)```", (REPOSITORY / "docs/guides/monitoring.md").read_text())
+    queries += re.findall(r"(?s)```promql(.*?)```", (REPOSITORY / "docs/operate/monitoring.md").read_text())
     for query in queries:
         form = "query=" + query.replace("$__rate_interval", "5m")
         request = ["--data-urlencode", form, "127.0.0.1:9090/api/v1/query"]

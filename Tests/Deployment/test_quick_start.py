@@ -1,4 +1,4 @@
-"""Follows docs/guides/quick-start.md on three machines that have only the package.
+"""Follows docs/start/quick-start.md on three machines that have only the package.
 
 The tests that share the cluster run in order.
 """
@@ -14,9 +14,10 @@ STATE = """find /etc/p2pnfs /etc/fstab /etc/systemd/system -printf '%p %i %C@\\n
     systemctl show -p InvocationID p2pnfs-mds p2pnfs-peer; grep nfs4 /proc/mounts || true"""
 
 
-def commands(heading, page="quick-start.md"):
+def commands(heading, page="start/quick-start.md"):
     """The first block of commands below a heading, with the test network's addresses."""
-    section = (REPOSITORY / "docs/guides" / page).read_text().split(f"\n## {heading}")[1]
+    text = (REPOSITORY / "docs" / page).read_text()
+    _, section = re.split(f"\n##+ {re.escape(heading)}", text)  # Exactly one heading must match.
     return section.split("```sh\n")[1].split("```")[0].replace("10.0.0.", "10.42.0.").strip()
 
 

@@ -1,4 +1,4 @@
-"""Follows "Rebuilding the server" in docs/guides/operators-guide.md. The tests run in order."""
+"""Follows "Rebuilding the server" in docs/operate/maintenance.md. The tests run in order."""
 
 import pytest
 from guests import Guest

@@ -1,4 +1,4 @@
-"""Follows docs/guides/filer.md to put an MDS in front of an nfsd that has a job running."""
+"""Follows docs/start/existing-server.md to put an MDS in front of an nfsd that has a job running."""
 
 from guests import Guest
 from support import wait_until
@@ -23,9 +23,9 @@ def test_each_client_keeps_its_access_and_the_job_continues(network, deb):
     for host in server, writer, reader:
         host.install(deb)
 
-    filer.run(commands("Admit the MDS", "filer.md").replace("10.42.0.10", server.address))
+    filer.run(commands("Admit the MDS", "start/existing-server.md").replace("10.42.0.10", server.address))
     server.write("/root/exports", filer.output("cat /etc/exports"))
-    output = server.output("cd /root; " + commands("Import its clients", "filer.md"))
+    output = server.output("cd /root; " + commands("Import its clients", "start/existing-server.md"))
     print(output)
     for node in writer, reader:
         # Doctor may fail, because this kernel cannot load the peer's nftables rules.

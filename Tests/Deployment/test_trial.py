@@ -1,4 +1,4 @@
-"""Follows docs/guides/migrating.md beside the kernel's NFS server. The tests run in order."""
+"""Follows docs/start/existing-server.md beside the kernel's NFS server. The tests run in order."""
 
 import json
 
@@ -12,7 +12,7 @@ TIMES = "find /srv/data -printf '%p %C@\\n' | sort"
 
 
 def step(heading):
-    return commands(heading, "migrating.md")
+    return commands(heading, "start/existing-server.md")
 
 
 def sums(host, directory):
@@ -38,16 +38,16 @@ def hosts(network, deb):
 
 def test_a_trial_takes_one_command_on_each_side(hosts):
     server, node = hosts
-    output = server.output(step("1."))
+    output = server.output(step("1. Start a trial"))
     print(output)
-    assert step("2.") + "\n" in output
-    joined(on_terminal(node, step("2."), [server.output(f"cat {KEY}")]))
+    assert step("2. Join the nodes") + "\n" in output
+    joined(on_terminal(node, step("2. Join the nodes"), [server.output(f"cat {KEY}")]))
     assert node.output("findmnt -no SOURCE /mnt/p2pnfs").startswith("127.80.")
     assert sums(node, "/mnt/p2pnfs") == sums(server, "/srv/data")
     assert json.loads(server.output("p2pnfs status --json"))["counters"]["blocks"] > 0
     assert "read-only trial" in server.output("p2pnfs status")
     before = server.output(STATE)
-    assert "Warning" not in server.output(step("1."))
+    assert "Warning" not in server.output(step("1. Start a trial"))
     assert server.output(STATE) == before
 
 
@@ -85,10 +85,10 @@ def test_the_trial_follows_exportfs(hosts):
 
 def test_the_takeover_names_mounted_clients_and_changed_exports(hosts):
     server, node = hosts
-    assert f"{node.address}\n  {node.address} (NFSv3)" in refusal(server, step("3."))
+    assert f"{node.address}\n  {node.address} (NFSv3)" in refusal(server, step("3. Take over"))
     node.run("umount /old /data")
     server.run("sed -i s/rw,/rw,insecure,/ /etc/exports; exportfs -r; exportfs 10.9.9.9:/opt")
-    error = refusal(server, step("3."))
+    error = refusal(server, step("3. Take over"))
     assert "/opt is missing from mds.yml" in error
     server.run("exportfs -r; p2pnfs init --force")
 
@@ -97,7 +97,7 @@ def test_a_failed_takeover_restores_the_trial(hosts):
     server, node = hosts
     fault = "/run/systemd/system/p2pnfs-mds.service.d/fault.conf"
     server.write(fault, "[Service]\nExecStartPre=grep -q ^trial /etc/p2pnfs/mds.yml\n")
-    assert "undone" in server.output(f"systemctl daemon-reload; ! {step('3.')}")
+    assert "undone" in server.output(f"systemctl daemon-reload; ! {step('3. Take over')}")
     server.run(f"rm {fault}; systemctl daemon-reload; systemctl is-enabled nfs-server")
     node.run("mount /data; ls /data/1; umount /data")
     assert sums(node, "/mnt/p2pnfs") == sums(server, "/srv/data")
@@ -107,7 +107,7 @@ def test_a_node_keeps_working_through_the_takeover(hosts):
     server, node = hosts
     node.run("""systemd-run -p Type=exec -p StandardInput=file:/mnt/p2pnfs/large sh -c \
         'until [ -e /run/go ]; do sleep 1; done; dd iflag=direct bs=1M | cksum >/run/sum'""")
-    print(server.output(step("3.")))
+    print(server.output(step("3. Take over")))
     assert not server.succeeds("systemctl is-enabled nfs-server")
     node.run("touch /run/go; mount -a; echo written >/data/new")
     assert node.output("findmnt -no SOURCE /data").startswith("127.80.")
@@ -115,7 +115,7 @@ def test_a_node_keeps_working_through_the_takeover(hosts):
     assert checksum == server.output("cksum </srv/data/large")
     assert node.output("cat /mnt/p2pnfs/new") == "written"
     before = server.output(STATE)
-    server.run(step("3.") + "; p2pnfs init")
+    server.run(step("3. Take over") + "; p2pnfs init")
     assert server.output(STATE) == before
 
 
@@ -195,7 +195,7 @@ def test_each_client_keeps_its_access_after_a_separate_import(network, deb):
     server.run("systemctl disable --now nfs-server")
     assert "--take-over" in refusal(server, "p2pnfs init")
     wait_until(lambda: "kernel_server_stopped" in server.output("p2pnfs status"), "the problem")
-    server.run(step("3."))
+    server.run(step("3. Take over"))
     assert access() == expected
 
     # These operations need the capabilities and system calls that the unit allows.

@@ -1,4 +1,4 @@
-"""Makes the mistakes of docs/guides/troubleshooting.md, and checks the diagnosis and the remedy."""
+"""Makes the mistakes of docs/operate/troubleshooting.md, and checks the diagnosis and the remedy."""
 
 import base64
 import json

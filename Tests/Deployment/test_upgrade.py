@@ -1,4 +1,4 @@
-"""Follows docs/guides/upgrading.md from the previous release's package, while jobs keep running.
+"""Follows docs/operate/maintenance.md from the previous release's package, while jobs keep running.
 
 Tools/lib/previous-package builds that package, unless P2PNFS_PREVIOUS_DEB names it.
 """
@@ -273,7 +273,7 @@ def test_nodes_that_mount_their_peers_are_upgraded_and_rolled_back(network, rele
     assert all("127.80." in mount for mount in cluster.list_mounts())
     cluster.start_jobs()
 
-    guide = (REPOSITORY / "docs/guides/operators-guide.md").read_text()
+    guide = (REPOSITORY / "docs/operate/maintenance.md").read_text()
     mds.run(re.search(r"systemctl stop p2pnfs-mds; tar .*", guide)[0])
     cluster.check("the backup")
     steps = [(mds, new), (first, new), (second, new), (first, old), (mds, old), (mds, new)]

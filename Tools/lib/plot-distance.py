@@ -1,4 +1,4 @@
-"""plot-distance.py FOLDER COMMAND...: writes the table and the plot of docs/guides/distance.md.
+"""plot-distance.py FOLDER COMMAND...: writes the table and the plot of docs/operate/tuning.md.
 
 COMMAND runs `p2pnfs-bench distance`. Results that are already in FOLDER are not measured again.
 """
@@ -11,7 +11,7 @@ import sys
 
 from matplotlib import pyplot
 
-GUIDE = pathlib.Path("docs/guides/distance.md")
+GUIDE = pathlib.Path("docs/operate/tuning.md")
 PLOT = "docs/images/distance.svg"
 TABLE_MILLISECONDS = 30
 JOBS = {

@@ -1,4 +1,4 @@
-# docs/guides/kubernetes.md explains the installation. "clients" and "exports" are required.
+# docs/deploy/kubernetes.md explains the installation. "clients" and "exports" are required.
 # "p2pnfs config example mds --all" describes every key of mds.yml; use "peer" for peer.yml.
 
 image:
@@ -44,7 +44,7 @@ existingSecrets:
   # A Secret with the entries "admin-token" and "read-token".
   tokens: ""
 
-# For exports whose options.sec lists krb5, krb5i or krb5p; see docs/guides/kubernetes.md.
+# For exports whose options.sec lists krb5, krb5i or krb5p; see docs/deploy/kubernetes.md.
 kerberos:
   # A Secret with the entry "krb5.keytab", which has the key of the MDS. Peers do not get it.
   mdsKeytabSecret: ""
@@ -58,7 +58,7 @@ kerberos:
   # The MDS then looks up users and groups there too.
   sssdHostPath: ""
 
-# The "placement" section of both roles; see docs/guides/tuning.md.
+# The "placement" section of both roles; see docs/operate/tuning.md.
 placement:
   max_distance: node
 
@@ -91,7 +91,7 @@ mds:
     enabled: true
     # With a single MDS, 0 makes "kubectl drain" wait until you delete the pod yourself.
     maxUnavailable: 1
-  # For tens of nodes; see "Sizing" in docs/guides/deployment.md. A CPU limit would delay every client.
+  # For tens of nodes; see "Sizing" in docs/deploy/hosts.md. A CPU limit would delay every client.
   resources:
     requests: {cpu: 1, memory: 2Gi}
     limits: {memory: 4Gi}

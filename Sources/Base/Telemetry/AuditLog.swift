@@ -3,7 +3,7 @@ import Support
 import Synchronization
 
 /// What an audit record reports. The raw values appear in the log and as metric labels, and
-/// docs/guides/securing-a-cluster.md lists them.
+/// docs/deploy/security.md lists them.
 public enum AuditEvent: String, CaseIterable, Sendable {
   /// A client began to use this server or one of its exports.
   case mount

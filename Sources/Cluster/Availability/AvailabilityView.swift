@@ -82,7 +82,7 @@ public struct AvailabilityView: Sendable {
     slots[member].flatMap { states[$0]?.announced }
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("availability_members", slots.count),

@@ -58,7 +58,7 @@ public struct Holdings: Sendable {
     }
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [TableSize("held_versions", entries.count), TableSize("unannounced_versions", pending.count)]
   }

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// How a block's bytes are stored and sent. docs/reference/peer-protocol.md specifies the formats.
+/// How a block's bytes are stored and sent. docs/internals/protocols.md specifies the formats.
 public enum BlockEncoding: UInt8, Sendable, CaseIterable {
   /// Uncompressed.
   case plain = 0

@@ -298,7 +298,7 @@ public struct DatagramCipher: Sendable {
 }
 
 extension DatagramCipher {
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("gossip_senders", senders.count),

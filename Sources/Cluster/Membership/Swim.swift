@@ -280,7 +280,7 @@ public struct Swim: Sendable {
 }
 
 extension Swim {
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     let local: [TableSize] = [
       TableSize("gossip_suspicions", suspicions.count),

@@ -193,7 +193,7 @@ public struct LoneReaders: Sendable {
     traffic.current.byHost[host, default: 0] += byteCount
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [TableSize("lone_readers", streams.count + lastFetches.count + farHosts.count)]
   }

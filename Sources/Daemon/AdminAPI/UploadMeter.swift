@@ -177,7 +177,7 @@ package final class UploadMeter: Sendable {
     }
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   package var tableSizes: [TableSize] {
     state.withLock { [TableSize("upload_samples", $0.watched.count + $0.samples.count)] }
   }

@@ -188,7 +188,7 @@ struct MetadataStatus: ServingLeader {
 
   func perform(_ action: AdminAction) async -> AdminOutcome {
     action == .failover
-      ? .refused("this MDS has no failover section; see docs/guides/failover.md") : .unknown
+      ? .refused("this MDS has no failover section; see docs/deploy/failover.md") : .unknown
   }
 
   func drain() async { await service.runner.drain() }

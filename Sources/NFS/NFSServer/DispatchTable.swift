@@ -107,7 +107,7 @@ extension MetadataOperations {
     case .OP_LISTXATTRS: try row(performListxattrs)
     case .OP_REMOVEXATTR: try row(REMOVEXATTR.self, removexattr)
 
-    // Peers (docs/reference/peer-protocol.md)
+    // Peers (docs/internals/protocols.md)
     case .OP_REGISTER_DS: try row(REGISTER_DS.self, registerDs)
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
     case .OP_PROXY_REOPEN: try row(PROXY_REOPEN.self, proxyReopen)

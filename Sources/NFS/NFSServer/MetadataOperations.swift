@@ -321,7 +321,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     kerberosReaders.expire(now: now)
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     let local: [TableSize] = [
       TableSize("courtesy_clients", sessions.withTable { $0.courtesyCount }),

@@ -40,7 +40,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       && devices.servers.isEmpty && layoutUsage.isEmpty
   }
 
-  /// The sizes of the tables (docs/design/state.md).
+  /// The sizes of the tables (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("client_states", index.clients.count),

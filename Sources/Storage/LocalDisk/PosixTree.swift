@@ -218,7 +218,7 @@ public final class PosixTree: Sendable {
     visibility.expire(now: now)
   }
 
-  /// The number of entries in each long-lived table. docs/design/state.md describes them.
+  /// The number of entries in each long-lived table. docs/internals/code.md describes them.
   public var tableSizes: [TableSize] {
     let mounts = registry.exports.flatMap(\.knownMounts)
     let counts: [TableSize] = [

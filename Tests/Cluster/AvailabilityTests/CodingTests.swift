@@ -3,7 +3,7 @@ import Testing
 
 @testable import Availability
 
-/// The wire formats, and the digests of `docs/reference/gossip-protocol.md`.
+/// The wire formats, and the digests of `docs/internals/protocols.md`.
 @Suite struct CodingTests {
   private static func words(_ values: UInt8...) -> [UInt8] {
     values.flatMap { [0, 0, 0, 0, 0, 0, 0, $0] }

@@ -4,7 +4,7 @@ import Testing
 @testable import GossipCipher
 @testable import Membership
 
-/// Checks the bytes in `docs/reference/gossip-protocol.md`, which other implementations use as test
+/// Checks the bytes in `docs/internals/protocols.md`, which other implementations use as test
 /// vectors.
 @Suite struct DocumentedBytesTests {
   @Test("a nack's plaintext matches the documentation")

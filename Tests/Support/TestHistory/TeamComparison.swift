@@ -6,7 +6,7 @@ public protocol HistoryGroups {
 }
 
 /// Repeats the actions of a ``TeamHistory`` in the mirror, and demands the same result wherever
-/// plain NFS and the bounds of docs/semantics.md promise it.
+/// plain NFS and the bounds of docs/reference/limits.md promise it.
 final class TeamComparison {
   private typealias Action = TeamHistory.Action
   private typealias Program = TeamHistory.Program

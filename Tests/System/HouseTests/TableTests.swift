@@ -2,7 +2,7 @@ import Foundation
 import Support
 import Testing
 
-/// Rules for long-lived tables: see docs/design/state.md.
+/// Rules for long-lived tables: see docs/internals/code.md.
 @Suite struct TableTests {
   private func sources() throws -> [(path: String, text: String)] {
     try FileManager.default.subpathsOfDirectory(atPath: Repository.root.path + "/Sources").sorted()
@@ -44,12 +44,12 @@ import Testing
     #expect(places.isEmpty, "use BoundedCache, or release entries by an event: \(places)")
   }
 
-  @Test("docs/design/state.md has a row for every gauge, and a gauge for every row")
+  @Test("docs/internals/code.md has a row for every gauge, and a gauge for every row")
   func documented() throws {
     let gauges = try sources().filter { $0.text.contains("TableSize(") }.flatMap { file in
       file.text.matches(of: /TableSize\(\s*"(\w+)"/).map { String($0.output.1) }
     }
-    let rows = try Repository.text("docs/design/state.md").matches(of: /\n\| `([a-z_]+)` \|/)
+    let rows = try Repository.text("docs/internals/code.md").matches(of: /\n\| `([a-z_]+)` \|/)
       .map { String($0.output.1) }
     #expect(gauges.count > 50)
     #expect(Set(gauges).symmetricDifference(rows).sorted() == [])

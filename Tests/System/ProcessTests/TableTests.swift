@@ -14,10 +14,10 @@ extension ProcessTests {
       }
     }
 
-    /// The tables that docs/design/state.md lists for a role, sorted.
+    /// The tables that docs/internals/code.md lists for a role, sorted.
     private func documented(for role: String) throws -> [String] {
       let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        .appendingPathComponent("../../../docs/design/state.md").path
+        .appendingPathComponent("../../../docs/internals/code.md").path
       return try String(contentsOfFile: path, encoding: .utf8)
         .matches(of: /\n\| `([a-z_]+)` \| (\w+) \|/)
         .filter { $0.output.2 == role || $0.output.2 == "both" }.map { String($0.output.1) }

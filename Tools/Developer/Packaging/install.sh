@@ -35,7 +35,7 @@ install_files() {
     systemctl try-restart p2pnfs-mds.service p2pnfs-port.service
     systemctl try-restart p2pnfs-peer.service p2pnfs-adopt.service
   fi
-  echo "p2pnfs is installed in $prefix. Continue with $prefix/share/doc/p2pnfs/docs/guides/quick-start.md"
+  echo "p2pnfs is installed in $prefix. Continue with $prefix/share/doc/p2pnfs/docs/start/quick-start.md"
   echo "To remove it, run: $prefix/share/p2pnfs/install.sh --uninstall"
 }
 

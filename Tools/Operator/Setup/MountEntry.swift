@@ -49,7 +49,7 @@ extension MountEntry {
     try all(in: file).last { $0.directory == directory }
   }
 
-  /// The entry that docs/guides/mounting.md recommends.
+  /// The entry that docs/deploy/mounting.md recommends.
   init(server: Endpoint, export: String, directory: String) {
     let host = server.host.contains(":") ? "[\(server.host)]" : server.host
     self.init(

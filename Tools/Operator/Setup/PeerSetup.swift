@@ -274,7 +274,7 @@ public struct PeerSetup: Sendable {
     let script = prefix + "/share/p2pnfs/mounts/read-ahead.sh"
     let words = [script, readAheadKiB?.description ?? "keep"] + servers.map(\.description)
     if try await !LocalHost.run("sh", words) {
-      LocalHost.report("The read-ahead was not set; see docs/guides/mounting.md.")
+      LocalHost.report("The read-ahead was not set; see docs/deploy/mounting.md.")
     }
   }
 

@@ -17,7 +17,7 @@ struct ServerFile {
     else {
       throw SetupError(
         "\(Self.path) must have 'role: mds' and gossip.key_file, and no failover section; set up "
-          + "other servers as described in docs/guides/deployment.md")
+          + "other servers as described in docs/deploy/hosts.md")
     }
     self.text = text
     self.settings = server

@@ -11,7 +11,7 @@ struct FailoverCommand: AsyncParsableCommand {
     discussion: """
       Run it on the leader or on a standby. It returns when the new leader is serving, and fails \
       if no standby can take over. The former leader becomes a standby. Clients keep their mounts \
-      and reclaim their opens and locks. See docs/guides/failover.md.
+      and reclaim their opens and locks. See docs/deploy/failover.md.
       """)
 
   @OptionGroup var node: NodeOption

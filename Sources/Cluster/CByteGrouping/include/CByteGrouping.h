@@ -1,4 +1,4 @@
-// The byte-grouped block encodings, for arrays of bf16 or fp32 values. docs/reference/peer-protocol.md
+// The byte-grouped block encodings, for arrays of bf16 or fp32 values. docs/internals/protocols.md
 // specifies the format. `width` is the size of a value in bytes and must be 2 or 4.
 #pragma once
 

@@ -405,7 +405,7 @@ public final class ClusterGossip: Sendable {
 }
 
 extension ClusterGossip {
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     let local: [TableSize] = [TableSize("members_to_sync", state.withLock { $0.newcomers.count })]
     guard let node = state.withLock({ $0.node }) else { return local + links.tableSizes }

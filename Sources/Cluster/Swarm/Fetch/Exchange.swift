@@ -755,7 +755,7 @@ public struct Exchange: Sendable {
   /// Returns a sample of the tracker's parent assignments since the last call.
   public mutating func takeDecisions() -> [Decision] { tracker.decisions.take() }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     let local = [
       TableSize("wanted_blocks", wantedCount), TableSize("wanted_chunks", fetches.count),

@@ -60,7 +60,7 @@ public struct OriginExchange: Sendable {
   /// a seeder.
   public var slowDownloader: MemberID? { uploads.speeds.slowest }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes + availability.tableSizes
   }

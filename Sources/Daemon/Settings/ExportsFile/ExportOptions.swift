@@ -20,7 +20,7 @@ package struct ExportOptions: Sendable {
   private static let dispensable = [
     "subtree_check": "filehandles cannot be forged, but stay valid if a file leaves the export",
     "security_label": "clients cannot read or set security labels",
-    "replicas": "no other servers are named to clients; see docs/guides/failover.md",
+    "replicas": "no other servers are named to clients; see docs/deploy/failover.md",
     "pnfs": "layouts name peers, not block devices",
   ]
 

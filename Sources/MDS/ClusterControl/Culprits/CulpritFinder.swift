@@ -371,7 +371,7 @@ struct CulpritFinder: Sendable {
       delayedNodes: Set(delays.flatMap(\.to)).count, loss: isLossy ? loss : nil, time: last.time)
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   var tableSizes: [TableSize] {
     [
       TableSize("upload_timeline", timeline.count), TableSize("measured_parts", records.count),

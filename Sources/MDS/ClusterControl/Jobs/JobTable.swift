@@ -304,7 +304,7 @@ extension JobTable {
     return true
   }
 
-  /// The table sizes, for the gauges described in docs/design/state.md.
+  /// The table sizes, for the gauges described in docs/internals/code.md.
   var tableSizes: [TableSize] {
     [TableSize("jobs", jobs.count + listing.count)]
   }

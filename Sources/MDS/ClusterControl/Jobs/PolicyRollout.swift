@@ -119,7 +119,7 @@ struct PolicyRollout: Sendable {
 }
 
 extension PolicyRollout {
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   var tableSizes: [TableSize] {
     [TableSize("policy_updates", pendingUpdates.count)]
   }

@@ -402,7 +402,7 @@ package struct PeerReportTable: Sendable {
 }
 
 extension PeerReportTable {
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   var tableSizes: [TableSize] {
     [
       TableSize("peer_reports", entries.count),

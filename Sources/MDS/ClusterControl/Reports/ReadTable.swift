@@ -163,7 +163,7 @@ extension ReadsDocument.Use {
 }
 
 extension ReadTable {
-  /// The table sizes, for the gauges described in docs/design/state.md.
+  /// The table sizes, for the gauges described in docs/internals/code.md.
   var tableSizes: [TableSize] {
     [
       TableSize("recorded_reads", runs.count),

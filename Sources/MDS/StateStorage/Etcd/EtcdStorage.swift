@@ -133,7 +133,7 @@ package struct EtcdStorage: Sendable {
       throw StateStoreError(
         "state_dir \(stateDirectory) holds the state of a single MDS, but etcd already has a "
           + "cluster under \(prefix); use an empty state_dir to join it, or see 'Convert a "
-          + "single MDS' in docs/guides/failover.md")
+          + "single MDS' in docs/deploy/failover.md")
     }
     try mark(local, prefix)
   }

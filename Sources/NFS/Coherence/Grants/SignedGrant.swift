@@ -6,7 +6,7 @@ import Support
 /// PROXY_OPEN. It is made only for files that every user may read, and so names no principal.
 ///
 /// The MDS records it like any other grant, and it is valid until it is revoked or the data
-/// server's registration ends. `docs/reference/peer-protocol.md` has the encoding.
+/// server's registration ends. `docs/internals/protocols.md` has the encoding.
 package struct SignedGrant: Hashable, Sendable {
   /// The length of the message authentication code.
   package static let codeBytes = 16

@@ -523,7 +523,7 @@ public struct DirectoryLog: Sendable {
     return true
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("directory_log", entries.count + pending.count),

@@ -376,7 +376,7 @@ public struct SessionTable: Sendable {
 }
 
 extension SessionTable {
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("clients", clients.count),

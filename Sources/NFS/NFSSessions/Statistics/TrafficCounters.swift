@@ -118,7 +118,7 @@ public final class TrafficCounters: Sendable {
     return document
   }
 
-  /// The table sizes (docs/design/state.md).
+  /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     let sizes: [(Int, Int)] = shards.map { $0.withLock { ($0.clients.count, $0.exports.count) } }
     return [

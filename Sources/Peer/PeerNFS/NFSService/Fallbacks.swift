@@ -2,7 +2,7 @@ import Logging
 import PeerDirectories
 import Support
 
-/// Why a client with a layout was sent back to the MDS. docs/guides/troubleshooting.md explains
+/// Why a client with a layout was sent back to the MDS. docs/operate/troubleshooting.md explains
 /// each value.
 package enum ReadFallback: String, CaseIterable, Sendable {
   case outdatedLayout = "outdated_layout"
@@ -14,7 +14,7 @@ package enum ReadFallback: String, CaseIterable, Sendable {
   case timeout
 }
 
-/// Why a mount's call was relayed to the MDS. docs/guides/troubleshooting.md explains each value.
+/// Why a mount's call was relayed to the MDS. docs/operate/troubleshooting.md explains each value.
 package enum RelayReason: String, CaseIterable, Sendable {
   case session
   case endedSession = "ended_session"

@@ -185,7 +185,7 @@ public final class ExportTree: VirtualFileSystem, Sendable {
     backends.catalog.disconnect(backends.lifecycles)
   }
 
-  /// The number of entries in each long-lived table. docs/design/state.md describes them.
+  /// The number of entries in each long-lived table. docs/internals/code.md describes them.
   public var tableSizes: [TableSize] {
     let sizes = backends.all.flatMap { $0.tableSizes }.map { ($0.name, $0.entries) }
     return Dictionary(sizes, uniquingKeysWith: +).sorted { $0.key < $1.key }.map(TableSize.init)

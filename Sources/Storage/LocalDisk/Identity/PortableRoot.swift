@@ -137,6 +137,6 @@ package struct PortableRoot: Codable, Hashable, Sendable {
   static func refusal(_ export: ExportDefinition, _ reason: String) -> StorageError {
     StorageError(
       "export \(export.path) cannot fail over: \(reason) "
-        + "(see \"Share the exported files\" in docs/guides/failover.md)")
+        + "(see \"Share the exported files\" in docs/deploy/failover.md)")
   }
 }

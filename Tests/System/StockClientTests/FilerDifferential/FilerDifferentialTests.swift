@@ -11,9 +11,12 @@ import Testing
 struct FilerDifferentialTests {
   @Test("the manual lists exactly the differences that these tests allow")
   func manual() throws {
-    let path = #filePath + "/../../../../../docs/reference/filer-differences.md"
+    let path = #filePath + "/../../../../../docs/reference/limits.md"
     let text = try String(contentsOf: URL(filePath: path).standardized, encoding: .utf8)
-    let rows = text.split(separator: "\n").filter { $0.hasPrefix("|") }.dropFirst(2)
+    let section = text.split(separator: "\n")
+      .drop { $0 != "## Differences from a direct mount of a filer" }
+      .dropFirst().prefix { !$0.hasPrefix("#") }
+    let rows = section.filter { $0.hasPrefix("|") }.dropFirst(2)
     let keys = rows.compactMap { $0.firstMatch(of: #/^\| `(.+?)` \|/#).map { String($0.1) } }
     #expect(keys.count == rows.count)
     #expect(keys == FilerDifference.allCases.map(\.rawValue))

@@ -13,7 +13,7 @@ struct ModelCommand: Preset {
       Each combination of the options starts with a new server and empty peers. Every rank must \
       get the same tensors as on the server. Requests and copies of the file are counted on the \
       server's link, for all nodes together. Tools/bench also accepts --kernel VERSION. \
-      docs/guides/models.md explains the results.
+      "Models" in docs/operate/workloads.md explains the results.
       """)
 
   /// The loaders of Tools/lib/load-model.py.

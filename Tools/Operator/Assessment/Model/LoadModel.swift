@@ -8,7 +8,7 @@ import Support
 /// Computes what an MDS would have done for each captured call, had the nodes mounted their peers.
 ///
 /// It assumes `serve: {metadata: true, private: true}` and the default settings. The rules follow
-/// docs/design/metadata-on-peers.md. The prices are averages of real daemons, which
+/// docs/internals/coherence.md. The prices are averages of real daemons, which
 /// `Tools/bench assess` checks.
 struct LoadModel {
   /// The sizes of the tables.
