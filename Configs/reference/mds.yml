@@ -265,8 +265,8 @@ gossip:
   listen: 0.0.0.0:7946
   # A file with 1 to 16 cluster keys, one per line. A host needs one of them to join, and is shut
   # out when its last key is removed from this file. Create it with "p2pnfs key new --output FILE"
-  # and copy it to every node with mode 0600. SIGHUP reloads it. Default: none, which makes this a
-  # plain NFS server.
+  # and copy it to every node with mode 0600. SIGHUP reloads it. Default: none, which makes this an
+  # NFS server without peers.
   key_file: /etc/p2pnfs/key
   # The gossip timing, which should be the same on all nodes. "lan" is for one data centre: with 64
   # members, a crash is detected in 10 s and each node sends 230 bytes/s. "wan" is for round trips

@@ -6,7 +6,8 @@ extension Problem.Kind {
   package static let mountWritesMayHang = Problem.Kind(
     "mount_writes_may_hang",
     summary: "a mount of this host writes through the peer, which can hang when memory is short",
-    remedy: "start the peer with CAP_SYS_RESOURCE, outside a user namespace and with its watchdog")
+    remedy: "start the peer with CAP_SYS_RESOURCE, outside a user namespace and without "
+      + "--no-watchdog")
 }
 
 /// The state that tells Linux that a thread helps to write dirty pages (PR_SET_IO_FLUSHER).

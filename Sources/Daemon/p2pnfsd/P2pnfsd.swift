@@ -36,8 +36,8 @@ struct P2pnfsd: AsyncParsableCommand {
       once the MDS has probed it and answered its first report. If that fails or takes 10 seconds, \
       the line ends with `missing=STEP`.
 
-      A peer runs as a child process under a watchdog. If the peer hangs, the watchdog kills and \
-      restarts it, so that its clients fail over instead of waiting. The state of its mounts \
+      A peer runs as a child process under a supervisor. If the peer hangs, the supervisor kills \
+      and restarts it, so that its clients fail over instead of waiting. The state of its mounts \
       outlasts that in runtime_dir, or in $RUNTIME_DIRECTORY if the service manager sets it.
 
       An MDS with a failover section also runs as a child process. It prints `ready role=standby \
@@ -65,7 +65,7 @@ struct P2pnfsd: AsyncParsableCommand {
   @Flag(name: .long, help: "Reload when the configuration, a key, token or certificate changes.")
   var autoReload = false
 
-  @Flag(name: .long, help: "Run a peer in this process, without the watchdog.")
+  @Flag(name: .long, help: "Run a peer in this process, without the supervisor.")
   var noWatchdog = false
 
   private static let exConfig: Int32 = 78
@@ -269,7 +269,7 @@ struct P2pnfsd: AsyncParsableCommand {
     return logger
   }
 
-  /// Runs this program as a child process under the watchdog.
+  /// Runs this program as a child process under the supervisor.
   /// - Returns: the exit status.
   private func supervise(_ settings: NodeSettings) throws -> Int32 {
     ResidentCode.allow()

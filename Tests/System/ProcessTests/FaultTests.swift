@@ -118,7 +118,7 @@ extension ProcessTests {
       #expect(now == [1, 2, 3, 4], "\(cut)")
     }
 
-    /// The watchdog is frozen too, so the peer is not killed and its connections stay open.
+    /// The supervisor is frozen too, so the peer is not killed and its connections stay open.
     @Test("a peer that was frozen for longer than its lease serves no stale data on resuming")
     func frozen() async throws {
       let (cluster, mds, peer) = try await Cluster.start {

@@ -4,16 +4,16 @@ import Foundation
 import Lab
 import Terminal
 
-/// Runs an MDS, peers and clients on one machine, and compares plain NFS with reading from peers.
+/// Runs an MDS, peers and clients on one machine, and compares reads without and with peers.
 @main
 struct Demo: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "demo",
-    abstract: "Compare plain NFS with peer caches when the server's link is the bottleneck.",
+    abstract: "Compare reads without and with peers when the server's link is the bottleneck.",
     discussion: """
       Starts a metadata server (MDS) with a limited link, and nodes that each have a peer and an \
       unmodified Linux client. All clients read the same files and then start Python from the \
-      server, three times: with plain NFS, with cold peers and with warm peers. Each pass uses new \
+      server, three times: without peers, with cold peers and with warm peers. Each pass uses new \
       mounts, so the clients' own caches are empty. All numbers are measured in this run.
       """)
 
@@ -99,7 +99,7 @@ struct Demo: AsyncParsableCommand {
       linkMegabits: link,
       build: ProcessInfo.processInfo.environment["P2PNFS_BUILD"])
     let passes: KeyValuePairs<Pass.Kind, String> = [
-      .plain: "Pass 1 of 3: plain NFS, with no peer running",
+      .plain: "Pass 1 of 3: no peers, so the server sends everything",
       .cold: "Pass 2 of 3: cold peers, which start with empty caches",
       .warm: "Pass 3 of 3: warm peers",
     ]

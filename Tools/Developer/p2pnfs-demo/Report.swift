@@ -9,7 +9,7 @@ struct Pass: Sendable {
     case plain = "no peers"
     case cold, warm
 
-    var title: String { self == .plain ? "plain NFS" : rawValue + " peers" }
+    var title: String { self == .plain ? rawValue : rawValue + " peers" }
   }
 
   var kind: Kind
@@ -36,7 +36,7 @@ struct Report: Sendable {
   var linkMegabits: Int
   /// How the daemons were built (`debug` or `release`), if that is known.
   var build: String?
-  /// The passes that read the files, starting with plain NFS.
+  /// The passes that read the files, starting with the one without peers.
   var passes: [Pass] = []
   /// The passes that start Python, in the same order.
   var pythonPasses: [Pass] = []
@@ -78,8 +78,8 @@ struct Report: Sendable {
       let time = 100 * pass.seconds / passes[0].seconds
       let bytes = 100 * Double(pass.counts.mdsEgress) / Double(max(1, passes[0].counts.mdsEgress))
       lines.append(
-        "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time of "
-          + "plain NFS, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
+        "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time "
+          + "without peers, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
     }
     return (lines + verdict + [""] + pythonLines + processorLines).joined(separator: "\n")
   }

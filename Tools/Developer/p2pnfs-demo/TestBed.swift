@@ -29,7 +29,7 @@ struct TestBed: Sendable {
     self.workload = workload
     self.linkMegabits = linkMegabits
     cluster.mds.configuration.exports[0].path = workload.root
-    // Otherwise the requests of plain NFS would include a refused LAYOUTGET for each READ.
+    // Otherwise the requests without peers would include a refused LAYOUTGET for each READ.
     cluster.mds.configuration.grantsLayouts = false
     if network.kind == .namespaces {
       relayedLink = nil

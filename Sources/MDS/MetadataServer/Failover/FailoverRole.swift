@@ -304,5 +304,6 @@ public struct FailoverRole: Service {
 extension Problem.Kind {
   static let clusterDuplicated = Self(
     "cluster_duplicated", summary: "a second cluster was created in the same etcd without consent",
-    remedy: "correct failover.cluster and delete the wrong cluster; see the failover guide")
+    remedy: "correct failover.cluster and delete the wrong cluster; see cluster_duplicated in "
+      + "docs/reference/problems.md")
 }

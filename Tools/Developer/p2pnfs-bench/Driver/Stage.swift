@@ -13,7 +13,7 @@ enum Stage: String, CaseIterable, Encodable, ExpressibleByArgument, Sendable {
   /// All nodes run at once while all caches are empty. It needs a server of its own.
   case together
 
-  /// The stage that does the same with plain NFS, where a node keeps nothing between mounts.
+  /// The stage that does the same without peers, where a node keeps nothing between mounts.
   var withoutPeers: Stage {
     switch self {
     case .again: .first

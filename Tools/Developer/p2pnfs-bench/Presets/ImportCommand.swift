@@ -45,7 +45,7 @@ struct ImportCommand: Preset {
   @Flag(help: "In the mode metadata, mount the node's peer without a referral from the MDS.")
   var direct = false
 
-  @Option(help: "Save the operations of one workload's plain NFS run in this file.")
+  @Option(help: "Save the operations of one workload's run without peers in this file.")
   var record: String?
 
   @Option(help: "Replay a recorded file from userspace clients, instead of the workloads.")

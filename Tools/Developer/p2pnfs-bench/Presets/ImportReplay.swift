@@ -8,7 +8,7 @@ import NIOCore
 import NIOPosix
 
 extension ImportTrace {
-  /// Converts the calls of a plain NFS client. The MDS must still be running.
+  /// Converts the calls of a client without a peer. The MDS must still be running.
   /// - Parameter root: the exported directory.
   init(_ calls: [ObservedCall], root: String, mds: Node) async throws {
     self.init()

@@ -3,7 +3,7 @@ import Commands
 import Lab
 import Terminal
 
-/// Times everyday jobs in stock Linux clients, beside plain NFS.
+/// Times everyday jobs in stock Linux clients, beside the MDS without peers.
 struct JobsCommand: Preset {
   static let configuration = CommandConfiguration(
     commandName: "jobs",
@@ -29,7 +29,7 @@ struct JobsCommand: Preset {
     .readback,
   ]
 
-  @Option(parsing: .upToNextOption, help: "The modes to compare with this build's plain NFS.")
+  @Option(parsing: .upToNextOption, help: "The modes to compare with the MDS without peers.")
   var modes: [Mode] = [.kernel, .layouts, .metadata]
 
   @Option(
