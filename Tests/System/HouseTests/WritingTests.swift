@@ -37,6 +37,19 @@ import Testing
       }.filter { !$0.hasSuffix("/WritingTests.swift") }
   }
 
+  /// The name by which links refer to a heading, or nil if the line is not a heading.
+  private static func anchor(of line: Substring) -> String? {
+    guard line.hasPrefix("#") else { return nil }
+    return line.drop { $0 == "#" || $0 == " " }.lowercased().replacing(" ", with: "-")
+      .filter { $0.isLetter || $0.isNumber || "-_".contains($0) }
+  }
+
+  /// The numbers in a line, without the digits of names such as p2pnfs and of links' targets.
+  private static func numbers(in line: Substring) -> [String] {
+    String(line).replacing(/\]\([^)]*\)/, with: "]").matches(of: /[A-Za-z]*\d+(?:[.,]\d+)*/)
+      .map { String($0.output) }.filter { $0.first?.isNumber == true }
+  }
+
   @Test("code and documents use the standard terms of docs/reference/glossary.md")
   func vocabulary() throws {
     let patterns = Self.replacements.keys.sorted()
@@ -65,23 +78,25 @@ import Testing
         guard let anchor, let text = try? String(contentsOf: target, encoding: .utf8) else {
           continue
         }
-        let anchors = text.split(separator: "\n").filter { $0.hasPrefix("#") }.map { heading in
-          heading.drop { $0 == "#" || $0 == " " }.lowercased().replacing(" ", with: "-")
-            .filter { $0.isLetter || $0.isNumber || "-_".contains($0) }
-        }
+        let anchors = text.split(separator: "\n").compactMap(Self.anchor)
         #expect(anchors.contains(String(anchor)), "\(path) links to \(file)#\(anchor)")
       }
     }
   }
 
-  @Test("every number in a table of the README is also on the page of benchmarks")
+  @Test("every number in a table of the README is in the benchmark to which its row links")
   func figures() throws {
-    func numbers(in text: Substring) -> Set<Substring> {
-      Set(text.matches(of: /\d+(?:[.,]\d+)*/).map(\.output))
-    }
-    let measured = numbers(in: try Repository.text("docs/reference/benchmarks.md")[...])
-    let rows = try Repository.text("README.md").split(separator: "\n").filter { $0.hasPrefix("|") }
+    let benchmarks = try Repository.text("docs/reference/benchmarks.md").split(separator: "\n")
+    let rows = try Repository.text("README.md").split(separator: "\n")
+      .filter { $0.hasPrefix("|") && !Self.numbers(in: $0).isEmpty }
     #expect(!rows.isEmpty)
-    for row in rows { #expect(numbers(in: row).subtracting(measured).sorted() == [], "\(row)") }
+    for row in rows {
+      let link = try #require(row.firstMatch(of: /benchmarks\.md#([^)]+)\)/), "no link in \(row)")
+      let anchor = String(link.output.1)
+      let section = benchmarks.drop { Self.anchor(of: $0) != anchor }
+        .dropFirst().prefix { Self.anchor(of: $0) == nil }
+      let missing = Set(Self.numbers(in: row)).subtracting(section.flatMap { Self.numbers(in: $0) })
+      #expect(missing.isEmpty, "\(missing.sorted()) of \(row)")
+    }
   }
 }
