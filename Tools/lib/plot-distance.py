@@ -1,4 +1,4 @@
-"""plot-distance.py FOLDER COMMAND...: writes the table and the plot of docs/operate/tuning.md.
+"""plot-distance.py FOLDER COMMAND...: writes the tables and the plot of docs/reference/benchmarks.md.
 
 COMMAND runs `p2pnfs-bench distance`. Results that are already in FOLDER are not measured again.
 """
@@ -11,7 +11,7 @@ import sys
 
 from matplotlib import pyplot
 
-GUIDE = pathlib.Path("docs/operate/tuning.md")
+PAGE = pathlib.Path("docs/reference/benchmarks.md")
 PLOT = "docs/images/distance.svg"
 TABLE_MILLISECONDS = 30
 JOBS = {
@@ -53,18 +53,19 @@ def measure(folder, command):
     return costs
 
 
-def write_table(costs):
-    rows = [["job", *(name for name, _, _ in SETUPS.values())]]
+def write_table(costs: dict, stage: str) -> None:
+    title = f"job on a {stage} node"
+    setups = [setup for setup in SETUPS if ("import", setup, stage, TABLE_MILLISECONDS) in costs]
+    rows = [[title, *(SETUPS[setup][0] for setup in setups)]]
     for job, label in JOBS.items():
-        rows.append([label])
-        for setup in SETUPS:
-            keys = [(job, setup, stage, TABLE_MILLISECONDS) for stage in ["first", "second"]]
-            rows[-1].append("; ".join(f"{costs[key]['roundTrips']:,}" for key in keys if key in costs))
+        keys = [(job, setup, stage, TABLE_MILLISECONDS) for setup in setups]
+        if all(key in costs for key in keys):
+            rows.append([label, *(f"{costs[key]['roundTrips']:,}" for key in keys)])
     lines = [f"| {' | '.join(row)} |\n" for row in rows]
     lines.insert(1, "|---" * len(rows[0]) + "|\n")
-    text, count = re.subn(r"^\| job \|.*\n(\|.*\n)*", "".join(lines), GUIDE.read_text(), flags=re.M)
-    assert count == 1, f"{GUIDE} must have one table whose first column is 'job'"
-    GUIDE.write_text(text)
+    text, count = re.subn(rf"^\| {title} \|.*\n(\|.*\n)*", "".join(lines), PAGE.read_text(), flags=re.M)
+    assert count == 1, f"{PAGE} must have one table whose first column is '{title}'"
+    PAGE.write_text(text)
 
 
 def write_plot(costs):
@@ -83,7 +84,8 @@ def write_plot(costs):
 
 def main(folder, *command):
     costs = measure(folder, command)
-    write_table(costs)
+    write_table(costs, "first")
+    write_table(costs, "second")
     write_plot(costs)
 
 
