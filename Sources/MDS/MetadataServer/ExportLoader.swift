@@ -1,6 +1,5 @@
 import Exports
 import FilerClients
-import LocalDisk
 import NIOCore
 import Settings
 import Synchronization
@@ -176,7 +175,7 @@ final class ExportLoader: Sendable {
     let tree = service.operations.fileSystem
     tree.invalidateRights()
     named.names.invalidate()
-    tree.disk.monitor.retireReplacedMounts()
+    for local in tree.localStorage { local.retireReplacedMounts() }
     let current = state.evaluate()
     let exports = current.map { ExportDefinition($0, named: named, grants: grants) }
     // The new definitions do not know which hosts the names have matched so far.
@@ -186,6 +185,7 @@ final class ExportLoader: Sendable {
     guard current != state.applied || !changed.isEmpty || !tree.serves(exports) else {
       return
     }
+    try service.addBackends(for: exports)
     try service.maintenance.reload(exports, changed: Set(changed.map(\.1.exportID)))
     state.applied = current
   }

@@ -2,7 +2,6 @@ import CLinux
 import Dispatch
 import Exports
 import Glibc
-import LocalDisk
 import NFSServer
 import NFSSessions
 import Origin
@@ -32,34 +31,23 @@ final class ExportMaintenance: Sendable {
     self.threads = threads
   }
 
-  /// Called when the grace period ends. Releases removed files that were preserved across the
-  /// restart, except those that clients have open again.
+  /// See `LocalStorage.settleRemovedFiles`.
   func settleRemovedFiles() {
-    let tree = operations.fileSystem
-    tree.disk.removedFiles.settle()
-    for export in tree.disk.registry.exports {
-      threads.submit(UInt64(export.id)) { turn in
-        if case .now = turn { tree.disk.mountTracker.settleRemovedFiles(of: export) }
+    for work in operations.fileSystem.localStorage.flatMap({ $0.settleRemovedFiles() }) {
+      threads.submit(UInt64(work.export)) { turn in
+        if case .now = turn { work.run() }
       }
     }
   }
 
-  /// Closes idle cached descriptors, which would otherwise pin removed files and mounts.
+  /// See `LocalStorage.releaseIdle`.
   private func forgetIdle(withMounts: Bool) {
-    let tree = operations.fileSystem
-    tree.disk.cache.closeIdleReaders()
-    let objects = tree.disk.cache.localObjectsByExport
-    // `objects` keeps them open until the threads of their exports release them.
-    if withMounts { tree.disk.cache.evictUnused() }
-    for export in tree.disk.registry.exports
-    where objects[export.id] != nil || withMounts && export.hasNestedMounts {
-      guard busyWithCache.withLock({ $0.insert(export.id).inserted }) else { continue }
-      threads.submit(UInt64(export.id)) { turn in
-        if case .now = turn {
-          tree.disk.forgetRemoved(objects[export.id] ?? [])
-          if withMounts { tree.disk.mountTracker.releaseIdleMounts(of: export) }
-        }
-        _ = self.busyWithCache.withLock { $0.remove(export.id) }
+    let storage: [any LocalStorage] = operations.fileSystem.localStorage
+    for work in storage.flatMap({ $0.releaseIdle(withMounts: withMounts) }) {
+      guard busyWithCache.withLock({ $0.insert(work.export).inserted }) else { continue }
+      threads.submit(UInt64(work.export)) { turn in
+        if case .now = turn { work.run() }
+        _ = self.busyWithCache.withLock { $0.remove(work.export) }
       }
     }
   }

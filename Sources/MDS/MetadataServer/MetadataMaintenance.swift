@@ -67,6 +67,7 @@ final class MetadataMaintenance: Sendable {
   private let clients: DispatchQueue
   private let prober: DataServerProber
   private let diagnostics: ClientDiagnostics
+  private let descriptors: DescriptorBudget
   private let clock: MonotonicClock
   private let problems: ProblemTracker
   private let logger: Logger
@@ -77,7 +78,7 @@ final class MetadataMaintenance: Sendable {
     blocks: BlockExport, peers: PeerDirectory, recovery: RecoveryMaintenance,
     threads: ExportThreads, pool: NIOThreadPool, connections: Connections, clients: DispatchQueue,
     prober: DataServerProber, diagnostics: ClientDiagnostics, namedClients: NamedClients,
-    clock: MonotonicClock, problems: ProblemTracker, logger: Logger
+    descriptors: DescriptorBudget, clock: MonotonicClock, problems: ProblemTracker, logger: Logger
   ) {
     sessions = operations.sessions
     self.operations = operations
@@ -92,6 +93,7 @@ final class MetadataMaintenance: Sendable {
     self.prober = prober
     self.diagnostics = diagnostics
     self.namedClients = namedClients
+    self.descriptors = descriptors
     self.clock = clock
     self.problems = problems
     self.logger = logger
@@ -110,6 +112,13 @@ final class MetadataMaintenance: Sendable {
 
   /// Stores the recovery data that is otherwise written lazily. It blocks.
   func flush() { queue.sync { recovery.stop() } }
+
+  /// See `LocalStorage.saveLocks`. It blocks.
+  func saveLocks() {
+    for local in operations.fileSystem.localStorage {
+      local.saveLocks(mayReclaim: operations.admission.mayReclaimLocks)
+    }
+  }
 
   /// Handles expired leases, overdue recalls and lost data servers. Call it about once a second.
   func tick() {
@@ -162,11 +171,10 @@ final class MetadataMaintenance: Sendable {
     queue.async {
       defer { self.isInMaintenance.store(false, ordering: .releasing) }
       guard !self.isStopping.load(ordering: .relaxed) else { return }
-      self.operations.fileSystem.disk.localWriters.settle()
-      if self.operations.fileSystem.disk.silentChanges.tick() {
-        self.operations.directories.logging { $0.renewEpoch() }
+      for local in self.operations.fileSystem.localStorage {
+        if local.settleSilentChanges() { self.operations.directories.logging { $0.renewEpoch() } }
+        self.checkFileSystems(of: local)
       }
-      self.checkFileSystems()
       self.origin.access?.expire(now: now)
       self.recovery.tick()
       self.lastMaintenanceSeconds.store(
@@ -213,21 +221,16 @@ final class MetadataMaintenance: Sendable {
     }
   }
 
-  private func checkFileSystems() {
+  private func checkFileSystems(of local: any LocalStorage) {
     if !isCheckingPaths.exchange(true, ordering: .acquiringAndReleasing) {
       pathChecks.async {
-        self.operations.fileSystem.disk.monitor.checkExportPaths()
+        local.checkExportPaths()
         self.isCheckingPaths.store(false, ordering: .releasing)
       }
     }
-    for problem in operations.fileSystem.disk.monitor.checkFileSystems() {
-      problems.report(problem, for: Problem.recurrence)
-    }
-    let moved = operations.fileSystem.disk.registry.takeExportsWithMovedMounts()
+    let (moved, hasRetired) = local.checkFileSystems()
     if !moved.isEmpty { exportsChanged(rulesOf: moved) }
-    guard operations.fileSystem.disk.mountTracker.takeRetirement() else {
-      return
-    }
+    guard hasRetired else { return }
     operations.directories.logging { $0.renewEpoch() }
     // This blocks if an export has just stalled, so it must not run on the maintenance queue.
     walks.async { self.operations.revoker.endWithdrawn(stalled: self.stalled) }
@@ -255,7 +258,6 @@ final class MetadataMaintenance: Sendable {
   /// Refreshes the count of descriptors and reports the limits on client state that were reached.
   /// Call about once a second, after the round of recalls that reacts to an exhaustion.
   private func checkStateLimits() {
-    let descriptors = operations.fileSystem.disk.cache.budget
     let wasExhausted = descriptors.update(connections: connections.count)
     let limitText = "limit \(descriptors.limit)"
     if wasExhausted {
@@ -286,7 +288,7 @@ final class MetadataMaintenance: Sendable {
   private func expireCaches(now: Instant) {
     let times = operations.fileSystem.definitions.map(\.revalidateTime)
     operations.expireCaches(longestRevalidateTime: times.max() ?? .zero, now: now)
-    operations.fileSystem.disk.expireCaches(now: now)
+    for local in operations.fileSystem.localStorage { local.expireCaches(now: now) }
     origin.withExchange { $0.expire(now: now) }
     blocks.expire(now: now)
     peers.grantKeys.withLock { $0.expire(now: now) }

@@ -85,7 +85,7 @@ public struct MetadataRole: Service {
       problems: problems)
     try secrets?.restore()
     let epoch = leadership?.epoch ?? 0
-    var options = PosixTree.Options()
+    var options = DiskOptions()
     options.isTrial = settings.isTrial
     options.hasLocalLocks = settings.failover?.hasLocalLocks ?? false
     let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
@@ -98,21 +98,21 @@ public struct MetadataRole: Service {
       now: MonotonicClock.now)
     let followed = try FollowedFilers(store: store, stateDirectory: settings.stateDirectory)
     let exports = ExportLoader(settings, store: store, named: named, followed: followed)
-    let disk: PosixTree
+    let storage: StorageAssembly
     do throws(StorageError) {
       let accounts = NameService(problems: problems, keytab: settings.kerberos.keytab)
       let catalog = try ExportCatalog(
         stateDirectory: settings.stateDirectory, store: store, problems: problems)
-      disk = try PosixTree(
-        exports: exports.initial, catalog: catalog, accounts: accounts, logger: logger,
-        options: options)
+      storage = try StorageAssembly(
+        exports: exports.initial, catalog: catalog, accounts: accounts, options: options,
+        logger: logger)
     } catch {
       throw StartError(error.description)
     }
     let lock = try leadership?.lock ?? StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
     // This follows the lock, or a second MDS would disturb the first one's state at a filer.
-    let tree = ExportTree(disk: disk)
+    let tree = storage.makeTree()
     // Without the document, the format is 1, so a full disk need not keep the server from starting.
     if !store.isShared, (try? store.read(StateFormat.documentName)) == nil {
       try? store.replace(StateFormat.documentName, with: StateFormat.document)
@@ -147,8 +147,8 @@ public struct MetadataRole: Service {
       program: NFS4.program, keytab: settings.kerberos.keytab, problems: problems)
     applyFlavors(of: exports.current, to: kerberos)
     let service = MetadataService(
-      tree: tree, namedClients: named, policy: policy(localities), identity: identity(tree),
-      reclaims: reclaims,
+      tree: tree, storage: storage, namedClients: named, policy: policy(localities),
+      identity: identity(tree), reclaims: reclaims,
       intents: try leadership?.intents ?? IntentDocument(store: store, logger: logger),
       sessionLimits: SessionLimits(clients: settings.limits.clients),
       security: credentials, kerberos: kerberos, authority: authority,
@@ -247,7 +247,7 @@ public struct MetadataRole: Service {
       service.maintenance.flush()
       service.clientConnections.flush()
       documents.flush(cluster)
-      tree.disk.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
+      service.maintenance.saveLocks()
       tree.disconnect()
     }
     let admin = AdminServer(
@@ -276,7 +276,7 @@ public struct MetadataRole: Service {
     tree.disconnect()
     // Stop the worker threads first, because they send their replies on the event loops.
     await threads.stop()
-    tree.disk.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
+    service.maintenance.saveLocks()
     manifests?.close()
     try? await pool.shutdownGracefully()
     try? await group.shutdownGracefully()

@@ -6,7 +6,7 @@ import ClusterWire
 import Dispatch
 import Exports
 import Kerberos
-import LocalDisk
+import Linux
 import Logging
 import NFSServer
 import NFSSessions
@@ -40,6 +40,7 @@ final class MetadataService: RPCService, ServerParts {
 
   let sessions: SessionService
   let operations: MetadataOperations<Tree>
+  let storage: StorageAssembly
   let serveRules: ServeRules
   let blocks: BlockExport
   let origin: BlockOrigin
@@ -65,8 +66,8 @@ final class MetadataService: RPCService, ServerParts {
   ///   - pool: for blocking work that does not access exported files.
   ///   - threads: for work that accesses exported files.
   init(
-    tree: Tree, namedClients: NamedClients, policy: MetadataPolicy, identity: ServerIdentity,
-    reclaims: any RecoveryStore,
+    tree: Tree, storage: StorageAssembly, namedClients: NamedClients, policy: MetadataPolicy,
+    identity: ServerIdentity, reclaims: any RecoveryStore,
     intents: (any IntentStore)? = nil, sessionLimits: SessionLimits = SessionLimits(),
     security: any ConnectionSecurity, kerberos: GSSServer, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
@@ -77,7 +78,7 @@ final class MetadataService: RPCService, ServerParts {
     let connections = Connections()
     var policy = policy
     policy.probesAddresses = true
-    policy.delegatedFiles = tree.disk.cache.budget.delegatedFiles
+    policy.delegatedFiles = storage.descriptors.delegatedFiles
     admitRequests = metrics.counter(
       "admit_requests", "Requests from peers for a user's rights to a permission class.")
     serveRules = ServeRules(tree)
@@ -100,7 +101,7 @@ final class MetadataService: RPCService, ServerParts {
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: reclaims.history, leaseSeconds: identity.leaseSeconds, now: clock.now,
-          clock: tree.disk.settledChange),
+          clock: RecoveryMaintenance.settledChange),
         now: { clock.now },
         store: store),
       intents: intents, cluster: peers,
@@ -150,8 +151,9 @@ final class MetadataService: RPCService, ServerParts {
     maintenance = MetadataMaintenance(
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,
-      diagnostics: diagnostics, namedClients: namedClients, clock: clock, problems: problems,
-      logger: logger)
+      diagnostics: diagnostics, namedClients: namedClients, descriptors: storage.descriptors,
+      clock: clock, problems: problems, logger: logger)
+    self.storage = storage
     self.authority = authority
     self.kerberos = kerberos
     self.connections = connections
@@ -161,9 +163,19 @@ final class MetadataService: RPCService, ServerParts {
     self.problems = problems
     self.logger = logger
     operations.serverState.events = self
-    // A local writer will create a version that differs from every delegated one.
-    tree.disk.localWriters.onLeaseBreak = { [state = operations.serverState] in
-      state.observe(.max, of: $0)
+    observeLeaseBreaks()
+  }
+
+  /// Adds the back ends that a reload of these exports needs. It blocks.
+  func addBackends(for exports: [ExportDefinition]) throws(StorageError) {
+    try storage.addBackends(for: exports, to: operations.fileSystem)
+    observeLeaseBreaks()
+  }
+
+  private func observeLeaseBreaks() {
+    for local in operations.fileSystem.localStorage {
+      // A local writer will create a version that differs from every delegated one.
+      local.reportLeaseBreaks { [state = operations.serverState] in state.observe(.max, of: $0) }
     }
   }
 

@@ -1,7 +1,7 @@
 import AdminAPI
 import ClusterRPC
 import Exports
-import LocalDisk
+import Linux
 import NFSServer
 import NFSSessions
 import NFSState
@@ -180,10 +180,10 @@ extension MetadataStatus {
         "limit", StateLimit.allCases.map { ($0.rawValue, state.limitHits[$0] ?? 0) }),
       .single(
         "descriptors", "File descriptors in use, connections included.", .gauge,
-        service.operations.fileSystem.disk.cache.budget.used),
+        service.storage.descriptors.used),
       .single(
         "descriptor_limit", "The maximum number of file descriptors.", .gauge,
-        service.operations.fileSystem.disk.cache.budget.limit),
+        service.storage.descriptors.limit),
     ]
   }
 

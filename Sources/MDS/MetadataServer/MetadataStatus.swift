@@ -3,7 +3,6 @@ import AdminServer
 import ClusterControl
 import Exports
 import Linux
-import LocalDisk
 import NFSServer
 import NFSState
 import NodeIdentity
@@ -142,7 +141,7 @@ struct MetadataStatus: ServingLeader {
   }
 
   private var hostShares: [HostShare] {
-    let budget = service.operations.fileSystem.disk.cache.budget
+    let budget = service.storage.descriptors
     let watches = InodeWatch.share
     let limits = [
       "directory_watches": watches, "file_watches": watches,

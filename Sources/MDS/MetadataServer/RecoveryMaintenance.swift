@@ -1,5 +1,5 @@
 import Exports
-import LocalDisk
+import Linux
 import Logging
 import NFSServer
 import NFSv4
@@ -12,6 +12,10 @@ import Synchronization
 final class RecoveryMaintenance: Sendable {
   /// How often the progress of polling is stored: four seconds, in change attribute units.
   private static let seenInterval: UInt64 = 4 << 30
+
+  /// The change attribute of a file modified one second ago. Any change from now on gets a later
+  /// one, even with a coarse kernel clock.
+  static var settledChange: Changeid4 { HostClock.change(secondsAgo: 1) }
 
   private struct State {
     var isInGrace = true
@@ -69,9 +73,11 @@ final class RecoveryMaintenance: Sendable {
       state.withLock { $0.hasLoggedExtension = true }
       logger.notice("grace period extended because clients are still reclaiming")
     }
-    guard standing.graceLeft == .zero, state.withLock({ $0.isInGrace }) else { return }
-    state.withLock { $0.isInGrace = false }
+    guard standing.graceLeft == .zero else { return }
+    // This is repeated, because a reload may add a back end at any time.
     rounds.settleRemovedFiles()
+    guard state.withLock({ $0.isInGrace }) else { return }
+    state.withLock { $0.isInGrace = false }
     // All state from the previous run has expired now, however long its lease was.
     store.setLease(leaseSeconds)
     logger.notice("grace period is over", metadata: ["reclaimed": "\(standing.reclaimed)"])
@@ -81,7 +87,7 @@ final class RecoveryMaintenance: Sendable {
   /// has been checked after that time and all delegations on older versions have been returned.
   /// Files whose delegations are yet to be reclaimed are not checked.
   private func checkDelegatedFiles() {
-    let settled = operations.fileSystem.disk.settledChange
+    let settled = Self.settledChange
     revalidator.begin { self.recordSeenChanges(settled) }
   }
 

@@ -70,9 +70,12 @@ package final class FilerExports: ExportLifecycle {
 
   package func open(_ definition: ExportDefinition) -> (any BackendExport)? { nil }
 
-  package func willReload(from previous: ExportTable, to next: ExportTable) {}
+  package func willReload(from previous: ExportTable, to next: ExportTable) {
+    catalog.observer?.exportsWillChange()
+  }
 
   package func didReload(from previous: ExportTable, to next: ExportTable) {
+    catalog.observer?.permissionsChanged(of: nil, at: nil)
     publish(next.definitions)
   }
 

@@ -78,9 +78,34 @@ public final class PosixTree: Sendable {
   ///   - logger: receives messages for the operator, which never contain file names.
   /// - Throws: for invalid pseudo paths. With a shared store, also if this machine cannot continue
   ///   an export of the previous leader.
-  package init(
+  package convenience init(
     exports definitions: [ExportDefinition], catalog: ExportCatalog, accounts: NameService,
     logger: Logger, options: Options
+  ) throws(StorageError) {
+    let obstacles = WaitingExport.obstacles(to: definitions)
+    let portability = ExportPortability(store: catalog.store, options: options)
+    let published = try portability.published()
+    // A leader needs the exports of its predecessor, because it must compare them with its own.
+    for export in definitions
+    where published[export.pseudo] != nil && obstacles[export.exportID] != nil {
+      logger.error(
+        "the file system of an export is unavailable; to lead without it, remove it from 'exports'",
+        metadata: ["path": "\(export.path)"])
+    }
+    let inherited = try portability.takeOver(published, with: definitions, logger: logger)
+    try self.init(
+      catalog: catalog, accounts: accounts, logger: logger, options: options, inherited: inherited)
+    // With a shared store, a published export has just responded to the comparison.
+    let compared = Set(definitions.filter { published[$0.pseudo] != nil }.map(\.exportID))
+    try registry.load(definitions, obstacles: obstacles.filter { !compared.contains($0.key) })
+  }
+
+  /// Creates a back end without exports. The catalog's next reload can give it some.
+  /// - Parameter inherited: the result of `ExportPortability.verify`.
+  /// - Throws: if /proc or the state store cannot be read.
+  package init(
+    catalog: ExportCatalog, accounts: NameService, logger: Logger, options: Options,
+    inherited: [UInt32: UInt64] = [:]
   ) throws(StorageError) {
     self.options = options
     self.catalog = catalog
@@ -95,22 +120,7 @@ public final class PosixTree: Sendable {
     } catch {
       throw StorageError("/proc/self/fd: \(error.text); /proc must be mounted")
     }
-    let obstacles = WaitingExport.obstacles(to: definitions)
     let portability = ExportPortability(store: store, options: options)
-    let published = try portability.published()
-    // A leader needs the exports of its predecessor, because it must compare them with its own.
-    for export in definitions
-    where published[export.pseudo] != nil && obstacles[export.exportID] != nil {
-      logger.error(
-        "the file system of an export is unavailable; to lead without it, remove it from 'exports'",
-        metadata: ["path": "\(export.path)"])
-    }
-    let inherited = try portability.verify(definitions, against: published)
-    for pseudo in Set(published.keys).subtracting(definitions.map(\.pseudo)) {
-      logger.warning(
-        "an export of the previous leader is not configured here, so its filehandles are stale",
-        metadata: ["export": "\(pseudo)"])
-    }
     let generations = try ExportGenerations(store: store, logger: logger)
     let fileSystemGenerations = try FileSystemGenerations(
       store: store, bootID: options.bootID, isFirstRun: catalog.key.isNew, inherited: inherited,
@@ -121,6 +131,13 @@ public final class PosixTree: Sendable {
     let index = PathIndex(path: catalog.stateDirectory + "/filehandles.sqlite", logger: logger)
     self.index = index
     let callers = options.forcesChecking ? .checking : CallerMode.probe()
+    if case .checking = callers {
+      logger.notice(
+        """
+        cannot switch to callers' identities (needs root with CAP_SETUID and CAP_SETGID); \
+        the server checks modes and POSIX ACLs itself
+        """)
+    }
 
     // Each component depends only on those above it.
     cache = DescriptorCache(
@@ -138,7 +155,7 @@ public final class PosixTree: Sendable {
       fileSystemGenerations: fileSystemGenerations, options: options, hasFailover: store.isShared,
       problems: problems, logger: logger)
     registry = DiskExports(
-      catalog: catalog, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
+      catalog: catalog, procFD: procFD, cache: cache, removedFiles: removedFiles,
       codec: codec, mountTracker: mountTracker, events: events,
       fileSystemGenerations: fileSystemGenerations, generations: generations,
       portability: portability, options: options, logger: logger)
@@ -180,9 +197,6 @@ public final class PosixTree: Sendable {
     capabilities = FileSystemCapabilities(
       writing: writer, namespace: mutator, space: writer, copying: writer, xattrs: xattrs,
       locking: locker)
-    // With a shared store, a published export has just responded to the comparison.
-    let compared = Set(definitions.filter { published[$0.pseudo] != nil }.map(\.exportID))
-    try registry.load(definitions, obstacles: obstacles.filter { !compared.contains($0.key) })
   }
 
   /// Checks that this machine could take over the exports from the leader. Blocks on the store and
@@ -196,27 +210,28 @@ public final class PosixTree: Sendable {
     try portability.verify(definitions, against: (try? portability.published()) ?? [:])
   }
 
-  /// The change attribute of a file modified one second ago. Any change from now on gets a later
-  /// one, even with a coarse kernel clock.
-  public var settledChange: Changeid4 {
-    let now = options.now()
-    let seconds = max(0, now.seconds - 1)
-    return UInt64(seconds) << 30 | UInt64(now.nanoseconds & 0x3fff_ffff)
-  }
-
   /// Evicts removed files, whose disk space is not freed while they are open here.
   public func forgetRemoved(_ objects: [PosixObject]) {
     for object in objects { _ = try? host.liveStatus(of: object, object.backing) }
   }
 
   /// Releases expired lookups and access checks.
-  public func expireCaches(now: Instant) {
+  package func expireCaches(now: Instant) {
     permissions.expire(now: now)
     host.readers.expire(now: now)
     for mount in registry.exports.flatMap(\.knownMounts) { mount.remote?.expire(now: now) }
     names.expire(now: now)
     visibility.expire(now: now)
   }
+
+  /// The names in `tableSizes`, whose gauges exist even on a server without this back end.
+  package static let tableNames: [String] = [
+    "access_checks", "cached_objects", "changed_directories", "changing_objects",
+    "directory_streams", "ended_versions", "file_watches", "handle_index", "handle_index_unwritten",
+    "kernel_leases", "known_readers", "local_writers", "lock_proxies", "lookups", "mounts",
+    "name_locks", "name_watches", "pinned_objects", "remote_ctimes", "remote_locks",
+    "removed_open_files", "searchable_directories", "searched_directories",
+  ]
 
   /// The number of entries in each long-lived table. docs/internals/code.md describes them.
   public var tableSizes: [TableSize] {
@@ -233,7 +248,7 @@ public final class PosixTree: Sendable {
       permissions.tableSizes, counts, cache.objects.withLock { $0.tableSizes }, names.tableSizes,
       index.tableSizes, silentChanges.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
-      accounts.tableSizes, visibility.tableSizes,
+      visibility.tableSizes,
       locker.proxies.tableSizes, remoteLocks.tableSizes,
     ]
     return Array(parts.joined())

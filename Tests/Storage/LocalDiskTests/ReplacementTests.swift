@@ -4,6 +4,7 @@ import NFSv4
 import Testing
 
 @testable import Exports
+@testable import Linux
 @testable import LocalDisk
 @testable import TestTree
 
@@ -179,7 +180,7 @@ extension PosixTree {
       attach image export; printf b > export/b; sync -f export
       """)
     let before = try #require(try fixture.tree().cacheNames(["b"]).keys.first)
-    let seen = try fixture.tree().settledChange + (1 << 30)
+    let seen = HostClock.change()
     fixture.unmount("export")
     // A child process of another test may hold the old mount for a moment.
     try fixture.shell("for i in 1 2 3 4 5; do attach image export && exit; sleep 0.2; done; false")

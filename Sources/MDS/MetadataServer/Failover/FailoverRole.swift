@@ -159,7 +159,7 @@ public struct FailoverRole: Service {
         .map { ExportDefinition($0) }
       try EtcdStorage.checkStandby(store, stateDirectory: settings.stateDirectory)
       try EtcdStorage.checkNewCluster(store)
-      try ExportTree.checkPortability(of: exports, store: store)
+      try StorageAssembly.checkPortability(of: exports, store: store)
     }
     // The result expires, because the next check never returns if a mount hangs.
     node.state.withLock { $0.eligibleUntil = KillTimer.now + Self.checkInterval * 3 }

@@ -76,4 +76,5 @@ package protocol OwnerNaming: Sendable {
   func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) throws(Nfsstat4)
   /// Forgets what the name service has said.
   func invalidate()
+  var tableSizes: [TableSize] { get }
 }

@@ -24,20 +24,33 @@ public final class ExportTree: VirtualFileSystem, Sendable {
 
   let backends: BackendTable
   let owners: any OwnerNaming
+  private let tableNames: [String]
   var namespace: Namespace { Namespace(backends: backends) }
   var table: ExportTable { backends.catalog.table }
 
   /// Starts the catalog's exports of external storage. It waits for up to three seconds, and leaves
   /// the rest to `startWaitingExports`.
-  package init(_ catalog: ExportCatalog, backends: [any StorageBackend], owners: any OwnerNaming) {
+  /// - Parameter tableNames: the tables of back ends that may be added later. They count as empty.
+  package init(
+    _ catalog: ExportCatalog, backends: [any StorageBackend], owners: any OwnerNaming,
+    tableNames: [String] = []
+  ) {
     self.backends = BackendTable(catalog, backends)
     self.owners = owners
+    self.tableNames = tableNames
     catalog.connect(self.backends.lifecycles)
   }
 
   deinit { disconnect() }
 
   package func backend(_ kind: StorageKind) -> (any StorageBackend)? { backends[kind] }
+
+  /// Adds a back end of a new kind, before the reload that brings its first export. It stays when
+  /// its last export is removed, because clients may still hold its objects and files.
+  package func add(_ backend: any StorageBackend) { backends.add(backend) }
+
+  /// The back ends whose file systems are mounted on this host.
+  package var localStorage: [any LocalStorage] { backends.local }
 
   /// The secret in the state store. The server derives its other persistent keys from it.
   public var key: SymmetricKey { backends.catalog.key.secret }
@@ -187,7 +200,10 @@ public final class ExportTree: VirtualFileSystem, Sendable {
 
   /// The number of entries in each long-lived table. docs/internals/code.md describes them.
   public var tableSizes: [TableSize] {
-    let sizes = backends.all.flatMap { $0.tableSizes }.map { ($0.name, $0.entries) }
+    let tables: [TableSize] =
+      backends.all.flatMap { $0.tableSizes } + owners.tableSizes
+      + tableNames.map { TableSize($0, 0) }
+    let sizes = tables.map { ($0.name, $0.entries) }
     return Dictionary(sizes, uniquingKeysWith: +).sorted { $0.key < $1.key }.map(TableSize.init)
   }
 }

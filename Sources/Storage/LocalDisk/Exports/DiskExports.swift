@@ -13,7 +13,6 @@ import VFS
 public final class DiskExports: ExportLifecycle {
   private let catalog: ExportCatalog
   private let procFD: Descriptor
-  private let callers: CallerMode
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
   private let codec: FilehandleCodec
@@ -30,7 +29,7 @@ public final class DiskExports: ExportLifecycle {
   private let hasAliases = Atomic<Bool>(false)
 
   package init(
-    catalog: ExportCatalog, procFD: Descriptor, callers: CallerMode, cache: DescriptorCache,
+    catalog: ExportCatalog, procFD: Descriptor, cache: DescriptorCache,
     removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
     events: TreeEvents,
     fileSystemGenerations: FileSystemGenerations, generations: ExportGenerations,
@@ -39,7 +38,6 @@ public final class DiskExports: ExportLifecycle {
   ) {
     self.catalog = catalog
     self.procFD = procFD
-    self.callers = callers
     self.cache = cache
     self.removedFiles = removedFiles
     self.codec = codec
@@ -125,7 +123,7 @@ public final class DiskExports: ExportLifecycle {
     throws(StorageError)
   {
     try catalog.load(definitions, in: [self], obstacles: obstacles)
-    logModes(exports)
+    logUnreadable(exports)
   }
 
   package func mayKeep(_ export: any BackendExport, for definition: ExportDefinition) -> Bool {
@@ -231,14 +229,7 @@ public final class DiskExports: ExportLifecycle {
     signal(SIGXFSZ, SIG_IGN)
   }
 
-  private func logModes(_ exports: [Export]) {
-    if case .checking = callers {
-      logger.notice(
-        """
-        cannot switch to callers' identities (needs root with CAP_SETUID and CAP_SETGID); \
-        the server checks modes and POSIX ACLs itself
-        """)
-    }
+  private func logUnreadable(_ exports: [Export]) {
     for export in exports where Glibc.access(export.definition.path, R_OK | X_OK) != 0 {
       logger.warning(
         """

@@ -1,6 +1,7 @@
 import Exports
 import Glibc
 import Linux
+import Logging
 
 /// Ensures that all servers of a failover cluster export the same directories.
 ///
@@ -63,6 +64,21 @@ package struct ExportPortability: Sendable {
       if local.isShared, local.bootID != served.bootID || local.hostName != served.hostName {
         inherited[export.exportID] = served.generation
       }
+    }
+    return inherited
+  }
+
+  /// Like `verify`, for a new leader. It logs the published exports that this one lacks.
+  /// - Throws: an error that names the export, the reason and the remedy.
+  @discardableResult
+  package func takeOver(
+    _ published: [String: PortableRoot], with definitions: [ExportDefinition], logger: Logger
+  ) throws(StorageError) -> [UInt32: UInt64] {
+    let inherited: [UInt32: UInt64] = try verify(definitions, against: published)
+    for pseudo in Set(published.keys).subtracting(definitions.map(\.pseudo)) {
+      logger.warning(
+        "an export of the previous leader is not configured here, so its filehandles are stale",
+        metadata: ["export": "\(pseudo)"])
     }
     return inherited
   }
