@@ -16,7 +16,7 @@ import VFS
 /// are held as descriptors. Names are resolved one component at a time without following symbolic
 /// links, so nothing outside an export can be named. A file that a local process *moves* out of its
 /// export stays reachable by its filehandle; a directory does for at most a second (see
-/// `AccessCache`).
+/// `LookupCache`).
 ///
 /// File systems mounted below an export are served with their own fsid, except kernel pseudo file
 /// systems (proc, sysfs, …) and NFS mounts, which fail with NFS4ERR_ACCESS. A cached object keeps

@@ -1,3 +1,4 @@
+import Exports
 import NFSv4
 import Support
 import Synchronization
@@ -30,22 +31,19 @@ final class EntryCache: Sendable {
     /// The filer's handle of the last object that has had the name.
     var handle: NfsFh4?
     var exists: Bool
-    /// The directory's epoch in which the filer has said so, and when it was asked.
-    var epoch: UInt64
-    var checkedAt: Instant
   }
 
   private struct Names: Sendable {
-    var epoch: UInt64
-    /// Those of earlier epochs remain, in order to tell when a file has been replaced.
-    var handles: [[UInt8]: Name] = [:]
+    /// Each has the directory's epoch as its stamp. Those of earlier epochs remain, in order to
+    /// tell when a file has been replaced.
+    var handles: [[UInt8]: Answer<UInt64, Instant, Name>] = [:]
     /// Whether no other name exists, because the MDS has created the directory.
     var isComplete = false
   }
 
   private struct State: Sendable {
     /// Both are keyed by the filer's handle of the directory.
-    var directories = BoundedCache<NfsFh4, Names>(capacity: 65_536)
+    var directories = AnswerCache<NfsFh4, UInt64, Instant, Names>(capacity: 65_536)
     var pages = BoundedCache<NfsFh4, [Page]>(capacity: 256)
     var nameCount = 0
   }
@@ -67,22 +65,25 @@ final class EntryCache: Sendable {
     of name: [UInt8], in directory: FilerObject, epoch: UInt64, since: Instant = .distantPast
   ) -> NfsFh4?? {
     state.withLock { state in
-      guard let names = state.directories.use(directory.remote), names.epoch == epoch else {
-        return nil
-      }
-      if let known = names.handles[name] {
-        guard known.epoch == epoch, !known.exists || known.checkedAt >= since else { return nil }
-        return .some(known.exists ? known.handle : nil)
+      guard let names = state.directories.use(directory.remote),
+        names.isValid(for: epoch, since: .distantPast)
+      else { return nil }
+      if let known = names.value.handles[name] {
+        let exists = known.value.exists
+        guard known.isValid(for: epoch, since: exists ? since : .distantPast) else { return nil }
+        return .some(exists ? known.value.handle : nil)
       }
       // Filers keep their snapshots under names such as ".snapshot" and "~snapshot".
       let mayBeHidden = name.first == UInt8(ascii: ".") || name.first == UInt8(ascii: "~")
-      return names.isComplete && !mayBeHidden ? .some(nil) : nil
+      return names.value.isComplete && !mayBeHidden ? .some(nil) : nil
     }
   }
 
   /// Returns the object that last had a name, whether or not it still does.
   func lastFound(_ name: [UInt8], in directory: FilerObject) -> FilerObject? {
-    let handle = state.withLock { $0.directories[directory.remote]?.handles[name]?.handle }
+    let handle = state.withLock {
+      $0.directories[directory.remote]?.value.handles[name]?.value.handle
+    }
     return handle.flatMap { directory.export.objects.cached(remote: $0) }
   }
 
@@ -98,22 +99,24 @@ final class EntryCache: Sendable {
     let checkedAt = ticket?.sentAt ?? MonotonicClock.now()
     state.withLock { state in
       if let ticket, !directory.inode.state.withLock({ $0.includesOwnChanges(ticket) }) { return }
-      guard state.directories[directory.remote]?.epoch ?? 0 <= epoch else { return }
-      var names = state.directories.removeValue(forKey: directory.remote) ?? Names(epoch: epoch)
+      let formerEpoch: UInt64? = state.directories[directory.remote]?.stamp
+      guard formerEpoch ?? 0 <= epoch else { return }
+      var names = state.directories.removeValue(forKey: directory.remote)?.value ?? Names()
       state.nameCount -= names.handles.count
-      if names.handles.count > Self.nameLimit / 2 { names = Names(epoch: epoch) }
-      if exchange(&names.epoch, with: epoch) != epoch { names.isComplete = false }
+      if names.handles.count > Self.nameLimit / 2 { names = Names() }
+      if formerEpoch != epoch { names.isComplete = false }
       for (name, handle) in entries {
-        let former = names.handles[name]?.handle
+        let former = names.handles[name]?.value.handle
         if let handle, let former, former != handle { successors.append(handle) }
-        names.handles[name] = Name(
-          handle: handle ?? former, exists: handle != nil, epoch: epoch, checkedAt: checkedAt)
+        names.handles[name] = Answer(
+          Name(handle: handle ?? former, exists: handle != nil), stamp: epoch, askedAt: checkedAt)
       }
       names.isComplete = names.isComplete || isComplete
       state.nameCount += names.handles.count
-      state.nameCount -=
-        state.directories.insert(names, forKey: directory.remote)?.value.handles.count ?? 0
-      while state.nameCount > Self.nameLimit, let oldest = state.directories.removeOldest() {
+      let answer = Answer(names, stamp: epoch, askedAt: checkedAt)
+      let evicted = state.directories.insert(answer, forKey: directory.remote)?.value
+      state.nameCount -= evicted?.value.handles.count ?? 0
+      while state.nameCount > Self.nameLimit, let oldest = state.directories.removeOldest()?.value {
         state.nameCount -= oldest.value.handles.count
       }
     }
@@ -126,9 +129,9 @@ final class EntryCache: Sendable {
     state.withLock { state in
       state.directories.update(directory.remote) { names in
         for name in doubted {
-          guard names.handles[name] != nil else { continue }
-          names.handles[name]?.epoch = 0
-          if isOwnChange { names.handles[name]?.handle = nil }
+          guard names.value.handles[name] != nil else { continue }
+          names.value.handles[name]?.stamp = 0
+          if isOwnChange { names.value.handles[name]?.value.handle = nil }
         }
       }
     }
@@ -137,7 +140,7 @@ final class EntryCache: Sendable {
   /// Forgets the names of a directory.
   func forget(_ directory: FilerObject) {
     state.withLock {
-      $0.nameCount -= $0.directories.removeValue(forKey: directory.remote)?.handles.count ?? 0
+      $0.nameCount -= $0.directories.removeValue(forKey: directory.remote)?.value.handles.count ?? 0
     }
   }
 

@@ -18,14 +18,13 @@ final class AccessReplies: Sendable {
 
   private struct Reply: Sendable {
     let rights: Access4
-    let sentAt: Instant
     let object: Weak<FilerObject>
     /// False while only `lapsed` has asked for it.
     var isNeeded = true
   }
 
   private struct State: Sendable {
-    var replies = BoundedCache<Key, Reply>(capacity: 262_144)
+    var replies = AnswerCache<Key, UInt64, Instant, Reply>(capacity: 262_144)
     var searchedAt = Instant.distantPast
     /// The replies to calls before this `Ticket.serial` are not recorded.
     var firstSerial: UInt64 = 0
@@ -79,15 +78,17 @@ final class AccessReplies: Sendable {
     guard let seen = object.cached(since: since) else { return nil }
     let key = Key(epoch: seen.epoch, user: user)
     let known = state.withLock { state in
-      state.replies.update(key) { $0.isNeeded = true }
+      state.replies.update(key) { $0.value.isNeeded = true }
       return state.replies.use(key)
     }
     guard let known else { return nil }
-    let age = MonotonicClock.now() - known.sentAt
+    let now = MonotonicClock.now()
     let export = object.export
     let isValid =
-      age < Self.lifetime || export.isOutOfReach && age < export.definition.revalidateTime
-    return isValid ? known.rights : nil
+      known.isValid(for: seen.epoch, now: now, lifetime: Self.lifetime)
+      || export.isOutOfReach
+        && known.isValid(for: seen.epoch, now: now, lifetime: export.definition.revalidateTime)
+    return isValid ? known.value.rights : nil
   }
 
   /// Returns the objects whose verdicts have ended together with that on one of these. A job that
@@ -100,15 +101,15 @@ final class AccessReplies: Sendable {
     let (now, own) = (MonotonicClock.now(), Set(objects.map(\.lastSeen.epoch)))
     let key = Key(epoch: first.lastSeen.epoch, user: user)
     let found = state.withLock { state -> [Weak<FilerObject>] in
-      guard let then = state.replies[key]?.sentAt, now - then >= Self.lifetime,
+      guard let then = state.replies[key]?.askedAt, now - then >= Self.lifetime,
         now - state.searchedAt >= Self.renewal.interval
       else { return [] }
       state.searchedAt = now
       return state.replies.lazy.filter { key, reply in
-        key.user == user && reply.isNeeded && now - reply.sentAt >= Self.lifetime
-          && reply.sentAt > then - Self.lifetime && reply.sentAt < then + Self.lifetime
+        key.user == user && reply.value.isNeeded && now - reply.askedAt >= Self.lifetime
+          && reply.askedAt > then - Self.lifetime && reply.askedAt < then + Self.lifetime
           && !own.contains(key.epoch)
-      }.prefix(Self.renewal.limit).map(\.value.object)
+      }.prefix(Self.renewal.limit).map(\.value.value.object)
     }
     return found.compactMap(\.value)
   }
@@ -116,7 +117,8 @@ final class AccessReplies: Sendable {
   private func renew(_ objects: [FilerObject], of user: AuthsysParms) {
     let keys = objects.map { Key(epoch: $0.lastSeen.epoch, user: user) }
     _ = FilerMeter.$isPrefetching.withValue(true) { ask(user, objects) }
-    state.withLock { state in for key in keys { state.replies.update(key) { $0.isNeeded = false } }
+    state.withLock { state in
+      for key in keys { state.replies.update(key) { $0.value.isNeeded = false } }
     }
   }
 
@@ -154,8 +156,8 @@ final class AccessReplies: Sendable {
   ) {
     state.withLock { state in
       guard ticket.serial >= state.firstSerial else { return }
-      state.replies[Key(epoch: seen.epoch, user: user)] = Reply(
-        rights: rights, sentAt: ticket.sentAt, object: Weak(object))
+      state.replies[Key(epoch: seen.epoch, user: user)] = Answer(
+        Reply(rights: rights, object: Weak(object)), stamp: seen.epoch, askedAt: ticket.sentAt)
     }
   }
 

@@ -7,52 +7,21 @@ import Support
 /// with the caller's credentials takes a dozen system calls.
 ///
 /// Such a result changes together with the object's ctime (mode, owner, ACL, directory entries), so
-/// an entry is valid while the ctime is unchanged, which is checked on each use. A result is cached
-/// only if the ctime is more than a kernel clock tick old, so that any later change gets a
-/// different one. Changes that do not touch the ctime (a new mount, a directory moved out of the
-/// export, security module rules) are noticed when the entry expires.
+/// that is its stamp. Changes that do not touch the ctime (a new mount, a directory moved out of
+/// the export, security module rules) are noticed when the result expires. Reading a result does
+/// not count as a use, so a full cache evicts the oldest.
 ///
-/// Beyond `limit` entries the oldest is evicted.
-package struct AccessCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
-  /// The default lifetime of an entry. All times in this type are in nanoseconds.
-  static var usualLifetime: Int64 { 1_000_000_000 }
+/// Times are in nanoseconds, on the clock that ctimes are taken from.
+typealias AccessCache<Key: Hashable, Value> = AnswerCache<Key, Int64, Int64, Value>
 
-  private struct Entry: Sendable {
-    var changed: Int64
-    var insertedAt: Int64
-    var value: Value
-  }
-
-  private let lifetime: Int64
-  private var entries: BoundedCache<Key, Entry>
-
-  init(limit: Int, lifetime: Int64 = Self.usualLifetime) {
-    entries = BoundedCache(capacity: limit)
-    self.lifetime = lifetime
-  }
-
-  package var count: Int { entries.count }
-
-  /// - Parameters:
-  ///   - changed: the object's current ctime.
-  ///   - now: the time on the clock that ctimes are taken from.
-  package func value(for key: Key, changed: Int64, now: Int64) -> Value? {
-    guard let entry = entries[key], entry.changed == changed,
-      (0..<lifetime).contains(now &- entry.insertedAt)
-    else { return nil }
-    return entry.value
-  }
-
-  package mutating func removeAll() { entries.removeAll() }
-
-  /// See `BoundedCache.expire`.
-  package mutating func expire(now: Instant) { entries.expire(now: now) }
-
-  /// Caches a result that was obtained after `now`.
+extension BoundedCache {
+  /// Caches a result that was obtained after `now`, if the ctime is more than a kernel clock tick
+  /// old, so that any later change gets a different one.
   /// - Parameter changed: the object's ctime, read before the result.
-  package mutating func insert(_ value: Value, for key: Key, changed: Int64, now: Int64) {
+  mutating func record<Result>(_ result: Result, for key: Key, changed: Int64, now: Int64)
+  where Value == Answer<Int64, Int64, Result> {
     guard now &- changed >= ClockTick.fineNanoseconds else { return }
-    entries[key] = Entry(changed: changed, insertedAt: now, value: value)
+    self[key] = Answer(result, stamp: changed, askedAt: now)
   }
 }
 

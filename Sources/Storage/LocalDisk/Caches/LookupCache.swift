@@ -10,20 +10,26 @@ import Support
 /// directory rather than per name. Mounting over a name does not change its directory, so any mount
 /// or unmount clears the cache.
 package struct LookupCache: Sendable {
+  /// In nanoseconds.
+  private static var visitLifetime: Int64 { 1_000_000_000 }
+  private static var resultLifetime: Int64 { 3600 * 1_000_000_000 }
+
   private var visits: AccessCache<AccessKey, Void>
   private var results: AccessCache<LookupKey, NfsFh4>
   /// Counts mount changes, so that the result of a lookup that raced with one is not cached.
   private var generation = 0
 
   package init(limit: Int) {
-    visits = AccessCache(limit: limit)
-    results = AccessCache(limit: limit, lifetime: 3600 * 1_000_000_000)
+    visits = AccessCache(capacity: limit)
+    results = AccessCache(capacity: limit)
   }
 
   /// The cached result, if the ctime of the directory is still `changed`.
   package func value(for key: LookupKey, changed: Int64, now: Int64) -> NfsFh4? {
-    guard visits.value(for: key.search, changed: changed, now: now) != nil else { return nil }
-    return results.value(for: key, changed: changed, now: now)
+    guard
+      visits.value(for: key.search, stamp: changed, now: now, lifetime: Self.visitLifetime) != nil
+    else { return nil }
+    return results.value(for: key, stamp: changed, now: now, lifetime: Self.resultLifetime)
   }
 
   /// See `BoundedCache.expire`.
@@ -46,8 +52,8 @@ package struct LookupCache: Sendable {
     _ handle: NfsFh4, for key: LookupKey, changed: Int64, now: Int64, since began: Int
   ) {
     guard began == generation else { return }
-    visits.insert((), for: key.search, changed: changed, now: now)
-    results.insert(handle, for: key, changed: changed, now: now)
+    visits.record((), for: key.search, changed: changed, now: now)
+    results.record(handle, for: key, changed: changed, now: now)
   }
 }
 

@@ -17,8 +17,9 @@ package final class AccessControl: Sendable {
   package var admission: Admission { Admission(problems: problems) }
   /// Cached permission checks. Only a security module can change an object's permissions without
   /// changing its ctime.
-  private let rights = TableLock(
-    AccessCache<AccessKey, Int32>(limit: 16_384, lifetime: 10 * 1_000_000_000))
+  private let rights = TableLock(AccessCache<AccessKey, Int32>(capacity: 16_384))
+  /// In nanoseconds.
+  private static var rightsLifetime: Int64 { 10 * 1_000_000_000 }
 
   package init(
     host: HostFiles, registry: DiskExports, accounts: NameService, problems: ProblemTracker
@@ -127,9 +128,10 @@ package final class AccessControl: Sendable {
     let key = AccessKey(
       object: file.identity, device: seen.device, exportID: file.export.id, caller: identity,
       mode: modes)
-    if let known = rights.withLock({ $0.value(for: key, changed: changed, now: now) }) {
-      return known
+    let known: Int32? = rights.withLock {
+      $0.value(for: key, stamp: changed, now: now, lifetime: Self.rightsLifetime)
     }
+    if let known { return known }
     func check(_ mode: Int32) throws(Errno) -> Int32 {
       guard modes & mode != 0 else { return 0 }
       do throws(Errno) {
@@ -142,7 +144,7 @@ package final class AccessControl: Sendable {
     let granted = try host.callers.run(as: identity) { () throws(Errno) in
       try check(R_OK) | check(W_OK) | check(X_OK)
     }
-    rights.withLock { $0.insert(granted, for: key, changed: changed, now: now) }
+    rights.withLock { $0.record(granted, for: key, changed: changed, now: now) }
     return granted
   }
 
