@@ -11,7 +11,7 @@ import time
 
 import pytest
 from adopted_site import EXPORTS, FSTAB, SITE, USER, Job, Site, routes, status, wait_for_route
-from support import wait_until
+from support import Network, wait_until
 from test_quick_start import commands, join_command
 
 # Short jobs, each of which checks that it sees what the previous one has done, by every way in
@@ -172,6 +172,26 @@ def test_a_node_loses_what_the_filer_takes_from_it(site, options, attempt):
     site.export(EXPORTS)
     wait_until(lambda: node.succeeds(attempt), "the filer's old options")
     node.run("systemctl stop holder")
+
+
+def test_a_squashed_node_gets_nothing_from_an_acl(site):
+    node, other = site.nodes
+    # All belongs to root, and the ACL lets only user 4201 read the file.
+    site.filer.run("""mkdir -m 755 /acl; echo text >/acl/file; python3 -c 'import os, struct
+entries = [(1, 6, -1), (2, 4, 4201), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
+os.setxattr("/acl/file", "system.posix_acl_access",
+            b"\\2\\0\\0\\0" + b"".join(struct.pack("<HHi", *entry) for entry in entries))'""")
+    site.export(EXPORTS + f"/acl {node.address}(ro,all_squash) {Network.cidr}(ro)\n")
+    for host in site.nodes:
+        host.run("mount -o ro filer:/acl /media")
+        wait_for_route(host, "p2pnfs", ["/media"])
+    assert not node.succeeds(f"{USER} cat /media/file")
+    assert other.output(f"{USER} cat /media/file") == "text"
+    assert not node.succeeds(f"{USER} cat /media/file")
+    for host in site.nodes:
+        assert routes(host)["/media"] == "p2pnfs"
+        host.run("umount /media")
+    site.export(EXPORTS)
 
 
 def test_a_node_with_more_rights_than_the_mds_stays_on_the_filer(site):

@@ -394,7 +394,7 @@ extension ExportDefinition {
     var own = matching(list, in: exportID)
     if export.hasNodeRights {
       own = { [pseudo] in grants?.options(of: $0, in: pseudo) ?? .failed }
-      onRemoteObject = { [pseudo] in grants?.saw($0, $1, in: pseudo) }
+      onRemoteObject = { [pseudo] in grants?.saw($0, in: pseudo) }
     }
     let filerList = export.listedHosts?.map { ClientEntry(host: $0, options: ClientOptions()) }
     let listed = filerList.map { [exportID] in matching(ClientList($0), in: exportID) }

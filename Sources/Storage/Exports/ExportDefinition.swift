@@ -31,9 +31,8 @@ public struct ExportDefinition: Sendable {
   /// may not use the export, and several if they vary by flavor. It must not block. If it is nil,
   /// all of them apply to every host.
   public var match: (@Sendable (_ address: HostAddress) -> Resolution<[ClientOptions]>)?
-  /// Is told the attributes of each object that a filer describes, before any caller uses it. It
-  /// must not block.
-  public var onRemoteObject: (@Sendable (_ handle: NfsFh4, _ found: FileAttributes) -> Void)?
+  /// Is told what a filer says about each object, before any caller uses that. It must not block.
+  package var onRemoteObject: (@Sendable (RemoteSighting) -> Void)?
   /// Whether its configuration has a mistake. `match` then fails for every host.
   public var isSuspended = false
   /// Whether at least some clients may modify the export.

@@ -65,13 +65,15 @@ import VFS
     report(NodeRights(), epoch: epoch)
     var found = FileAttributes()
     (found.type, found.mode, found.owner) = (.NF4REG, 0o644, .id(7))
-    grants.saw(NfsFh4(ByteBuffer(string: "public")), found, in: "/data")
+    grants.saw(RemoteSighting(NfsFh4(ByteBuffer(string: "public")), found), in: "/data")
     #expect(access == .known([.readWrite]))
     found.mode = 0o600
-    for name in ["one", "two"] { grants.saw(NfsFh4(ByteBuffer(string: name)), found, in: "/data") }
+    for name in ["one", "two"] {
+      grants.saw(RemoteSighting(NfsFh4(ByteBuffer(string: name)), found), in: "/data")
+    }
     #expect(access == .pending)
     let next = grants.takeCandidates(in: "/data")
-    #expect(next.candidates.map(\.filehandle) == [NfsFh4(ByteBuffer(string: "one"))])
+    #expect(next.candidates.map(\.handle) == [NfsFh4(ByteBuffer(string: "one"))])
     report(NodeRights(keepsUsers: true), epoch: next.epoch)
     #expect(access == .known([.readWrite]))
   }

@@ -26,11 +26,12 @@ final class FilerSurvey {
     }
 
     /// Keeps two objects of each kind, because one may be removed or have an ACL.
-    mutating func consider(_ found: FileAttributes) {
+    mutating func consider(_ found: FileAttributes, grantee: Witness.Grantee? = nil) {
       guard let handle = found.filehandle,
-        !witnesses.contains(where: { $0.witness.handle == handle }),
+        !witnesses.contains(where: { $0.witness.handle == handle && $0.witness.grantee == grantee }
+        ),
         witnesses.isEmpty
-          || Witness.kinds(of: found).contains(where: { kind in
+          || (grantee?.kinds ?? Witness.kinds(of: found)).contains(where: { kind in
             let same = witnesses.map(\.witness).filter { $0.kinds.contains(kind) }
             // Only objects of two users show that root is not mapped to one of them.
             return same.count < 2
@@ -38,7 +39,7 @@ final class FilerSurvey {
                 && !same[0].hasOwners(of: Witness(handle, found))
           })
       else { return }
-      witnesses.append((Witness(handle, found), found.fsid))
+      witnesses.append((Witness(handle, found, grantee: grantee), found.fsid))
     }
   }
 
@@ -113,10 +114,13 @@ final class FilerSurvey {
     for (outer, paths) in members {
       let (candidates, epoch) = grants.takeCandidates(in: pseudo(of: outer))
       next[outer] = epoch
-      for found in candidates {
+      for candidate in candidates {
+        let found: FileAttributes = candidate.attributes
         let path: String = paths.first { areas[$0]?.fsid == found.fsid } ?? outer
         // The first witness must be the directory itself.
-        if areas[path]?.witnesses.isEmpty == false { areas[path]?.consider(found) }
+        if areas[path]?.witnesses.isEmpty == false {
+          areas[path]?.consider(found, grantee: Witness.Grantee(candidate))
+        }
         if !urgent.contains(path) { urgent.append(path) }
       }
     }
@@ -226,8 +230,11 @@ final class FilerSurvey {
     for (index, (witness, fsid)) in area.witnesses.enumerated() where !others.contains(fsid) {
       do throws(Nfsstat4) {
         let (replies, attributes) = try client.examine(witness)
-        var present: Witness = attributes.map { Witness(witness.handle, $0) } ?? witness
+        var present: Witness =
+          attributes.map { Witness(witness.handle, $0, grantee: witness.grantee) } ?? witness
         present.replies = present.hasOwners(of: witness) ? replies : try client.examine(present).0
+        // The ACL no longer names the grantee.
+        if witness.grantee != nil, witness.favorsMember, !present.favorsMember { continue }
         if index == 0 || !present.kinds.isEmpty { kept.append((present, fsid)) }
       } catch {
         guard error != .NFS4ERR_DELAY else { throw StorageError("no reply", .outage) }

@@ -1,3 +1,4 @@
+import Exports
 import FilerClients
 import NFSv4
 import Support
@@ -23,7 +24,7 @@ final class NodeGrants: Sendable {
     /// The epoch at which each kind of witness was last added.
     var additions: [Witness.Kind: UInt32] = [:]
     var gaps = Gaps()
-    var candidates: [FileAttributes] = []
+    var candidates: [RemoteSighting] = []
 
     var epoch: UInt32 { additions.values.max() ?? first }
 
@@ -137,14 +138,16 @@ final class NodeGrants: Sendable {
   // MARK: Witnesses
 
   /// Keeps an object as a candidate if it would close a gap. Never blocks.
-  func saw(_ handle: NfsFh4, _ found: FileAttributes, in pseudo: String) {
-    let kinds: Set<Witness.Kind> = Witness.kinds(of: found)
+  func saw(_ sighting: RemoteSighting, in pseudo: String) {
+    let found: FileAttributes = sighting.attributes
+    let kinds: Set<Witness.Kind> = Witness.Grantee(sighting)?.kinds ?? Witness.kinds(of: found)
     state.withLock { state in
       guard let gaps = state.exports[pseudo]?.gaps else { return }
       let key: Fsid4? = gaps[found.fsid] == nil ? nil : found.fsid
       guard gaps[key]?.isDisjoint(with: kinds) == false else { return }
-      var candidate: FileAttributes = found
-      candidate.filehandle = handle.detached()
+      var candidate: RemoteSighting = sighting
+      candidate.attributes.filehandle = sighting.handle.detached()
+      candidate.handle = sighting.handle.detached()
       state.exports[pseudo]?.gaps[key]?.subtract(kinds)
       state.exports[pseudo]?.candidates.append(candidate)
       let next: UInt32 = (state.exports[pseudo]?.epoch ?? 0) &+ 1
@@ -155,7 +158,7 @@ final class NodeGrants: Sendable {
   }
 
   /// Returns the candidates since the last call, and the epoch of the witnesses that include them.
-  func takeCandidates(in pseudo: String) -> (candidates: [FileAttributes], epoch: UInt32) {
+  func takeCandidates(in pseudo: String) -> (candidates: [RemoteSighting], epoch: UInt32) {
     state.withLock { state in
       var export: Export = state.exports[pseudo] ?? Export()
       defer { state.exports[pseudo] = export }

@@ -190,7 +190,7 @@ package final class FilerObject: FileObject {
       export.objects.evict(self)
       throw .NFS4ERR_STALE
     }
-    export.definition.onRemoteObject?(remote, found)
+    export.definition.onRemoteObject?(RemoteSighting(remote, found))
     var next = Snapshot(status: status, ticket: ticket, epochStart: ticket.sentAt)
     let (includesOwnChanges, modifiedSerial, ownSerial, ownChangeAt) = inode.state.withLock {
       ($0.includesOwnChanges(ticket), $0.modifiedSerial, $0.ownSerial, $0.ownChangeAt)

@@ -154,6 +154,12 @@ final class AccessReplies: Sendable {
     _ rights: Access4, of user: AuthsysParms, to object: FilerObject, _ seen: FilerObject.Snapshot,
     _ ticket: Ticket
   ) {
+    if let report = object.export.definition.onRemoteObject {
+      var found = FileAttributes()
+      (found.type, found.fsid, found.mode) = (seen.status.type, seen.status.fsid, seen.status.mode)
+      (found.owner, found.ownerGroup) = (seen.status.owner, seen.status.group)
+      report(RemoteSighting(object.remote, found, grant: (user, rights)))
+    }
     state.withLock { state in
       guard ticket.serial >= state.firstSerial else { return }
       state.replies[Key(epoch: seen.epoch, user: user)] = Answer(

@@ -21,7 +21,8 @@ package struct NodeRights: Codable, Hashable, Sendable {
     guard isAdmitted, keepsUsers != false else { return [] }
     let writes: Set<Witness.Kind> = mayWrite == false ? [] : [.userWrites, .openDirectory]
     var kinds: Set<Witness.Kind> = mayWrite == nil ? writes.union([.openFile]) : []
-    if keepsUsers == nil { kinds.formUnion(writes.union([.userReads])) }
+    if keepsUsers == nil { kinds.formUnion(writes.union([.userReads, .aclReads])) }
+    if keepsUsers == nil, mayWrite != false { kinds.insert(.aclWrites) }
     if keepsRoot == nil { kinds.formUnion(writes.union([.userReads, .rootReads])) }
     if keepsRoot == nil, mayWrite != false { kinds.insert(.rootWrites) }
     return kinds
@@ -29,8 +30,8 @@ package struct NodeRights: Codable, Hashable, Sendable {
 
   /// What the MDS allows the node; nil for nothing. The filer then applies the MDS's own options.
   ///
-  /// An unknown right makes no difference to the mode of any object that the MDS has seen. Root is
-  /// the exception, because an object of another user does not prove that it is not squashed.
+  /// An unknown right makes no difference to any object that the MDS has seen. Root is the
+  /// exception, because an object of another user does not prove that it is not squashed.
   package var options: ClientOptions? {
     guard isAdmitted else { return nil }
     var options = ClientOptions()

@@ -1,3 +1,4 @@
+import Exports
 import FoundationEssentials
 import Kerberos
 import NFSv4
@@ -20,11 +21,39 @@ package struct Witness: Codable, Hashable, Sendable {
     case openFile
     /// A directory in which everyone may create names.
     case openDirectory
+    /// Only an ACL lets its `grantee` read it.
+    case aclReads
+    case aclWrites
+  }
+
+  /// A user to whom the filer has given a right that the object's mode does not explain.
+  package struct Grantee: Codable, Hashable, Sendable {
+    let uid: UInt32
+    let gid: UInt32
+    let gids: [UInt32]
+    package let kinds: Set<Kind>
+
+    /// Returns nil if the mode explains the user's rights. Never blocks.
+    package init?(_ sighting: RemoteSighting) {
+      guard let (user, rights) = sighting.grant, user.uid != 0,
+        let mode = sighting.attributes.mode
+      else { return nil }
+      let explained: Set<Kind> = Witness.kinds(of: sighting.attributes)
+      var kinds: Set<Kind> = []
+      if rights.contains(.READ), mode & 4 == 0, !explained.contains(.userReads) {
+        kinds.insert(.aclReads)
+      }
+      if rights.contains(.MODIFY), mode & 2 == 0, !explained.contains(.userWrites) {
+        kinds.insert(.aclWrites)
+      }
+      guard !kinds.isEmpty else { return nil }
+      (uid, gid, gids, self.kinds) = (user.uid, user.gid, user.gids, kinds)
+    }
   }
 
   /// On whose behalf a host asks.
   package enum Caller: Int, CaseIterable, Sendable {
-    /// The owner or, if that is root, a member of the group.
+    /// The grantee, or else the owner or, if that is root, a member of the group.
     case member
     case stranger
     case root
@@ -42,13 +71,14 @@ package struct Witness: Codable, Hashable, Sendable {
   let uid: UInt32
   let gid: UInt32
   let isDirectory: Bool
+  package let grantee: Grantee?
   /// What the filer has replied to the MDS.
   package var replies: Replies = []
 
   package var handle: NfsFh4 { NfsFh4(ByteBuffer(bytes: bytes)) }
 
   /// It may block on the name service.
-  package init(_ handle: NfsFh4, _ found: FileAttributes) {
+  package init(_ handle: NfsFh4, _ found: FileAttributes, grantee: Grantee? = nil) {
     func id(_ owner: OwnerName?, isGroup: Bool) -> UInt32 {
       switch owner {
       case .id(let id): id
@@ -61,10 +91,17 @@ package struct Witness: Codable, Hashable, Sendable {
     uid = id(found.owner, isGroup: false)
     gid = id(found.ownerGroup, isGroup: true)
     isDirectory = found.type == .NF4DIR
+    self.grantee = grantee
   }
 
   package var kinds: Set<Kind> {
-    Self.kinds(mode: mode, isDirectory: isDirectory, hasUser: uid != 0, hasGroup: gid != 0)
+    grantee?.kinds
+      ?? Self.kinds(mode: mode, isDirectory: isDirectory, hasUser: uid != 0, hasGroup: gid != 0)
+  }
+
+  /// Whether the filer has given the member more than a stranger.
+  package var favorsMember: Bool {
+    !replies.isEmpty && Self.advantage(of: .member, in: replies) != 0
   }
 
   /// What an object would reveal as a witness. Never blocks.
@@ -110,6 +147,9 @@ package struct Witness: Codable, Hashable, Sendable {
   }
 
   package func credential(of caller: Caller) -> AuthsysParms {
+    if caller == .member, let grantee {
+      return AuthsysParms(uid: grantee.uid, gid: grantee.gid, gids: grantee.gids)
+    }
     let stranger: UInt32 = Self.strangerID
     return switch caller {
     case .member: AuthsysParms(uid: uid == 0 ? stranger : uid, gid: gid == 0 ? stranger : gid)
