@@ -263,21 +263,6 @@ public final class BlockLinks: Sendable {
         completion: completion))
   }
 
-  /// Calls `body` with a working connection of the kind that carries blocks, if one can be opened.
-  public func withBlockConnection(
-    to member: MemberID, _ body: @escaping @Sendable (RPCConnection) -> Void
-  ) {
-    let name = Name(member: member, lane: .blocks(stripe: 0))
-    let waiting = Waiting(procedure: .NULL, body: ByteBuffer(), timeout: silenceLimit) {
-      _, result in
-      guard case .success = result,
-        case .open(let connection) = self.state.withLock({ $0.links[name]?.state })
-      else { return }
-      body(connection)
-    }
-    call(name, waiting)
-  }
-
   /// Opens any missing connections to `members` and keeps them from expiring. Call it periodically.
   ///
   /// This saves the handshakes on first use. It also matters for throughput: Linux sizes a

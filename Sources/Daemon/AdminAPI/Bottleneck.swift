@@ -8,12 +8,12 @@ public struct Bottleneck: Codable, Hashable, Sendable {
     public enum Kind: String, Codable, Hashable, Sendable { case peer, rack, mds }
 
     public var kind: Kind
-    /// The rate of a typical transfer between the other nodes.
+    /// The rate that its transfers were compared with: what the links usually carry.
     public var usualBytesPerSecond: Int
     /// How much longer its transfers took than they would have at the usual rate. Transfers that
     /// overlap count once.
     public var delaySeconds: Double
-    /// The number of nodes that waited for the culprit, directly or through another node.
+    /// The number of nodes whose downloads were slow because of the culprit.
     public var delayedNodes: Int
 
     /// Creates the description.

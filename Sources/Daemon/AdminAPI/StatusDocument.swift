@@ -101,8 +101,6 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   /// What has limited reads in the last ten minutes. The MDS lists the culprits by the delay that
   /// they caused, and then its peers' own limits, the slowest first.
   public var bottlenecks: [Bottleneck]?
-  /// Why ``bottlenecks`` may lack culprits; nil if nothing keeps the MDS from finding them.
-  public var culpritGap: String?
   /// The state of the election; nil unless the node is an MDS with a `failover` section.
   public var failover: Failover?
   /// What peers could not take, for each export that was used recently; nil except on the MDS.

@@ -1,8 +1,9 @@
 import Glibc
 import NIOCore
+import Placement
 import Support
 
-/// Takes the ``UploadSample``s of a peer or the MDS. It asks the kernel only while blocks are being
+/// Makes the ``UploadSummary`` of a peer or the MDS. It asks the kernel only while blocks are being
 /// sent. This class is thread-safe.
 ///
 /// The times of transfers come from TCP_INFO. Those that the daemon sees would miss the blocks that
@@ -12,7 +13,7 @@ package final class UploadMeter: Sendable {
   private struct Socket {
     let acknowledgedBytes, busyMicroseconds, windowFullMicroseconds: UInt64
     let segmentBytes, inFlightBytes: UInt64
-    let retransmissions, roundTripMicroseconds: UInt32
+    let retransmissions: UInt32
     let isQueued: Bool
     var hasUnsent: Bool
 
@@ -30,22 +31,42 @@ package final class UploadMeter: Sendable {
       segmentBytes = UInt64(words[4])
       inFlightBytes = UInt64(words[6]) * segmentBytes
       retransmissions = words[25]
-      roundTripMicroseconds = words[37]
       hasUnsent = words[36] > 0
       isQueued = UInt64(words[17]) > 2 * UInt64(words[37]) + 5000
     }
   }
 
+  /// The counters of the connections to one downloader.
+  private struct Account {
+    var transfer: UploadSummary.Transfer
+    var retransmittedBytes: UInt64 = 0
+    /// The time during which more data was ready than the network accepted, and the part of it
+    /// during which round trips showed no queue in the network.
+    var backlogMs: UInt64 = 0
+    var unqueuedMs: UInt64 = 0
+
+    /// The transfer with its loss. An overloaded link drops packets too, but from a full queue.
+    var summarized: UploadSummary.Transfer {
+      var result: UploadSummary.Transfer = transfer
+      let percent: Double = 100 * Double(retransmittedBytes) / Double(max(1, transfer.bytes))
+      if percent >= 2, 2 * unqueuedMs > backlogMs { result.lossPercent = UInt8(min(100, percent)) }
+      return result
+    }
+  }
+
   private struct State {
-    /// The connections that are being polled, and whether each carries a test.
-    var watched: [ObjectIdentifier: Bool] = [:]
-    var transfers: [MemberID: UploadSample.Transfer] = [:]
+    /// The connections that are being polled.
+    var watched: Set<ObjectIdentifier> = []
+    var accounts: [MemberID: Account] = [:]
+    /// Whether any bytes were acknowledged since the last sample.
+    var hasSent: Bool = false
     /// The reads in progress, and the time since the last sample during which there were any.
     var disk = (count: 0, since: Instant.zero, total: Duration.zero)
     var last = (time: MonotonicClock.now(), diskWrites: Duration.zero)
     var threads: [Int: ThreadTimes] = [:]
     var activeAt: Instant?
-    var samples: [(end: Instant, sample: UploadSample)] = []
+    /// The waits since the last summary.
+    var summary: UploadSummary = UploadSummary()
 
     mutating func addReads(_ change: Int, now: Instant) {
       if disk.count > 0 { disk.total += max(.zero, now - disk.since) }
@@ -64,16 +85,14 @@ package final class UploadMeter: Sendable {
   package init() {}
 
   /// Watches a connection until it is idle. Call it before a block is written.
-  package func willSend(
-    _ byteCount: Int, to member: MemberID, on channel: any Channel, isTest: Bool = false
-  ) {
+  package func willSend(_ byteCount: Int, to member: MemberID, on channel: any Channel) {
     guard byteCount >= Self.leastBytes else { return }
     let isNew = state.withLock { state in
       // An idle daemon seldom ticks, so its first sample starts here.
-      if state.watched.isEmpty, state.transfers.isEmpty, state.threads.isEmpty {
+      if state.watched.isEmpty, !state.hasSent, state.threads.isEmpty {
         state.last.time = MonotonicClock.now()
       }
-      return state.watched.updateValue(isTest, forKey: ObjectIdentifier(channel)) == nil
+      return state.watched.insert(ObjectIdentifier(channel)).inserted
     }
     guard isNew else { return }
     guard channel.eventLoop.inEventLoop else {
@@ -92,9 +111,9 @@ package final class UploadMeter: Sendable {
 
   private func poll(_ channel: any Channel, to member: MemberID, after last: Socket?) {
     let socket = Socket(channel)
-    if let socket, let last { record(socket, after: last, to: member, on: channel) }
+    if let socket, let last { record(socket, after: last, to: member) }
     guard var socket, last == nil || socket.hasUnsent || socket.inFlightBytes > 0 else {
-      return state.withLock { $0.watched[ObjectIdentifier(channel)] = nil }
+      return state.withLock { _ = $0.watched.remove(ObjectIdentifier(channel)) }
     }
     // The first poll precedes the write of a block.
     if last == nil { socket.hasUnsent = true }
@@ -103,9 +122,7 @@ package final class UploadMeter: Sendable {
     }
   }
 
-  private func record(
-    _ socket: Socket, after last: Socket, to member: MemberID, on channel: any Channel
-  ) {
+  private func record(_ socket: Socket, after last: Socket, to member: MemberID) {
     let bytes = socket.acknowledgedBytes &- last.acknowledgedBytes
     let busy = socket.busyMicroseconds &- last.busyMicroseconds
     let busyMs = UInt32(clamping: busy / 1000)
@@ -114,21 +131,17 @@ package final class UploadMeter: Sendable {
       socket.windowFullMicroseconds &- last.windowFullMicroseconds > busy / 4
       && socket.inFlightBytes < Self.leastBytes
     state.withLock { state in
-      var transfer = state.transfers[member] ?? .init(to: member)
-      if state.watched[ObjectIdentifier(channel)] == true {
-        transfer.isTest = true
-        transfer.roundTripMicroseconds = socket.roundTripMicroseconds
-      }
-      transfer.bytes &+= bytes
-      transfer.busyMs &+= busyMs
-      transfer.retransmittedBytes &+=
+      var account = state.accounts[member] ?? Account(transfer: .init(to: member))
+      account.transfer.bytes &+= bytes
+      account.transfer.busyMs &+= busyMs
+      account.retransmittedBytes &+=
         UInt64(socket.retransmissions &- last.retransmissions) * socket.segmentBytes
       if last.hasUnsent, socket.hasUnsent, !isReceiverSlow {
-        transfer.backlogBytes &+= bytes
-        transfer.backlogMs &+= busyMs
-        if !socket.isQueued { transfer.unqueuedMs &+= busyMs }
+        account.backlogMs += UInt64(busyMs)
+        if !socket.isQueued { account.unqueuedMs += UInt64(busyMs) }
       }
-      state.transfers[member] = transfer
+      state.accounts[member] = account
+      if bytes > 0 { state.hasSent = true }
     }
   }
 
@@ -137,59 +150,48 @@ package final class UploadMeter: Sendable {
   package func tick(diskWrites: Duration = .zero) {
     let now = MonotonicClock.now()
     let isActive = state.withLock { state in
-      if !state.transfers.isEmpty || state.disk.count > 0 { state.activeAt = now }
+      if state.hasSent || state.disk.count > 0 { state.activeAt = now }
       return state.activeAt.map { now - $0 < .seconds(2) } ?? false
     }
     let threads = isActive ? ThreadTimes.all() : [:]
     state.withLock { state in
       state.addReads(0, now: now)
-      // A downloader that acknowledges nothing is unreachable rather than slow.
-      let transfers = state.transfers.values.filter { $0.bytes > 0 }
-        .sorted { $0.busyMs > $1.busyMs }.prefix(UploadSample.transferLimit)
-      var sample = UploadSample(
-        lengthMs: Self.milliseconds((now - state.last.time).inSeconds), transfers: Array(transfers))
-      sample.diskMs = Self.milliseconds(
-        (state.disk.total + diskWrites - state.last.diskWrites).inSeconds)
-      sample.threads = Self.times(of: threads, since: state.threads)
+      let length: Double = (now - state.last.time).inSeconds
+      let times = threads.compactMap { id, now in
+        state.threads[id].map { now.shares(since: $0, seconds: 1) }
+      }.map { $0.running + $0.queued }
+      // A read also takes longer while its thread computes, or waits for a processor.
+      let disk: Double =
+        (state.disk.total + diskWrites - state.last.diskWrites).inSeconds - times.reduce(0, +)
+      if state.hasSent, let busiest = times.max() {
+        if 2 * busiest >= length { state.summary.cpuMs &+= Self.milliseconds(busiest) }
+        if 2 * disk >= length { state.summary.diskMs &+= Self.milliseconds(disk) }
+      }
       // A long read counts when its block is sent.
-      if !transfers.isEmpty || state.disk.count == 0 { state.disk.total = .zero }
-      state.transfers = [:]
+      if state.hasSent || state.disk.count == 0 { state.disk.total = .zero }
+      state.hasSent = false
       state.last = (now, diskWrites)
       state.threads = threads
-      guard !transfers.isEmpty else { return }
-      state.samples.append((now, sample))
-      while state.samples.reduce(0, { $0 + $1.sample.transfers.count }) > UploadSample.transferLimit
-      {
-        state.samples.removeFirst()
-      }
     }
   }
 
-  /// Returns the samples since the last call.
-  package func takeSamples() -> [UploadSample] {
-    state.withLock { state in
-      defer { state.samples = [] }
-      return state.samples.map { end, taken in
-        var sample = taken
-        sample.ageMs = Self.milliseconds((MonotonicClock.now() - end).inSeconds)
-        return sample
-      }
+  /// Returns the uploads since the last call; nil if there were none.
+  /// - Parameter slow: those that the block exchange has found to be slow.
+  package func takeSummary(slow: [SlowUpload]) -> UploadSummary? {
+    var (summary, accounts) = state.withLock { state in
+      (exchange(&state.summary, with: UploadSummary()), exchange(&state.accounts, with: [:]))
     }
+    summary.transfers = Array(
+      accounts.values.map(\.summarized).filter { $0.bytes > 0 }.sorted { $0.busyMs > $1.busyMs }
+        .prefix(UploadSummary.transferLimit))
+    // A downloader that acknowledges nothing is unreachable rather than slow.
+    summary.slow = slow.filter { $0.bytes > 0 || accounts[$0.to]?.transfer.bytes ?? 0 > 0 }
+    return summary.transfers.isEmpty && summary.slow.isEmpty ? nil : summary
   }
 
   /// The table sizes (docs/internals/code.md).
   package var tableSizes: [TableSize] {
-    state.withLock { [TableSize("upload_samples", $0.watched.count + $0.samples.count)] }
-  }
-
-  private static func times(of threads: [Int: ThreadTimes], since last: [Int: ThreadTimes])
-    -> UploadSample.Threads?
-  {
-    let times = threads.compactMap { id, now in last[id].map { now.shares(since: $0, seconds: 1) } }
-    guard let busiest = times.map({ $0.running + $0.queued }).max() else { return nil }
-    return UploadSample.Threads(
-      runningMs: milliseconds(times.reduce(0) { $0 + $1.running }),
-      queuedMs: milliseconds(times.reduce(0) { $0 + $1.queued }), busiestMs: milliseconds(busiest))
+    state.withLock { [TableSize("upload_samples", $0.watched.count + $0.accounts.count)] }
   }
 
   private static func milliseconds(_ seconds: Double) -> UInt32 {

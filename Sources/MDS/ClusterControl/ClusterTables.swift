@@ -43,7 +43,6 @@ package struct ClusterTables: Sendable {
       wantsReads: isRecording ? true : nil)
     reply.protocolVersion = reports.protocolVersion
     reply.culprits = reports.culprits(for: member)
-    reply.linkTest = reports.linkTests[member]
     return reply
   }
 

@@ -140,8 +140,7 @@ package final class MetadataCluster: ClusterSource {
     let time = EventLog.wallClock()
     let reads = report.reads.take()
     let decisions = report.decisions.take()
-    culprits.add(report.uploads ?? [], by: member, in: state, now: now)
-    report.uploads?.removeAll()
+    culprits.add(report.sending.take(), by: member, in: state, now: now)
     let (work, exports) = state.withLock { state in
       let isKnown = state.reports.reported(report, by: member, now: now)
       if let reads { state.reads.reported(reads, by: member, time: time, now: now) }

@@ -35,7 +35,6 @@ struct MetadataStatus: ServingLeader {
   private let peerProblems: @Sendable () -> [Problem]
   private let versions: @Sendable () -> (protocol: UInt32, peers: [String: Int])
   private let bottlenecks: @Sendable () -> [Bottleneck]
-  private let culpritGap: @Sendable () -> String?
   let culprits: @Sendable () -> [Bottleneck]
   private let spared: @Sendable () -> Savings?
   let tableSizes: @Sendable () -> [TableSize]
@@ -59,7 +58,6 @@ struct MetadataStatus: ServingLeader {
     }
     versions = { cluster.state.withLock { ($0.reports.protocolVersion, $0.reports.versions) } }
     bottlenecks = { cluster.state.withLock { $0.reports }.bottlenecks(now: cluster.now) }
-    culpritGap = { cluster.state.withLock { $0.reports }.culpritGap(now: cluster.now) }
     culprits = {
       let now = cluster.now
       return cluster.state.withLock { $0.reports.listedCulprits(now: now) }
@@ -130,7 +128,6 @@ struct MetadataStatus: ServingLeader {
     document.sharing = service.sharing.documents
     document.filers = service.sharing.filers
     document.bottlenecks = bottlenecks()
-    document.culpritGap = culpritGap()
     document.spared = spared() ?? Savings()
     document.hostShares = hostShares
     return document

@@ -61,7 +61,6 @@ struct PeerReporter: Sendable {
     var interval = 1.0
     var last: (report: PeerReport, reply: ReportReply)?
     var emptyCount = 0
-    var lastTest: ReportReply.LinkTest?
     var startPause = Duration.zero
     while true {
       let starting = registeredAt.flatMap { status.ready.reason(after: $0) == nil ? nil : $0 }
@@ -107,11 +106,6 @@ struct PeerReporter: Sendable {
       list(probeFailures: reply.probeFailures)
       status.kerberos.keys.isRequired = reply.usesKerberos == true
       status.monitor.culprits.withLock { $0 = reply.culprits ?? [] }
-      if let test = reply.linkTest, test != lastTest {
-        lastTest = test
-        status.exchange.control.recordActivity()
-        LinkTester(links: links, meter: status.counters.uploads).test(to: test.to)
-      }
       let filers = (reply.farFilers ?? []).map {
         ($0.export, Duration.milliseconds($0.milliseconds))
       }
@@ -250,7 +244,7 @@ extension PeerStatus {
     report.acceptsKerberos = kerberos.keys.isUsable ? true : nil
     report.problems = reportedProblems
     report.bottleneck = monitor.bottleneck
-    report.uploads = counters.uploads.takeSamples()
+    report.sending = counters.uploads.takeSummary(slow: exchange.takeSlowUploads())
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count
     report.latencies = Dictionary(counters.latencies) { first, _ in first }

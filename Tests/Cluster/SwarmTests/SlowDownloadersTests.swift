@@ -40,6 +40,18 @@ import Testing
     #expect(observe(incoming: 2).slowest == nil, "socket buffers measure nothing")
   }
 
+  @Test("slow periods are handed over once, with the rate that they were compared with")
+  func slowUploads() {
+    var (slow, fast): (DownloaderSpeeds, DownloaderSpeeds) = (observe(count: 2), observe(count: 15))
+    let upload: SlowUpload = SlowUpload(
+      to: member(2), bytes: 2 * blockBytes, seconds: Duration.milliseconds(300).inSeconds,
+      usualBytesPerSecond: slow.bytesPerSecond)
+    let taken: [[SlowUpload]] = [
+      slow.takeSlowUploads(), slow.takeSlowUploads(), fast.takeSlowUploads(),
+    ]
+    #expect(taken == [[upload], [], []])
+  }
+
   @Test("a busy uploader reports only what its waits for a processor cannot explain")
   func busy() {
     #expect(observe(slack: .seconds(10)).slowest == member(2))

@@ -77,21 +77,29 @@ extension ProcessTests {
     @Test("the MDS names a peer whose slow uplink delays another, and not the one that waits")
     func culprit() async throws {
       let cluster = try await Cluster.create(peerCount: 3)
-      try Noise.write(Cluster.largeBytes, seed: 1, to: cluster.exportPath + "/large")
       let mds = try await cluster.mds.start()
       for peer in cluster.peers { _ = try await peer.start() }
-      try await cluster.peerNode.inside { try PeerReader(cluster).readWhole() }
       try await cluster.peerNode.run(
-        "tc qdisc replace dev eth0 root tbf rate 8mbit burst 72k latency 25ms"
+        "tc qdisc replace dev eth0 root tbf rate 4mbit burst 72k latency 25ms"
           .split(separator: " ").map(String.init))
       let waiting = cluster.nodes[1]
-      try await waiting.inside { try PeerReader(cluster, at: waiting).readWhole() }
-      try await eventually("the MDS lists a slow node", within: .seconds(60)) {
-        try await !mds.problems("node_slow").isEmpty
+      // The reader may leave the slow peer so soon that one file causes too short a delay.
+      var fileCount: UInt64 = 0
+      try await eventually("the MDS lists a slow node", within: .seconds(80)) {
+        fileCount += 1
+        let file: String = "part\(fileCount)"
+        try Noise.write(Cluster.largeBytes, seed: fileCount, to: cluster.exportPath + "/" + file)
+        try await cluster.peerNode.inside { try PeerReader(cluster, file: file).readWhole() }
+        try await waiting.inside { try PeerReader(cluster, file: file, at: waiting).readWhole() }
+        return try await !mds.problems("node_slow").isEmpty
       }
       let name = try await cluster.peer.status().name
       let document = try ClusterDocument(json: try await mds.get("/v1/cluster"))
-      #expect(document.culprits.map { [$0.node, $0.limit] } == [[name, "uplink"]])
+      // An unoptimized MDS that compresses several files can be listed for its processors.
+      let culprits: [Bottleneck] = document.culprits.filter { $0.culprit?.kind != .mds }
+      #expect(culprits.map(\.node) == [name])
+      // Which end is slow shows only if the reader has tried another source.
+      #expect(culprits.allSatisfy { ["uplink", "link"].contains($0.limit) })
       #expect(document.peers.filter { !$0.warnings.isEmpty }.map(\.name) == [name])
     }
 

@@ -211,8 +211,8 @@ struct StormRun {
       try await measureLate(late, before: before, since: start, &measurement)
     }
     if options.culprits {
-      // The MDS waits for all reports, has the suspects' links tested, and waits again.
-      try await Task.sleep(for: .seconds(14))
+      // The MDS needs the peers' next reports, and then gossip's conclusions about them.
+      try await Task.sleep(for: .seconds(8))
       measurement.culprits = try await mds.status().bottlenecks?.filter { $0.culprit != nil }
         .map { "\($0.node) (\($0.limit)): \($0.detail)" }
     }

@@ -755,6 +755,9 @@ public struct Exchange: Sendable {
   /// Returns a sample of the tracker's parent assignments since the last call.
   public mutating func takeDecisions() -> [Decision] { tracker.decisions.take() }
 
+  /// Returns the periods since the last call in which uploads were slow.
+  public mutating func takeSlowUploads() -> [SlowUpload] { uploads.speeds.takeSlowUploads() }
+
   /// The table sizes (docs/internals/code.md).
   public var tableSizes: [TableSize] {
     let local = [

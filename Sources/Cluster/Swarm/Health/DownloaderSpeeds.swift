@@ -1,3 +1,4 @@
+import Placement
 import Support
 
 /// Detects uploads that are many times slower than this member's link should allow, and decides
@@ -65,6 +66,8 @@ struct DownloaderSpeeds: Sendable {
   private var total = RecentRate()
   /// The end of the last period in which this member counted as the cause.
   private var slowUntil: Instant?
+  /// The slow periods that the MDS has not been told of, by downloader.
+  private var slowUploads: [MemberID: SlowUpload] = [:]
 
   /// The number of members with findings.
   var count: Int { findings.count }
@@ -181,6 +184,16 @@ struct DownloaderSpeeds: Sendable {
       findings[member] = Finding(isFar: run.isFar, start: start, at: now)
     }
     findings[member]?.at = now
+    let known = slowUploads[member]
+    guard known != nil || slowUploads.count < SlowUpload.limit else { return }
+    slowUploads[member] = SlowUpload(
+      to: member, bytes: (known?.bytes ?? 0) &+ run.sentBytes,
+      seconds: (known?.seconds ?? 0) + (now - run.since).inSeconds, usualBytesPerSecond: reference)
+  }
+
+  /// Returns the slow periods since the last call.
+  mutating func takeSlowUploads() -> [SlowUpload] {
+    exchange(&slowUploads, with: [:]).values.sorted { $0.to < $1.to }
   }
 
   private mutating func restartRun(of member: MemberID, now: Instant) {

@@ -39,6 +39,13 @@ public struct TierTracker: Hashable, Sendable {
   public var reach: Distance
 }
 
+/// The cause of slow uploads from one member to another.
+public enum SlowEnd: Hashable, Sendable {
+  case uploader, downloader
+  /// The link into the downloader's rack.
+  case rack
+}
+
 /// One member's view of the cluster's topology, and the assignment of chunks to trackers.
 ///
 /// A chunk has one tracker in each tier that the member belongs to: its zone and the whole cluster.
@@ -324,6 +331,26 @@ public struct Neighborhood: Sendable {
   func isReportedByOthers(_ id: MemberID) -> Bool {
     downloaders.isReported(id, byOtherThan: local)
       || isFar(id) && racks[id].map(downloaders.slowRacks.contains) == true
+  }
+
+  /// Returns what gossip has shown to be the cause of slow uploads; nil if it may be either end.
+  /// - Parameter usualBytesPerSecond: the rate that the uploader compared them with.
+  public func slowEnd(from uploader: MemberID, to member: MemberID, usualBytesPerSecond: Double)
+    -> SlowEnd?
+  {
+    if areInOtherRacks(uploader, member), racks[member].map(downloaders.slowRacks.contains) == true
+    {
+      return .rack
+    }
+    // A member that cannot leave its only source also calls itself slow, so that is no evidence.
+    let witnesses: [MemberID] = downloaders.witnesses(of: member)
+    if isSeenToBeSlow(member), witnesses.count > 1 || witnesses.first == origin {
+      return .downloader
+    }
+    // An uploader withdraws its report once the downloader has proved to be fast elsewhere.
+    let capacity: Double = members[uploader]?.capacityBytesPerSecond ?? 0
+    let isLow: Bool = capacity > 0 && capacity * SlowRate.factor < usualBytesPerSecond
+    return isLow && !witnesses.contains(uploader) ? .uploader : nil
   }
 
   func isServing(_ id: MemberID) -> Bool { members[id]?.isServing == true }

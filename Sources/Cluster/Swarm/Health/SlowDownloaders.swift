@@ -64,6 +64,11 @@ struct SlowDownloaders: Sendable {
     return exchange(&slow, with: Set(weights.filter { $0.value > 1 }.keys)) != slow
   }
 
+  /// Returns the members that report a downloader, other than itself.
+  func witnesses(of member: MemberID) -> [MemberID] {
+    reports.filter { $0.value.downloader == member && $0.key != member }.map(\.key)
+  }
+
   /// Returns whether a member other than `uploader` reports a downloader.
   func isReported(_ member: MemberID, byOtherThan uploader: MemberID) -> Bool {
     reports.contains { $0.value.downloader == member && $0.key != uploader }

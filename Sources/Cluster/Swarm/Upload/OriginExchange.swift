@@ -68,6 +68,9 @@ public struct OriginExchange: Sendable {
   /// Returns a sample of the redirect decisions since the last call.
   public mutating func takeDecisions() -> [Decision] { tracker.decisions.take() }
 
+  /// Returns the periods since the last call in which uploads were slow.
+  public mutating func takeSlowUploads() -> [SlowUpload] { uploads.speeds.takeSlowUploads() }
+
   /// Removes a member that failed or left. Its queued requests get a busy reply, so it retries if
   /// it is still alive.
   public mutating func remove(_ id: MemberID) -> [UploadDirective] {

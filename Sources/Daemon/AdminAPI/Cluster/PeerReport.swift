@@ -121,8 +121,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var problems: [Problem] = []
   /// What has recently limited its clients' reads, if anything.
   public var bottleneck: Bottleneck?
-  /// Its uploads since the last report.
-  public var uploads: [UploadSample]?
+  /// Its uploads since the last report; nil if there were none.
+  public var sending: UploadSummary?
   /// The number of clients that have a session.
   public var clients = 0
   /// The number of files that the peer may read on behalf of clients, or nil if not reported.
@@ -220,27 +220,10 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var usesKerberos: Bool?
   /// The culprits that concern the peer, dated by its own uptime; nil if there is none.
   public var culprits: [Bottleneck]?
-  /// The test that the peer is to run, unless it has already; nil if there is none.
-  public var linkTest: LinkTest?
   /// The version of the protocol that all members speak.
   public var protocolVersion: UInt32?
   /// The exports whose filers are far from the MDS; nil if there is none.
   public var farFilers: [FarFiler]?
-
-  /// A request to send 2 MiB to a member. The transfer shows whether the links between both are
-  /// slow, where the transfers of blocks leave that open.
-  public struct LinkTest: Codable, Hashable, Sendable {
-    /// The receiver. The highest ID stands for the MDS.
-    public var to: MemberID
-    /// Distinguishes the test from earlier ones.
-    public var number: Int
-
-    /// Creates a request.
-    public init(to: MemberID, number: Int) {
-      self.to = to
-      self.number = number
-    }
-  }
 
   /// The distance to the filer of an export.
   public struct FarFiler: Codable, Hashable, Sendable {

@@ -21,57 +21,37 @@ extension PeerReportTable {
   }
 
   /// Replaces the culprits. Those that have left or stopped reporting delay no other node.
-  mutating func list(_ findings: [CulpritFinder.Finding], now: Instant) {
+  mutating func list(_ findings: [CulpritList.Finding], now: Instant) {
     let names = findings.isEmpty ? [:] : distinctNames
-    func name(_ part: CulpritFinder.Part) -> String? {
-      switch part {
-      case .intoRack(let rack), .outOfRack(let rack): return rack
-      case .cpu(let id), .disk(let id), .uplink(let id), .downlink(let id):
-        if id == CulpritFinder.mds { return "mds" }
-        return entries[id].flatMap { now - $0.heard <= silence ? names[id] : nil }
-      }
+    func name(_ id: MemberID) -> String? {
+      if id == CulpritList.mds { return "mds" }
+      return entries[id].flatMap { now - $0.heard <= silence ? names[id] : nil }
     }
     culprits = findings.compactMap { finding in
+      var finding = finding
+      let node: String? =
+        switch finding.part {
+        case .rack(let rack): rack
+        case .sender(let id), .receiver(let id): name(id)
+        }
       let other = finding.alternative.flatMap(name)
-      guard let node = name(finding.part), finding.alternative == nil || other != nil else {
-        return nil
+      guard let node, finding.alternative == nil || other != nil else { return nil }
+      if case .receiver(let id) = finding.part {
+        finding.reason = ownReason(of: id, since: finding.since) ?? finding.reason
       }
       let entry = finding.entry(for: node, or: other, uptime: finding.time - start)
       return Culprit(entry: entry, member: finding.part.member, time: finding.time)
     }
     if !culprits.isEmpty { hadCulpritAt = now }
-    if culprits.contains(where: { $0.member != CulpritFinder.mds }) { slowReads = nil }
+    if culprits.contains(where: { $0.member != CulpritList.mds }) { slowReads = nil }
   }
 
-  /// Asks peers to test links. Each test's other end is a peer that is not under suspicion, if
-  /// possible in the same rack, so that the test crosses no other suspect.
-  mutating func test(
-    _ links: [CulpritFinder.Part], suspects: Set<CulpritFinder.Part>, now: Instant
-  ) {
-    let number = Int((now - start).inSeconds)
-    linkTests = linkTests.filter { .seconds(number - $0.value.number) < silence }
-    guard !links.isEmpty else { return }
-    let suspected = Set(suspects.compactMap(\.member))
-    let helpers = entries.filter { !suspected.contains($0.key) && now - $0.value.heard <= silence }
-      .map { (id: $0.key, rack: $0.value.report.rackName) }.shuffled()
-    func helper(where matches: (_ rack: String) -> Bool) -> MemberID? {
-      helpers.first { matches($0.rack) && linkTests[$0.id]?.number != number }?.id
-    }
-    func neighbor(of id: MemberID) -> MemberID? {
-      helper { $0 == entries[id]?.report.rackName } ?? helper { _ in true }
-    }
-    for link in links {
-      let (from, to): (MemberID?, MemberID?) =
-        switch link {
-        case .uplink(let id): (id, neighbor(of: id) ?? CulpritFinder.mds)
-        case .downlink(let id): (neighbor(of: id), id)
-        case .intoRack(let rack): (helper { $0 != rack }, helper { $0 == rack })
-        case .outOfRack(let rack): (helper { $0 == rack }, helper { $0 != rack })
-        case .cpu, .disk: (nil, nil)
-        }
-      guard let from, let to, entries[from] != nil else { continue }
-      linkTests[from] = ReportReply.LinkTest(to: to, number: number)
-    }
+  /// Returns whether a peer's processors or disk have limited its own clients since some time.
+  private func ownReason(of peer: MemberID, since: Instant) -> CulpritList.Reason? {
+    guard let known = entries[peer], let own = known.report.bottleneck else { return nil }
+    let age: Int = known.uptime.seconds.growth(since: own.uptimeSeconds)
+    guard known.uptime.at - .seconds(age) >= since else { return nil }
+    return ["cpu": .cpu, "cache_disk": .disk][own.limit]
   }
 
   /// The nodes and racks that have recently delayed others, the worst first.
@@ -79,12 +59,6 @@ extension PeerReportTable {
     culprits.map {
       $0.entry.listed(for: $0.entry.node, uptimeSeconds: Int((now - start).inSeconds))
     }
-  }
-
-  /// Says why culprits may be missing; nil if they are not.
-  package func culpritGap(now: Instant) -> String? {
-    guard let uploadsDroppedAt, now - uploadsDroppedAt < CulpritFinder.memory else { return nil }
-    return "slow nodes may not be named, because there were too many transfers to judge"
   }
 
   /// The worst culprits for a peer's own status, dated by its uptime. Only a peer that is involved
@@ -109,7 +83,7 @@ extension PeerReportTable {
       problem.remedy = culprit.entry.remedy
       return problem
     }
-    let isExplained = culprits.contains { $0.member != CulpritFinder.mds }
+    let isExplained = culprits.contains { $0.member != CulpritList.mds }
     guard !isExplained, let slowReads, now - slowReads.time < .seconds(60) else {
       return problems
     }
@@ -118,24 +92,25 @@ extension PeerReportTable {
   }
 }
 
-extension CulpritFinder.Finding {
+extension CulpritList.Finding {
   fileprivate func entry(for node: String, or other: String?, uptime: Duration) -> Bottleneck {
     let rates = "\(megabits(bytesPerSecond)) instead of \(megabits(usualBytesPerSecond)) Mbit/s"
-    var (limit, detail, remedy) = (self.limit, "its \(part.noun) delivered \(rates)", self.remedy)
-    if let other, let alternative {
+    var (limit, detail, remedy) = (self.limit, "its \(noun) delivered \(rates)", self.remedy)
+    if let other {
       limit = "link"
-      detail = "either its \(part.noun) or the \(alternative.noun) of \(other) delivered \(rates)"
+      detail = "either its \(noun) or the downlink of \(other) delivered \(rates)"
       remedy = "measure the links of both against a third node, as with iperf3"
-    } else if let loss {
+    } else if reason == .loss {
       limit = "packet_loss"
-      detail =
-        "its \(part.noun) lost \(Int(min(1, loss) * 100))% of the data and delivered \(rates)"
+      detail = "its \(noun) lost \(lossPercent)% of the data and delivered \(rates)"
       remedy = "check the cable, the switch port and the error counters (ip -s link, ethtool -S)"
     }
     let nodes = delayedNodes == 1 ? "1 node" : "\(delayedNodes) nodes"
+    let span: Int = Int(max(delaySeconds, (time - since).inSeconds).rounded(.up))
+    detail += ", which delayed \(nodes) by \(tenths(delaySeconds)) s within \(span) s"
     var entry = Bottleneck(
-      limit: limit, detail: "\(detail), which delayed \(nodes) by \(tenths(delaySeconds)) s",
-      remedy: remedy, bytesPerSecond: Int(bytesPerSecond), uptimeSeconds: Int(uptime.inSeconds))
+      limit: limit, detail: detail, remedy: remedy, bytesPerSecond: Int(bytesPerSecond),
+      uptimeSeconds: Int(uptime.inSeconds))
     entry.node = node
     entry.culprit = Bottleneck.Culprit(
       kind: isMDS ? .mds : part.member == nil ? .rack : .peer,
@@ -144,15 +119,15 @@ extension CulpritFinder.Finding {
     return entry
   }
 
-  private var isMDS: Bool { part.member == CulpritFinder.mds }
+  private var isMDS: Bool { part.member == CulpritList.mds }
 
   private var limit: String {
-    switch part {
-    case .cpu: "cpu"
-    case .disk: isMDS ? "storage" : "cache_disk"
-    case .uplink: "uplink"
-    case .downlink: "downlink"
-    case .intoRack, .outOfRack: "rack_link"
+    switch (reason, part) {
+    case (.cpu?, _): "cpu"
+    case (.disk?, _): isMDS ? "storage" : "cache_disk"
+    case (_, .sender): "uplink"
+    case (_, .receiver): "downlink"
+    case (_, .rack): "rack_link"
     }
   }
 
@@ -160,27 +135,24 @@ extension CulpritFinder.Finding {
     let warm = "run 'p2pnfs warm' before the job"
     let drain = "; until then, run 'p2pnfs drain' on that node"
     let link = "check the link's speed (ethtool), its traffic shaping and its other traffic"
-    return switch part {
-    case .cpu where isMDS: "\(warm), or give the MDS more processors"
-    case .disk where isMDS: "\(warm), or make the exported storage faster"
-    case .uplink where isMDS, .downlink where isMDS: "\(warm), or give the MDS a faster link"
-    case .cpu: "check the jobs on the node, and the peer's CPU weight and limit" + drain
-    case .disk: "check the disk of cache.path, or move the cache to a faster one" + drain
-    case .uplink, .downlink: link + drain
-    case .intoRack, .outOfRack: "check the link between the rack and the others, or \(warm)"
+    return switch (reason, part) {
+    case (.cpu?, _) where isMDS: "\(warm), or give the MDS more processors"
+    case (.disk?, _) where isMDS: "\(warm), or make the exported storage faster"
+    case _ where isMDS: "\(warm), or give the MDS a faster link"
+    case (.cpu?, _): "check the jobs on the node, and the peer's CPU weight and limit" + drain
+    case (.disk?, _): "check the disk of cache.path, or move the cache to a faster one" + drain
+    case (_, .sender), (_, .receiver): link + drain
+    case (_, .rack): "check the link between the rack and the others, or \(warm)"
     }
   }
-}
 
-extension CulpritFinder.Part {
-  fileprivate var noun: String {
-    switch self {
-    case .cpu: "CPU"
-    case .disk(let id): id == CulpritFinder.mds ? "storage" : "cache disk"
-    case .uplink: "uplink"
-    case .downlink: "downlink"
-    case .intoRack: "link from other racks"
-    case .outOfRack: "link to other racks"
+  private var noun: String {
+    switch (reason, part) {
+    case (.cpu?, _): "CPU"
+    case (.disk?, _): isMDS ? "storage" : "cache disk"
+    case (_, .sender): "uplink"
+    case (_, .receiver): "downlink"
+    case (_, .rack): "link from other racks"
     }
   }
 }

@@ -87,10 +87,6 @@ package struct PeerReportTable: Sendable {
   var culprits: [Culprit] = []
   /// When there last was one.
   var hadCulpritAt: Instant?
-  /// When there last were too many uploads to judge.
-  var uploadsDroppedAt: Instant?
-  /// The tests that peers are asked to run, by sender.
-  var linkTests: [MemberID: ReportReply.LinkTest] = [:]
   /// The latency of all READs since the last sample of `history`.
   private var recentReads = Latencies()
   /// The last such latency whose p99 reached `slowReadSeconds`.

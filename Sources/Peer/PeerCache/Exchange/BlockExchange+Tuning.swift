@@ -18,6 +18,11 @@ extension BlockExchange {
   /// The policy that overrides the configuration file, if any.
   package var policy: Policy? { state.withLock { $0.policy } }
 
+  /// Returns the periods since the last call in which uploads were slow.
+  package func takeSlowUploads() -> [SlowUpload] {
+    state.withLock { $0.exchange.takeSlowUploads() }
+  }
+
   /// Returns the latest tracker decisions that this peer has made since the last call.
   package func takeDecisions() -> [DecisionDocument] {
     let now = MonotonicClock.now()

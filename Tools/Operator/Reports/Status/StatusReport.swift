@@ -105,7 +105,6 @@ public struct StatusReport: Sendable {
       let list = peers.map { "\($0.value) of version \($0.key)" }.joined(separator: ", ")
       lines.append("protocol \(version) is in use" + (peers.isEmpty ? "" : "; peers: \(list)"))
     }
-    if let gap = document.culpritGap { lines.append(gap) }
     if let failover = document.failover {
       let standbys = failover.standbys.isEmpty ? "none" : failover.standbys.joined(separator: ", ")
       lines += [
