@@ -19,6 +19,18 @@ public protocol BlockingConnection: AnyObject {
   /// Sends a call without adding protection, and returns its results as they arrive.
   /// - Throws: if the connection fails or the server does not accept the call.
   func exchange(_ call: RPCCall) throws -> ByteBuffer
+
+  /// Sends a COMPOUND of a ``PlainClient``, and evaluates `arguments` for each attempt.
+  /// - Throws: if the connection fails or the server does not accept the call.
+  func compound(_ arguments: @autoclosure () -> ByteBuffer, as credential: OpaqueAuth) throws
+    -> ByteBuffer
+
+  /// Inspects the reply to a COMPOUND in a session, before a ``PlainClient`` decodes it.
+  /// - Throws: if the reply is malformed.
+  static func check(_ reply: ByteBuffer) throws
+
+  /// Returns what a ``PlainClient`` throws when an operation fails.
+  static func failure(_ error: CompoundError) -> any Error
 }
 
 extension BlockingConnection {

@@ -4,28 +4,19 @@ import NFSv4
 import NIOCore
 import ONCRPC
 
-/// The NFSv4.1 client of the tests and the fuzzer: one session on one connection.
+/// The client of the tests and the fuzzer. It repeats no call, so a test sees exactly what the
+/// server sent.
 ///
-/// It never recovers from an error and does not reply to callbacks, so a test sees exactly what the
-/// server sent. Calls block, and only one thread may use a client. Unless stated otherwise, a
-/// method throws `CompoundError` if an operation fails, and ``RawConnection/Failure`` if the
-/// connection fails or the reply is malformed.
-public final class RawClient: BlockingClient {
-  /// An open file.
-  public typealias File = (handle: NfsFh4, stateid: Stateid4)
+/// Unless stated otherwise, a method throws `CompoundError` if an operation fails, and
+/// ``RawConnection/Failure`` if the connection fails or the reply is malformed.
+public typealias RawClient = PlainClient<RawConnection>
 
+extension RawClient {
   /// The credential of the user root.
   public static let root = AuthsysParms(machinename: Array("test".utf8), uid: 0, gid: 0).credential
 
-  /// The connection on which the client sends its calls.
-  public let connection: RawConnection
-  /// The session. A test may change its sequence IDs.
-  public var session: RawSession
-  /// The credential of later calls.
-  public var credential = RawClient.root
   /// The error from the last LAYOUTGET that returned no layout.
-  public private(set) var layoutRefusal: Nfsstat4?
-
+  public var layoutRefusal: Nfsstat4? { connection.layoutRefusal }
   /// The client's identity.
   public var owner: ClientOwner4 { session.parameters.owner }
   /// The client ID that the server assigned.
@@ -34,23 +25,20 @@ public final class RawClient: BlockingClient {
   /// Creates a session as root, and does not send RECLAIM_COMPLETE.
   /// - Parameter sequence: the sequence number for CREATE_SESSION if the server already knows the
   ///   client.
-  public init(
+  public convenience init(
     _ connection: RawConnection, parameters: SessionParameters, sequence: UInt32? = nil
   ) throws {
-    self.connection = connection
     // Like Linux, a client with krb5i or krb5p asks for SP4_MACH_CRED.
     let protection: StateProtect4A =
       (connection.kerberos?.service ?? .RPC_GSS_SVC_NONE) == .RPC_GSS_SVC_NONE
       ? .none : .machCred(StateProtectOps4(mustEnforce: Bitmap4(), mustAllow: Bitmap4(.max, .max)))
-    session = try RawSession(parameters, sequence: sequence, protection: protection) {
-      try connection.results(of: connection.compoundCall($0, as: RawClient.root))
-    }
+    try self.init(
+      connection, parameters: parameters, sequence: sequence, protection: protection, as: Self.root)
   }
 
   /// Creates a client that uses the session of `other` on a separate connection.
-  public init(_ connection: RawConnection, sharing other: RawClient) {
-    self.connection = connection
-    session = other.session
+  public convenience init(_ connection: RawConnection, sharing other: RawClient) {
+    self.init(connection, session: other.session, as: Self.root)
   }
 
   /// Creates a session and sends RECLAIM_COMPLETE.
@@ -99,56 +87,12 @@ public final class RawClient: BlockingClient {
     return parameters
   }
 
-  // MARK: Any operation
-
   /// Returns the RPC call for an encoded COMPOUND, without sending it.
   public func call(_ compound: ByteBuffer) -> RPCCall {
     connection.compoundCall(compound, as: credential)
   }
 
-  /// Sends one operation without SEQUENCE.
-  @discardableResult
-  public func alone<Op: NfsOperation>(
-    _ operation: Op.Type, _ arguments: Op.Arguments
-  ) throws -> Op.Resok {
-    try RawSession.alone(operation, arguments, minorversion: session.parameters.minorversion) {
-      try connection.results(of: call($0))
-    }
-  }
-
-  /// Encodes SEQUENCE with the slot's next sequence ID, followed by the operations that `build`
-  /// appends.
-  public func request(slot: Int = 0, _ build: (inout CompoundBuilder) -> Void) -> ByteBuffer {
-    // `build` may read this client's properties, so it must not run during a mutation of `session`.
-    var advanced = session
-    defer { session = advanced }
-    return advanced.request(slot: slot, build)
-  }
-
-  /// Runs a COMPOUND in the session, and checks that the whole reply is well-formed.
-  /// - Returns: the results after SEQUENCE's. Only a failure of SEQUENCE is thrown.
-  @discardableResult
-  public func compound(_ build: (inout CompoundBuilder) -> Void) throws -> CompoundResults {
-    let reply = try connection.results(of: call(request(build)))
-    try ReplyShape.check(reply)
-    var results = try CompoundResults(reply)
-    _ = try results.next(SEQUENCE.self)
-    return results
-  }
-
-  public func call<Value>(_ build: (inout CompoundBuilder) -> Void, read: Reader<Value>) throws
-    -> Value
-  {
-    var results = try compound(build)
-    return try read(&results)
-  }
-
   // MARK: Files
-
-  /// Sends RECLAIM_COMPLETE. It is not an error if another session of the client has sent it.
-  public func completeReclaims() throws {
-    try compound { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }
-  }
 
   /// Returns the arguments of an OPEN of an existing file that declines delegations.
   public func opening(_ name: String, access: UInt32 = OPEN4.SHARE_ACCESS_READ) -> OPEN4args {
@@ -164,13 +108,7 @@ public final class RawClient: BlockingClient {
   ) throws -> File {
     var names = path.split(separator: "/")
     let arguments = opening(String(names.popLast() ?? ""), access: access)
-    return try walk(names, from: directory) {
-      $0.append(OPEN.self, arguments)
-      $0.append(GETFH.self, Void4())
-    } read: { results throws(CompoundError) in
-      let stateid = try results.next(OPEN.self).stateid
-      return (try results.next(GETFH.self).object.detached(), stateid)
-    }
+    return try open(arguments, below: names, from: directory).file
   }
 
   /// Writes to stable storage at offset 0.
@@ -228,13 +166,12 @@ public final class RawClient: BlockingClient {
   public func layout(of file: File) throws -> (file: File, device: Deviceid4)? {
     let arguments = LAYOUTGET4args(reading: file.stateid, minlength: 0)
     do {
-      let segment = try perform(LAYOUTGET.self, arguments, on: file.handle).layout.first
-      guard let layout = try segment.map({ try NfsvFileLayout4(xdr: $0.content.body) }),
+      guard let layout = try fileLayout(arguments, of: file.handle),
         let handle = layout.fhList.first
       else { return nil }
       return ((handle.detached(), file.stateid), layout.deviceid)
     } catch CompoundError.status(let status, operation: .OP_LAYOUTGET) {
-      layoutRefusal = status
+      connection.layoutRefusal = status
       return nil
     }
   }

@@ -1,6 +1,7 @@
 import ClusterWire
 import Glibc
 import NFSClient
+import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
@@ -27,6 +28,8 @@ public final class RawConnection: BlockingConnection {
   /// Called after a call is sent, before waiting for its reply.
   public var onSent: (() -> Void)?
   public var kerberos: GSSClient?
+  /// The error from the last LAYOUTGET of a ``RawClient`` that returned no layout.
+  var layoutRefusal: Nfsstat4?
 
   /// Takes ownership of a connected, blocking socket.
   /// - Parameter address: the server's address, for error messages.
@@ -143,6 +146,18 @@ public final class RawConnection: BlockingConnection {
     guard reply.status == .success else { throw Failure("\(reply.status)") }
     return reply.results
   }
+
+  /// Sends a COMPOUND once, whatever its status.
+  public func compound(_ arguments: @autoclosure () -> ByteBuffer, as credential: OpaqueAuth) throws
+    -> ByteBuffer
+  {
+    try results(of: compoundCall(arguments(), as: credential))
+  }
+
+  /// Checks that the whole reply is well-formed.
+  public static func check(_ reply: ByteBuffer) throws { try ReplyShape.check(reply) }
+
+  public static func failure(_ error: CompoundError) -> any Error { error }
 
   /// Returns a call of the block program, with a new transaction ID.
   public func blockCall(_ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer) -> RPCCall {

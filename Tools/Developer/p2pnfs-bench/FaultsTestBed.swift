@@ -100,7 +100,7 @@ struct FaultsTestBed: Sendable {
       try await readByAll(number)
       times.append(
         try await origin.inside {
-          let client = PlainClient(
+          let client = SessionFactory(
             ServerAddress(host: origin.address),
             as: ClientIdentity(name: "writer\(number)", verifier: 1))
           let session = try client.session(slotCount: 1)

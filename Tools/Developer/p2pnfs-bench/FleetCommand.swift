@@ -157,7 +157,7 @@ struct FleetCommand: BenchmarkCommand {
     try await node.inside {
       let server = ServerAddress(host: cluster.mds.node.address, port: 2049)
       let identity = ClientIdentity(name: UUID().uuidString, verifier: 1, uid: 0)
-      defer { try? PlainClient.forget(identity, at: server) }
+      defer { try? SessionFactory.forget(identity, at: server) }
       let load = try MetaLoad(
         kind: kind, path: "export", connectionCount: connections, slotCount: slots, seconds: seconds
       ).prepare(server, as: identity)

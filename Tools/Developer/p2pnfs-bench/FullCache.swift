@@ -79,7 +79,7 @@ struct FullCache {
 
   private static func readFirstByte(_ server: ServerAddress) throws {
     let identity = ClientIdentity(name: "first", verifier: 1)
-    let session = try PlainClient(server, as: identity).session(slotCount: 1)
+    let session = try SessionFactory(server, as: identity).session(slotCount: 1)
     let file = try session.open("file", in: try session.lookup("/export"))
     // Poll until the MDS hands out a layout that names the peer.
     var known: (server: ServerAddress, handle: NfsFh4)?
@@ -88,7 +88,7 @@ struct FullCache {
       usleep(5000)
     }
     guard let known else { return }
-    let peer = try PlainClient(known.server, as: identity, role: .data).session(slotCount: 1)
+    let peer = try SessionFactory(known.server, as: identity, role: .data).session(slotCount: 1)
     try peer.read(known.handle, file.stateid)
   }
 }

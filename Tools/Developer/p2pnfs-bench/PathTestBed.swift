@@ -131,8 +131,8 @@ struct PathTestBed {
     max(0, 1 - Double(byteCount) / Double(files.storedBytes))
   }
 
-  private func client(of server: Node) -> PlainClient {
-    PlainClient(
+  private func client(of server: Node) -> SessionFactory {
+    SessionFactory(
       ServerAddress(host: server.address), as: ClientIdentity(name: UUID().uuidString, verifier: 1))
   }
 

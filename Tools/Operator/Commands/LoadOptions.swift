@@ -62,12 +62,12 @@ struct LoadOptions: ParsableArguments {
       name: "p2pnfs-bench-\(getpid())", verifier: .random(in: 1...(.max)), uid: uid ?? getuid())
     var isThere = true
     // Destroy the client ID, or its opens would block writers until the lease expires.
-    defer { if isThere { try? PlainClient.forget(identity, at: server) } }
+    defer { if isThere { try? SessionFactory.forget(identity, at: server) } }
     do {
       let load = try prepare(server, identity)
       defer {
         if let peer = load.dataServer {
-          try? PlainClient.forget(identity, at: peer, role: .data)
+          try? SessionFactory.forget(identity, at: peer, role: .data)
         }
       }
       try show(try measure(load))

@@ -15,7 +15,7 @@ extension ImportTrace {
     let all = try FileManager.default.subpathsOfDirectory(atPath: root).sorted()
     let paths = try await mds.inside {
       let identity = ClientIdentity(name: "recorder", verifier: 1)
-      let session = try PlainClient(ServerAddress(host: mds.address), as: identity)
+      let session = try SessionFactory(ServerAddress(host: mds.address), as: identity)
         .session(slotCount: 1)
       var paths: [NfsFh4: String] = [:]
       for path in [""] + all {

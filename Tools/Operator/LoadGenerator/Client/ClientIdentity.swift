@@ -18,8 +18,8 @@ public struct ClientIdentity: Sendable {
   var followsReferrals = false
   /// The certificates with which a ``PnfsClient`` uses RPC-with-TLS; nil for plain TCP.
   public var security: (any ConnectionSecurity)?
-  /// Makes a ``PlainClient`` use Kerberos instead of both credentials: the server's principal, the
-  /// path of a credential cache, and the protection of calls.
+  /// Makes a ``SessionFactory`` use Kerberos instead of both credentials: the server's principal,
+  /// the path of a credential cache, and the protection of calls.
   public var kerberos: (server: String, cache: String, service: RpcGssSvc)?
 
   /// - Parameters:

@@ -21,7 +21,7 @@ public final class Load {
     _ plan: LoadPlan, over sessions: [PlainSession], copy: FileCopy? = nil,
     opener: PlainSession? = nil
   ) {
-    self.init(plan, sockets: sessions.map { ($0, [$0.socket]) }, copy: copy, opener: opener)
+    self.init(plan, sockets: sessions.map { ($0, [$0.connection]) }, copy: copy, opener: opener)
   }
 
   /// - Parameter sockets: the connections of each session, which get equal shares of its slots.
@@ -33,16 +33,16 @@ public final class Load {
     self.copy = copy
     self.opener = opener
     var firstTurn = 0
-    connections = sockets.flatMap { session, sockets in
-      let share = max(1, session.slotCount / sockets.count)
+    connections = sockets.flatMap { client, sockets in
+      let share = max(1, client.slotCount / sockets.count)
       let slotCount = min(plan.slotCount, share, LoadConnection.slotLimit)
       return sockets.enumerated().map { index, socket in
         defer { firstTurn += slotCount }
         return LoadConnection(
-          socket: socket, sessionid: session.raw.id,
-          slotids: index * slotCount..<(index + 1) * slotCount, sequenceid: session.raw.slots[0],
+          socket: socket, sessionid: client.session.id,
+          slotids: index * slotCount..<(index + 1) * slotCount, sequenceid: client.session.slots[0],
           firstTurn: firstTurn, recordBytes: Self.longestRecord(of: plan),
-          kerberos: session.socket.kerberos)
+          kerberos: client.connection.kerberos)
       }
     }
   }

@@ -46,7 +46,7 @@ public struct MetaLoad: Sendable {
   /// Lists the directory and creates the sessions, blocking the calling thread.
   /// - Throws: `ClientError.unusable` if there are fewer files than concurrent turns.
   public func prepare(_ server: ServerAddress, as identity: ClientIdentity) throws -> Load {
-    let client = PlainClient(server, as: identity)
+    let client = SessionFactory(server, as: identity)
     let sessions = try (0..<connectionCount).map { _ in
       try client.session(slotCount: slotCount)
     }

@@ -1,9 +1,11 @@
 import NFSClient
 import NFSv4
-import NIOCore
 
-/// A session of a `PlainClient`. It uses only the first slot until a load takes over all slots.
-public final class PlainSession: BlockingClient {
+/// The client that sets up the state for a load. It uses only the first slot until a load takes
+/// over all slots.
+public typealias PlainSession = PlainClient<PlainSocket>
+
+extension PlainSession {
   /// A file that is open for reading.
   public struct OpenFile: Sendable {
     public let handle: NfsFh4
@@ -12,38 +14,8 @@ public final class PlainSession: BlockingClient {
     public let size: UInt64
   }
 
-  let socket: PlainSocket
-  let identity: ClientIdentity
-  private(set) var raw: RawSession
   /// The number of slots that a load may use.
-  var slotCount: Int { raw.slots.count }
-
-  init(_ raw: RawSession, socket: PlainSocket, identity: ClientIdentity) {
-    self.raw = raw
-    self.socket = socket
-    self.identity = identity
-  }
-
-  /// Sends one COMPOUND that starts with SEQUENCE.
-  /// - Throws: `ClientError` if an operation fails, also after 600 attempts, or if the reply is
-  ///   malformed; or a socket error.
-  public func call<Value>(_ build: (inout CompoundBuilder) -> Void, read: Reader<Value>) throws
-    -> Value
-  {
-    try withClientErrors {
-      var results = try CompoundResults(socket.compound(raw.request(build), as: identity.user))
-      _ = try results.next(SEQUENCE.self)
-      return try read(&results)
-    }
-  }
-
-  func reclaimComplete() throws {
-    do {
-      try perform(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
-    } catch ClientError.status(.NFS4ERR_COMPLETE_ALREADY, operation: _) {
-      // Another session of the same client has already sent it.
-    }
-  }
+  var slotCount: Int { session.slots.count }
 
   /// Renews the lease by sending SEQUENCE alone.
   /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
@@ -71,17 +43,9 @@ public final class PlainSession: BlockingClient {
   /// Opens a file for reading.
   /// - Throws: `ClientError` if the server refuses the open, or a socket error.
   public func open(_ name: String, in directory: NfsFh4) throws -> OpenFile {
-    try walk([], from: directory) { builder in
-      builder.append(OPEN.self, Self.open(name, owner: "load"))
-      builder.append(GETFH.self, Void4())
-      builder.append(
-        GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.SIZE])))
-    } read: { results throws(CompoundError) in
-      let stateid = try results.next(OPEN.self).stateid
-      let handle = try results.next(GETFH.self).object.detached()
-      let size = try results.attributes().size ?? 0
-      return OpenFile(handle: handle, stateid: stateid, size: size)
-    }
+    let (file, attributes) = try open(
+      Self.open(name, owner: "load"), from: directory, getting: Bitmap4(attributes: [FATTR4.SIZE]))
+    return OpenFile(handle: file.handle, stateid: file.stateid, size: attributes.size ?? 0)
   }
 
   /// Reads the first 4 KiB of a file.
@@ -108,12 +72,9 @@ public final class PlainSession: BlockingClient {
   /// Returns the data server and filehandle from a file's layout.
   /// - Throws: `ClientError` if no layout is available.
   public func layout(of file: OpenFile) throws -> (server: ServerAddress, handle: NfsFh4) {
-    let request = LAYOUTGET4args(reading: file.stateid)
-    let segments = try perform(LAYOUTGET.self, request, on: file.handle).layout
-    guard let content = segments.first?.content, content.type == .NFSV4_1_FILES else {
-      throw ClientError.unusable("the layout is not a file layout")
+    guard let layout = try fileLayout(LAYOUTGET4args(reading: file.stateid), of: file.handle) else {
+      throw ClientError.unusable("the layout has no segment")
     }
-    let layout = try NfsvFileLayout4(xdr: content.body)
     let arguments = GETDEVICEINFO4args(
       deviceId: layout.deviceid, layoutType: .NFSV4_1_FILES, maxcount: 1 << 20,
       notifyTypes: Bitmap4())

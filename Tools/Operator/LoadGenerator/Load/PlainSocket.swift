@@ -9,7 +9,7 @@ import RPC
 ///
 /// Loads avoid an event loop, because on a shared machine any CPU time that the client uses is
 /// taken from the server under test.
-final class PlainSocket: BlockingConnection {
+public final class PlainSocket: BlockingConnection {
   /// A failed system call.
   struct Failure: Error, CustomStringConvertible {
     let description: String
@@ -21,9 +21,9 @@ final class PlainSocket: BlockingConnection {
     }
   }
 
-  let descriptor: Int32
-  var lastXid: UInt32 = 1
-  var kerberos: GSSClient?
+  public let descriptor: Int32
+  public var lastXid: UInt32 = 1
+  public var kerberos: GSSClient?
 
   /// Connects to the first of the server's addresses that accepts.
   /// - Throws: `ClientError.disconnected` if none does.
@@ -71,7 +71,8 @@ final class PlainSocket: BlockingConnection {
   deinit { close(descriptor) }
 
   /// Sends one COMPOUND. After NFS4ERR_DELAY or NFS4ERR_GRACE, it is encoded and sent again.
-  func compound(_ arguments: @autoclosure () -> ByteBuffer, as credential: OpaqueAuth) throws
+  /// - Throws: `ClientError` after 600 attempts or if the reply is malformed, or a socket error.
+  public func compound(_ arguments: @autoclosure () -> ByteBuffer, as credential: OpaqueAuth) throws
     -> ByteBuffer
   {
     for _ in 0..<600 {
@@ -83,7 +84,14 @@ final class PlainSocket: BlockingConnection {
     throw ClientError.status(.NFS4ERR_DELAY, operation: "COMPOUND")
   }
 
-  func exchange(_ call: RPCCall) throws -> ByteBuffer {
+  /// Accepts any reply, because decoding checks the results that a load uses.
+  public static func check(_ reply: ByteBuffer) {}
+
+  public static func failure(_ error: CompoundError) -> any Error { ClientError(error) }
+
+  /// Sends a call and returns its results.
+  /// - Throws: `ClientError` if the server does not accept the call, or a socket error.
+  public func exchange(_ call: RPCCall) throws -> ByteBuffer {
     guard sendRecord(call.record) else { throw Failure("send") }
     // Reads no further than the end of the record, because a load takes over the socket.
     var assembler = RecordAssembler(recordLimitBytes: 2 << 20)

@@ -42,7 +42,7 @@ public struct ReadLoad: Sendable {
   public func prepare(
     _ server: ServerAddress, as identity: ClientIdentity, copy: FileCopy?
   ) throws -> Load {
-    let client = PlainClient(server, as: identity)
+    let client = SessionFactory(server, as: identity)
     let opener = try client.session(slotCount: 1)
     let source = try ReadSource(path, route: route, client: client, opener: opener)
     let file = source.file
@@ -69,11 +69,11 @@ public struct ReadLoad: Sendable {
 /// An open file, and where its READs go.
 struct ReadSource {
   let file: PlainSession.OpenFile
-  let reader: PlainClient
+  let reader: SessionFactory
   private let handle: NfsFh4
 
   /// - Parameter opener: a session of `client`.
-  init(_ path: String, route: ReadLoad.Route, client: PlainClient, opener: PlainSession) throws {
+  init(_ path: String, route: ReadLoad.Route, client: SessionFactory, opener: PlainSession) throws {
     let (name, directory) = try opener.parent(of: path)
     file = try opener.open(name, in: directory)
     guard route == .layout else {
@@ -88,12 +88,12 @@ struct ReadSource {
       // An idle MDS serves a large file itself until a second client wants it.
       var other = client.identity
       other.owner.ownerid += " (second)".utf8
-      defer { try? PlainClient.forget(other, at: client.server) }
-      let session = try PlainClient(client.server, as: other).session(slotCount: 1)
+      defer { try? SessionFactory.forget(other, at: client.server) }
+      let session = try SessionFactory(client.server, as: other).session(slotCount: 1)
       _ = try session.layout(of: session.open(name, in: directory))
       location = try opener.layout(of: file)
     }
-    reader = PlainClient(location.server, as: client.identity, role: .data)
+    reader = SessionFactory(location.server, as: client.identity, role: .data)
     handle = location.handle
   }
 

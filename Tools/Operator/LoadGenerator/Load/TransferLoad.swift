@@ -22,7 +22,7 @@ public struct TransferLoad: Sendable {
   /// - Parameter copy: the contents of all files, one after the other.
   /// - Returns: the server that received the READs, and the time that they took.
   /// - Throws: the error of a connection or a call, or `ClientError` if the data is wrong.
-  public func read(with client: PlainClient, route: ReadLoad.Route, copy: FileCopy) throws
+  public func read(with client: SessionFactory, route: ReadLoad.Route, copy: FileCopy) throws
     -> (server: ServerAddress, duration: Duration)
   {
     let opener = try client.session(slotCount: 1)
@@ -40,7 +40,7 @@ public struct TransferLoad: Sendable {
   /// - Parameter byteCount: the size of all files together.
   /// - Returns: the time that this took.
   /// - Throws: the error of a connection or a call.
-  public func write(with client: PlainClient, byteCount: Int) throws -> Duration {
+  public func write(with client: SessionFactory, byteCount: Int) throws -> Duration {
     let opener = try client.session(slotCount: 1)
     let handles = try paths.map { try opener.lookup($0) }
     let data = ByteBuffer(repeating: 0x55, count: requestBytes)
@@ -65,7 +65,7 @@ public struct TransferLoad: Sendable {
   }
 
   private func prepare(
-    _ steps: [LoadStep], _ client: PlainClient, byteCount: Int, copy: FileCopy?,
+    _ steps: [LoadStep], _ client: SessionFactory, byteCount: Int, copy: FileCopy?,
     opener: PlainSession
   ) throws -> Load {
     var plan = LoadPlan(turns: steps.map { [$0] }, slotCount: Self.window, seconds: 86_400)
@@ -76,6 +76,6 @@ public struct TransferLoad: Sendable {
     let session = try client.session(slotCount: 64)
     let others = try (1..<connectionCount).map { _ in try PlainSocket(to: client.server) }
     return Load(
-      plan, sockets: [(session, [session.socket] + others)], copy: copy, opener: opener)
+      plan, sockets: [(session, [session.connection] + others)], copy: copy, opener: opener)
   }
 }

@@ -1,11 +1,11 @@
 import NFSClient
 import NFSv4
 
-/// A synchronous NFSv4.1 client on blocking sockets, which sets up the state for a load on any
-/// server. It is confined to one thread.
+/// Creates the sessions of one client ID at any server, each on its own connection. It is confined
+/// to one thread.
 ///
-/// It offers no backchannel, so servers do not grant it delegations.
-public final class PlainClient {
+/// The sessions offer no backchannel, so servers do not grant them delegations.
+public final class SessionFactory {
   let server: ServerAddress
   let identity: ClientIdentity
   private let role: ServerRole
@@ -34,32 +34,18 @@ public final class PlainClient {
     parameters.foreChannel.maxoperations = 16
     parameters.foreChannel.maxrequests = UInt32(clamping: slotCount)
     parameters.backChannel.maxrequests = 1
-    let raw = try withClientErrors {
-      try RawSession(parameters, sequence: createSequence) {
-        try socket.compound($0, as: identity.machine)
-      }
+    let client = try PlainSession(
+      socket, parameters: parameters, sequence: createSequence, protection: .none,
+      as: identity.machine)
+    createSequence = client.session.createSequence &+ 1
+    client.credential = identity.user
+    let status = try client.completeReclaims()
+    guard status == .NFS4_OK else {
+      throw ClientError(CompoundError.status(status, operation: .OP_RECLAIM_COMPLETE))
     }
-    createSequence = raw.createSequence &+ 1
-    let session = PlainSession(raw, socket: socket, identity: identity)
-    try session.reclaimComplete()
-    return session
+    return client
   }
 
-  /// Destroys the client's only session and then its client ID.
-  private func leave(_ session: PlainSession) throws {
-    func send<Op: NfsOperation>(_ operation: Op.Type, _ arguments: Op.Arguments) throws {
-      _ = try RawSession.alone(operation, arguments, minorversion: identity.minorversion) {
-        try session.socket.compound($0, as: identity.machine)
-      }
-    }
-    try withClientErrors {
-      try send(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: session.raw.id))
-      try send(DESTROY_CLIENTID.self, DESTROY_CLIENTID4args(clientid: session.raw.clientid))
-    }
-  }
-}
-
-extension PlainClient {
   /// Makes a server drop a client's state, by simulating a client restart and then destroying the
   /// client ID.
   /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
@@ -68,12 +54,10 @@ extension PlainClient {
   ) throws {
     var identity = identity
     identity.owner.verifier &+= 1
-    let client = PlainClient(server, as: identity, role: role)
-    try client.leave(try client.session(slotCount: 1))
+    let client = try SessionFactory(server, as: identity, role: role).session(slotCount: 1)
+    client.credential = identity.machine
+    try client.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: client.session.id))
+    try client.alone(
+      DESTROY_CLIENTID.self, DESTROY_CLIENTID4args(clientid: client.session.clientid))
   }
-}
-
-/// Runs `body`, and converts the failure of an operation to a `ClientError`.
-func withClientErrors<Value>(_ body: () throws -> Value) throws -> Value {
-  do { return try body() } catch let error as CompoundError { throw ClientError(error) }
 }
