@@ -175,8 +175,7 @@ let package = Package(
       .testable + .unoptimized),
     .library(
       "Tests/Support/ScriptedNFS",
-      ["AdminAPI", "ClusterNode", "NFSSessions", "TestPKI", "TestSupport"], .testable + .unoptimized
-    ),
+      ["AdminAPI", "ClusterNode", "ScriptedFilers", "TestPKI"], .testable + .unoptimized),
     .library("Tests/Tools/Support/LabTraits", ["Lab"]),
     .library("Tests/Tools/Support/ScriptedPNFS", ["LoadGenerator", "ScriptedNFS"]),
 

@@ -13,7 +13,7 @@ import XDR
 
 @testable import FilerClients
 
-/// An NFSv4.1 and NFSv4.2 server.
+/// A ``ScriptedNFSv4Server`` on loopback, as a filer.
 final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
   /// Holds the documents of the MDS in memory.
   final class Store: StateStore {
@@ -84,25 +84,17 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
 
   /// Sends a callback to the holder of a delegation, and waits for the reply.
   func callBack<Op: NfsCbOperation>(_: Op.Type, _ arguments: (Stateid4) -> Op.Arguments) throws {
-    let found = condition.withLock { () -> (RPCConnection, ByteBuffer)? in
+    let found = condition.withLock { () -> (RPCConnection, ScriptedNFSv4Server.Callback)? in
       guard let (other, state) = server.states.first(where: \.value.isDelegation),
-        let (id, session) = server.sessions.first(where: { $0.value.client == state.client }),
-        let connection = connections[session.connection]
+        let callback = server.callback(
+          Op.self, arguments(Stateid4(seqid: 1, other: other)), to: state.client),
+        let connection = connections[callback.connection]
       else { return nil }
-      server.sessions[id]?.callbackCount += 1
-      var builder = CbCompoundBuilder(minorversion: 2)
-      builder.append(
-        CB_SEQUENCE.self,
-        .init(
-          sessionid: id, sequenceid: session.callbackCount + 1, slotid: 0, highestSlotid: 0,
-          cachethis: false, referringCallLists: []))
-      builder.append(Op.self, arguments(Stateid4(seqid: 1, other: other)))
-      return (connection, builder.finish())
+      return (connection, callback)
     }
-    guard let (connection, call) = found else { throw RPCCallError.closed }
-    _ = try connection.call(
-      program: 0x4000_0000, version: 1, procedure: 1, arguments: call, timeout: .seconds(120)
-    ).wait()
+    guard let (connection, callback) = found else { throw RPCCallError.closed }
+    defer { with { $0.answered(callback) } }
+    _ = try callback.send(on: connection).wait()
   }
 
   func opened(_ connection: RPCConnection) {
@@ -110,7 +102,10 @@ final class ScriptedNFSv4Filer: ScriptedFiler, @unchecked Sendable {
   }
 
   func closed(_ connection: RPCConnection) {
-    condition.withLock { connections[connection.id] = nil }
+    condition.withLock {
+      connections[connection.id] = nil
+      server.closed(connection.id)
+    }
   }
 
   func received(_ call: RPCCall, on connection: RPCConnection) {

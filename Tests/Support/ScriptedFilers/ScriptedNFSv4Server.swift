@@ -3,13 +3,17 @@ import NIOCore
 import Support
 import XDR
 
-/// The state and the operations of a ``ScriptedNFSv4Filer``.
-struct ScriptedNFSv4Server {
-  struct Session {
-    var client: Clientid4
-    var connection: ConnectionID
-    var slots: [UInt32: (sequence: UInt32, reply: ByteBuffer?)] = [:]
-    var callbackCount: UInt32 = 0
+/// The tests' NFSv4.1 and NFSv4.2 server, without its network. By default it acts as a filer.
+///
+/// It shares no code with the product's sessions, so that it can misbehave as other servers do.
+struct ScriptedNFSv4Server: Sendable {
+  /// The file of a server that has no other. Every name and every filehandle leads to it, and it
+  /// has no state: all clients get the same stateids, and any stateid is accepted.
+  struct OnlyFile {
+    var node: Int
+    var handle: NfsFh4
+    var open: Stateid4
+    var delegation: Stateid4
   }
 
   /// An open, a delegation, or the locks under an open. Ranges are never split.
@@ -23,11 +27,25 @@ struct ScriptedNFSv4Server {
     var isRevoked = false
   }
 
+  /// Whether it enforces the rules of sessions, and tracks backchannels, as the product does.
+  var isStrict = false
+  /// The pNFS roles, the server owner and the scope that EXCHANGE_ID reports.
+  var roles: Exchgid4Flags = []
+  var name: [UInt8] = []
+  var scope: [UInt8] = []
+  var onlyFile: OnlyFile?
+  /// The only attributes that it reports, or nil for all.
+  var reportedAttributes: Bitmap4?
   var minorversion: UInt32 = 2
+  var slotLimit: UInt32 = 2
   var operationLimit: UInt32 = 16
   var transferBytes = 8192
   /// The most that one READ or WRITE really transfers.
   var shortBytes = Int.max
+  /// Whether a COMPOUND's READs after the first return wrong bytes, as with Linux 7.2.
+  var corruptsLaterReads = true
+  /// Whether the first byte of every READ is wrong.
+  var corruptsFirstByte = false
   var refusesAnonymous = false
   var cachesReplies = true
   var forcesDelegations = false
@@ -40,8 +58,8 @@ struct ScriptedNFSv4Server {
   var guardsAttributes = false
   /// A user whose credential it rejects at the level of RPC.
   var rejectedUser: UInt32?
-  /// It has two slots.
-  var targetSlot: UInt32 = 1
+  /// The highest slot that clients should use, or nil for the session's last.
+  var targetSlot: UInt32?
   var hasACLs = true
   /// The names of users and groups. If there are any, it refuses numbers.
   var owners: [UInt32: OwnerName] = [:]
@@ -62,20 +80,19 @@ struct ScriptedNFSv4Server {
   var tree = ScriptedTree()
   var states: [StateidOther: State] = [:]
   var sessions: [Sessionid4: Session] = [:]
-  private(set) var clients: [[UInt8]: (id: Clientid4, verifier: Verifier4, isConfirmed: Bool)] = [:]
+  var clients: [[UInt8]: Client] = [:]
   private(set) var executions: [NfsOpnum4: Int] = [:]
   private(set) var requestCount = 0
   /// The slots that clients have used or claimed.
   var claimedSlots: Set<UInt32> = []
   /// The clients that have sent a lone SEQUENCE.
-  private(set) var renewers: Set<Clientid4> = []
+  var renewers: Set<Clientid4> = []
   /// The grace period lasts until these clients have finished reclaiming.
-  private var awaited: Set<[UInt8]> = []
+  var awaited: Set<[UInt8]> = []
   private var serial: UInt64 = 0
   private var boot: UInt64 = 1
   private var current = (node: 0, saved: 0, client: Clientid4(0), stateid: Stateid4.invalid)
-  private var refusal = ByteBuffer()
-  /// Whether this COMPOUND has had a READ. As with Linux 7.2, any further one returns wrong bytes.
+  /// Whether this COMPOUND has had a READ.
   private var hasRead = false
 
   var lockedRanges: [ClosedRange<UInt64>] {
@@ -87,6 +104,12 @@ struct ScriptedNFSv4Server {
   mutating func add(_ name: String, _ node: ScriptedTree.Node = .init()) -> NfsFh4 {
     let index = tree.add(name, node)
     return tree.handle(index)
+  }
+
+  /// Returns a number that no client ID, session or stateid has had.
+  mutating func nextSerial() -> UInt64 {
+    serial += 1
+    return serial
   }
 
   mutating func restart(hasGrace: Bool) {
@@ -108,7 +131,9 @@ struct ScriptedNFSv4Server {
   mutating func reply(to call: ByteBuffer, on connection: ConnectionID) -> ByteBuffer? {
     requestCount += 1
     let before = executions
-    guard !isCutOff, var reply = try? execute(call, on: connection) else { return nil }
+    guard !isCutOff, let compound = try? start(call, on: connection),
+      var reply = try? finish(compound)
+    else { return nil }
     if let opnum = losesReplyTo, executions[opnum] != before[opnum] {
       losesReplyTo = nil
       if dropsSessionsWithReply { sessions = [:] }
@@ -129,66 +154,54 @@ struct ScriptedNFSv4Server {
     return reply
   }
 
-  private mutating func execute(_ call: ByteBuffer, on connection: ConnectionID) throws
-    -> ByteBuffer
-  {
-    var input = XDRDecoder(call)
-    let header = try CompoundArguments(from: &input)
-    var status =
-      header.minorversion > minorversion ? Nfsstat4.NFS4ERR_MINOR_VERS_MISMATCH : .NFS4_OK
-    var results: [ByteBuffer] = []
-    var sequence: SEQUENCE4args?
+  /// Runs the first operation of a COMPOUND. `finish` must follow.
+  mutating func start(
+    _ call: ByteBuffer, on connection: ConnectionID, hook: ScriptedCompound.Hook = { _, _ in nil }
+  ) throws -> ScriptedCompound {
+    var compound = try ScriptedCompound(call, on: connection)
+    let version = compound.header.minorversion
+    if version > minorversion || isStrict && version == 0 {
+      compound.status = .NFS4ERR_MINOR_VERS_MISMATCH
+    }
+    if compound.hasMore { try step(&compound, hook) }
+    return compound
+  }
+
+  /// Runs the other operations of a COMPOUND, and returns its reply.
+  mutating func finish(
+    _ compound: ScriptedCompound, hook: ScriptedCompound.Hook = { _, _ in nil }
+  ) throws -> ByteBuffer {
+    var compound = compound
+    current.client = compound.client ?? current.client
     hasRead = false
-    while status == .NFS4_OK, results.count < header.operationCount {
-      let opnum = NfsOpnum4(rawValue: try input.uint32()) ?? .OP_ILLEGAL
-      var body: ByteBuffer
-      refusal = opnum == .OP_SETATTR ? Bitmap4().xdr : ByteBuffer()
-      do {
-        if let error = errors[opnum]?.first {
-          errors[opnum]?.removeFirst()
-          throw error
-        }
-        if opnum == .OP_SEQUENCE {
-          let new = try SEQUENCE4args(from: &input)
-          guard let session = sessions[new.sessionid] else { throw Nfsstat4.NFS4ERR_BADSESSION }
-          guard header.operationCount <= operationLimit else { throw Nfsstat4.NFS4ERR_TOO_MANY_OPS }
-          guard new.slotid < 2 else { throw Nfsstat4.NFS4ERR_BADSLOT }
-          if let slot = session.slots[new.slotid], slot.sequence == new.sequenceid {
-            guard let reply = slot.reply else { throw Nfsstat4.NFS4ERR_RETRY_UNCACHED_REP }
-            return reply
-          }
-          sequence = new
-          claimedSlots.formUnion([new.slotid, new.highestSlotid])
-          current.client = session.client
-          if header.operationCount == 1 { renewers.insert(session.client) }
-          let isRevoked = states.values.contains { $0.client == session.client && $0.isRevoked }
-          body =
-            SEQUENCE4resok(
-              sessionid: new.sessionid, sequenceid: new.sequenceid, slotid: new.slotid,
-              highestSlotid: 1, targetHighestSlotid: targetSlot,
-              statusFlags: Seq4Status(rawValue: isRevoked ? 0x20 : 0)
-            ).xdr
-        } else {
-          body = try perform(opnum, &input, on: connection).xdr
-          executions[opnum, default: 0] += 1
-        }
-      } catch let error as Nfsstat4 {
-        status = error
-        body = refusal
-      }
-      var result = ByteBuffer(integer: opnum.rawValue)
-      result.writeInteger(status.rawValue)
-      result.writeBuffer(&body)
-      results.append(result)
-    }
-    var reply = status.xdr
-    reply.writeInteger(UInt64(results.count))
-    for result in results { reply.writeImmutableBuffer(result) }
-    if let sequence {
-      let cached = sequence.cachethis && cachesReplies ? reply : nil
-      sessions[sequence.sessionid]?.slots[sequence.slotid] = (sequence.sequenceid, cached)
-    }
+    while compound.hasMore { try step(&compound, hook) }
+    let reply = compound.reply
+    if let sequence = compound.sequence { release(sequence, reply: reply) }
     return reply
+  }
+
+  private mutating func step(_ compound: inout ScriptedCompound, _ hook: ScriptedCompound.Hook)
+    throws
+  {
+    var opnum = NfsOpnum4.OP_ILLEGAL
+    do {
+      opnum = NfsOpnum4(rawValue: try compound.input.uint32()) ?? .OP_ILLEGAL
+      if let error = errors[opnum]?.first {
+        errors[opnum]?.removeFirst()
+        throw error
+      }
+      try checkPosition(of: opnum, in: compound)
+      let body = try (hook(opnum, &compound) ?? perform(opnum, in: &compound)).xdr
+      if opnum != .OP_SEQUENCE { executions[opnum, default: 0] += 1 }
+      try checkRoom(for: body, in: compound)
+      compound.append(opnum, .NFS4_OK, body)
+    } catch let refusal as ScriptedCompound.Refusal {
+      compound.append(opnum, refusal.status, refusal.body)
+    } catch let status as Nfsstat4 {
+      compound.append(opnum, status, opnum == .OP_SETATTR ? Bitmap4().xdr : ByteBuffer())
+    } catch is XDRError where isStrict {
+      compound.append(opnum, .NFS4ERR_BADXDR, ByteBuffer())
+    }
   }
 
   private func attributes(of index: Int, _ mask: Bitmap4) throws(Nfsstat4) -> Fattr4 {
@@ -219,7 +232,7 @@ struct ScriptedNFSv4Server {
     all.suppattrExclcreat = Bitmap4()
     all.supportedAttrs = all.present
     if delegatesTimestamps { all.supportedAttrs?.insert(bit: FATTR4.TIME_DELEG_MODIFY) }
-    return Fattr4(all, mask: mask)
+    return Fattr4(all, mask: mask.intersection(reportedAttributes ?? mask))
   }
 
   private func acl(of node: ScriptedTree.Node) -> [Nfsace4] {
@@ -245,7 +258,7 @@ struct ScriptedNFSv4Server {
   }
 
   private func check(_ stateid: Stateid4) throws(Nfsstat4) {
-    if stateid == .anonymous, !refusesAnonymous { return }
+    if onlyFile != nil || stateid == .anonymous && !refusesAnonymous { return }
     guard let state = states[stateid.other], state.client == current.client else {
       throw .NFS4ERR_BAD_STATEID
     }
@@ -257,10 +270,11 @@ struct ScriptedNFSv4Server {
   }
 
   private mutating func stateid(for new: State) -> Stateid4 {
+    if let onlyFile { return new.isDelegation ? onlyFile.delegation : onlyFile.open }
     let old = states.first {
       ($1.client, $1.node, $1.owner, $1.open) == (new.client, new.node, new.owner, new.open)
     }
-    serial += 1
+    let serial = nextSerial()
     let other = old?.key ?? StateidOther(high: serial, low: 1)
     states[other] = old?.value ?? new
     return Stateid4(seqid: 1, other: other)
@@ -274,12 +288,12 @@ struct ScriptedNFSv4Server {
       $0.node == current.node && ($0.client, $0.owner) != (current.client, owner)
     }
     guard let found = others.flatMap(\.ranges).first(where: range.overlaps) else { return range }
-    refusal =
+    let denial =
       LOCK4denied(
         offset: found.lowerBound, length: found.upperBound &- found.lowerBound &+ 1,
         locktype: .WRITE_LT, owner: .init(clientid: 0, owner: [])
-      ).xdr
-    throw Nfsstat4.NFS4ERR_DENIED
+      )
+    throw ScriptedCompound.Refusal(status: .NFS4ERR_DENIED, body: denial.xdr)
   }
 
   /// Runs a change of the current directory.
@@ -295,7 +309,9 @@ struct ScriptedNFSv4Server {
     try checkGrace(reclaims: arguments.claim == .previous(.OPEN_DELEGATE_NONE))
     var info = ChangeInfo4(atomic: false, before: 0, after: 0)
     var new = FileAttributes()
-    if case .null(let name) = arguments.claim {
+    if let onlyFile {
+      current.node = onlyFile.node
+    } else if case .null(let name) = arguments.claim {
       var verifier: Verifier4?
       if case .create(.guarded(let values)) = arguments.openhow { new = try decode(values) }
       if case .create(.exclusive41(let how)) = arguments.openhow {
@@ -329,68 +345,42 @@ struct ScriptedNFSv4Server {
     )
   }
 
-  private mutating func perform(
-    _ opnum: NfsOpnum4, _ input: inout XDRDecoder, on connection: ConnectionID
-  ) throws -> any XDRCodable {
+  private mutating func perform(_ opnum: NfsOpnum4, in compound: inout ScriptedCompound) throws
+    -> any XDRCodable
+  {
     switch opnum {
-    case .OP_EXCHANGE_ID:
-      let owner = try EXCHANGE_ID4args(from: &input).clientowner
-      var client = clients[owner.ownerid] ?? (0, owner.verifier &+ 1, false)
-      if client.verifier != owner.verifier {
-        states = states.filter { $1.client != client.id }
-        sessions = sessions.filter { $1.client != client.id }
-        serial += 1
-        client = (serial, owner.verifier, false)
-      }
-      clients[owner.ownerid] = client
-      return EXCHANGE_ID4resok(
-        clientid: client.id, sequenceid: 1, flags: client.isConfirmed ? .CONFIRMED_R : [],
-        stateProtect: .none, serverOwner: .init(minorId: 0, majorId: []), serverScope: [],
-        serverImplId: nil)
+    case .OP_SEQUENCE: return try sequence(&compound)
+    case .OP_EXCHANGE_ID: return try exchangeId(EXCHANGE_ID4args(from: &compound.input))
     case .OP_CREATE_SESSION:
-      let arguments = try CREATE_SESSION4args(from: &input)
-      guard let name = clients.first(where: { $1.id == arguments.clientid })?.key else {
-        throw Nfsstat4.NFS4ERR_STALE_CLIENTID
-      }
-      clients[name]?.isConfirmed = true
-      serial += 1
-      let id = Sessionid4(high: serial, low: 0)
-      sessions[id] = Session(client: arguments.clientid, connection: connection)
-      var limits = arguments.foreChanAttrs
-      limits.maxoperations = operationLimit
-      limits.maxrequests = 2
-      return CREATE_SESSION4resok(
-        sessionid: id, sequence: arguments.sequence, flags: arguments.flags, foreChanAttrs: limits,
-        backChanAttrs: arguments.backChanAttrs)
+      return try createSession(CREATE_SESSION4args(from: &compound.input), on: compound.connection)
     case .OP_BIND_CONN_TO_SESSION:
-      let id = try BIND_CONN_TO_SESSION4args(from: &input).sessid
-      guard sessions[id] != nil else { throw Nfsstat4.NFS4ERR_BADSESSION }
-      sessions[id]?.connection = connection
-      return BIND_CONN_TO_SESSION4resok(sessid: id, dir: .CDFS4_BOTH, useConnInRdmaMode: false)
-    case .OP_DESTROY_SESSION:
-      let id = try Sessionid4(from: &input)
-      guard let session = sessions[id] else { throw Nfsstat4.NFS4ERR_BADSESSION }
-      if needsBindingToDestroy, session.connection != connection {
-        throw Nfsstat4.NFS4ERR_CONN_NOT_BOUND_TO_SESSION
-      }
-      if !keepsDestroyedSessions { sessions[id] = nil }
-    case .OP_DESTROY_CLIENTID:
-      let id = try input.uint64()
-      if states.values.contains(where: { $0.client == id }) { throw Nfsstat4.NFS4ERR_CLIENTID_BUSY }
-      clients = clients.filter { $1.id != id }
+      return try bind(compound.connection, BIND_CONN_TO_SESSION4args(from: &compound.input))
+    case .OP_DESTROY_SESSION: try destroySession(Sessionid4(from: &compound.input), in: compound)
+    case .OP_DESTROY_CLIENTID: try destroyClient(compound.input.uint64())
     case .OP_RECLAIM_COMPLETE:
-      _ = try input.bool()
-      awaited = awaited.filter { clients[$0]?.id != current.client }
-    case .OP_PUTROOTFH: current.node = 0
+      try completeReclaims(of: current.client, isOfOneFileSystem: compound.input.bool())
+    default: return try performOnFile(opnum, &compound.input)
+    }
+    return Void4()
+  }
+
+  private mutating func performOnFile(_ opnum: NfsOpnum4, _ input: inout XDRDecoder) throws
+    -> any XDRCodable
+  {
+    switch opnum {
+    case .OP_PUTROOTFH: current.node = onlyFile?.node ?? 0
     case .OP_PUTFH:
-      current.node = try tree.index(of: NfsFh4(from: &input)) { node in
-        states.values.contains { $0.node == node }
-      }
+      let handle = try NfsFh4(from: &input)
+      current.node =
+        try onlyFile?.node
+        ?? tree.index(of: handle) { node in states.values.contains { $0.node == node } }
     case .OP_SAVEFH: current.saved = current.node
     case .OP_GETFH:
       _ = try attributes(of: current.node, Bitmap4())
-      return tree.handle(current.node)
-    case .OP_LOOKUP: current.node = try tree.lookup(input.bytes(limit: 255), in: current.node)
+      return onlyFile?.handle ?? tree.handle(current.node)
+    case .OP_LOOKUP:
+      let name = try input.bytes(limit: 255)
+      current.node = try onlyFile?.node ?? tree.lookup(name, in: current.node)
     case .OP_LOOKUPP: current.node = try tree.lookup(Array("..".utf8), in: current.node)
     case .OP_READLINK: return READLINK4resok(link: tree.nodes[current.node].data)
     case .OP_GETATTR:
@@ -475,8 +465,10 @@ struct ScriptedNFSv4Server {
       guard arguments.count <= transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
       let (data, isEnd) = try tree.read(
         current.node, at: arguments.offset, count: min(Int(arguments.count), shortBytes))
-      let isWrong = exchange(&hasRead, with: true)
-      return READ4resok(eof: isEnd, data: [ByteBuffer(bytes: data.map { isWrong ? ~$0 : $0 })])
+      let isLater = exchange(&hasRead, with: true)
+      var bytes = isLater && corruptsLaterReads ? data.map { ~$0 } : Array(data)
+      if corruptsFirstByte, !bytes.isEmpty { bytes[0] ^= 1 }
+      return READ4resok(eof: isEnd, data: [ByteBuffer(bytes: bytes)])
     case .OP_WRITE:
       let arguments = try WRITE4args(from: &input)
       try check(arguments.stateid)

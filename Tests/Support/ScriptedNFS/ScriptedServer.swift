@@ -2,7 +2,6 @@ import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Crypto
-import NFSSessions
 import NFSv4
 import NIOCore
 import NodeIdentity
@@ -12,13 +11,14 @@ import Support
 import Synchronization
 import TestPKI
 import TestSupport
-import VFS
 import XDR
+
+@testable import ScriptedFilers
 
 /// A scriptable server of one file. It acts as an MDS, a data server or another peer.
 ///
-/// It uses the product's sessions, and its replies are fixed. `ScriptedNFSv4Filer` instead has a
-/// file system and sessions of its own, so that it can misbehave as other servers do.
+/// A strict ``ScriptedNFSv4Server`` runs its COMPOUNDs. This class records them, and adds layouts,
+/// the peers' operations and the block program.
 final class ScriptedServer: RPCService {
   /// The part of a block to corrupt.
   enum Corruption: CaseIterable, Sendable {
@@ -119,10 +119,9 @@ final class ScriptedServer: RPCService {
 
   let script: Mutex<Script>
   let seen = Mutex(Seen())
-  let sessions: Mutex<SessionService>
+  private let nfs: Mutex<ScriptedNFSv4Server>
   let layoutSeqid = Atomic<UInt32>(0)
   let signer = BlockSigner(secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
-  private let roles: Exchgid4Flags
   private let blockCalls = Mutex<BlockCalls?>(nil)
   /// The listen port, once it is bound.
   private let listening = Atomic<Int>(0)
@@ -130,17 +129,28 @@ final class ScriptedServer: RPCService {
 
   init(script: Script, roles: Exchgid4Flags = .USE_PNFS_MDS) {
     self.script = Mutex(script)
-    self.roles = roles
-    sessions = Mutex(Self.service(roles, instance: 7))
+    nfs = Mutex(Self.server(roles))
     blockCalls.withLock { $0 = BlockCalls(handler: self) }
   }
 
-  private static func service(_ roles: Exchgid4Flags, instance: UInt32) -> SessionService {
-    SessionService(
-      identity: ServerIdentity(
-        owner: ServerOwner4(minorId: 0, majorId: [UInt8(truncatingIfNeeded: instance)]),
-        scope: [1], roles: roles, implementation: nil, instance: instance, leaseSeconds: 90),
-      now: { MonotonicClock.now() }, hasState: { _ in false }, onDropped: { _ in })
+  private static func server(_ roles: Exchgid4Flags) -> ScriptedNFSv4Server {
+    var server = ScriptedNFSv4Server()
+    server.isStrict = true
+    server.roles = roles
+    server.name = [7]
+    server.scope = [1]
+    server.operationLimit = 64
+    server.slotLimit = 64
+    server.leaseSeconds = 90
+    server.transferBytes = Int(UInt32.max)
+    server.corruptsLaterReads = false
+    server.grantsDelegations = false
+    server.reportedAttributes = Bitmap4(attributes: [FATTR4.SIZE, FATTR4.LEASE_TIME])
+    // Every caller counts as a user who may only read the file.
+    server.tree.user = AuthsysParms(uid: 1, gid: 1)
+    let node = server.tree.add("file", .init(mode: 0o444))
+    server.onlyFile = .init(node: node, handle: handle, open: open, delegation: delegation)
+    return server
   }
 
   /// The public key that verifies its block signatures.
@@ -179,9 +189,16 @@ final class ScriptedServer: RPCService {
 
   /// Drops all clients and sessions, as a restart would.
   func forget() {
-    let roles = roles
-    sessions.withLock { $0 = Self.service(roles, instance: 8) }
+    nfs.withLock { server in
+      server.restart(hasGrace: false)
+      server.name = [8]
+    }
   }
+
+  /// Drops all clients and sessions, as the end of their leases would.
+  func expireClients() { nfs.withLock { $0.restart(hasGrace: false) } }
+
+  var clientCount: Int { nfs.withLock { $0.clients.count } }
 
   func set(_ change: (inout Script) -> Void) { script.withLock { change(&$0) } }
 
@@ -200,7 +217,7 @@ final class ScriptedServer: RPCService {
 
   func closed(_ connection: RPCConnection) {
     seen.withLock { _ = $0.connections.removeValue(forKey: connection.id) }
-    _ = sessions.withLock { $0 }.connectionClosed(connection.id)
+    nfs.withLock { $0.closed(connection.id) }
   }
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
@@ -212,36 +229,31 @@ final class ScriptedServer: RPCService {
       blockCalls.withLock { $0 }?.received(call, on: connection)
       return
     }
-    record(call.arguments, on: connection.id)
-    let sessions = sessions.withLock { $0 }
-    let caller = Caller(
-      principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1], isPrivileged: true,
-      member: connection.identity.member?.id)
-    switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
-    case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
-    case .garbage: connection.reply(xid: call.xid, .garbageArgs)
-    case .run(let run):
-      let finish = { @Sendable in
-        var run = run
-        self.run(&run, sessions)
-        connection.reply(xid: call.xid, .success, results: sessions.close(&run))
-      }
-      if holds(run.decoder) { held.withLock { $0.append(finish) } } else { finish() }
+    let started = try? nfs.withLock { server in
+      let compound = try server.start(call.arguments, on: connection.id, hook: intercept)
+      server.hold(compound)
+      return compound
     }
+    guard let compound = started else { return connection.reply(xid: call.xid, .garbageArgs) }
+    let finish = { @Sendable in
+      guard let reply = try? self.finish(compound) else {
+        return connection.reply(xid: call.xid, .garbageArgs)
+      }
+      connection.reply(xid: call.xid, .success, results: [reply])
+    }
+    let isHeld = compound.sequence != nil && compound.hasMore && holds(compound.input)
+    if isHeld { held.withLock { $0.append(finish) } } else { finish() }
   }
 
-  /// Records sessionless operations, which never reach `run`.
-  private func record(_ arguments: ByteBuffer, on connection: ConnectionID) {
-    var decoder = XDRDecoder(arguments)
-    guard (try? CompoundArguments(from: &decoder)) != nil,
-      let opnum = (try? decoder.uint32()).flatMap({ NfsOpnum4(rawValue: $0) })
-    else { return }
-    seen.withLock { $0.operations.append(opnum) }
-    if opnum == .OP_BIND_CONN_TO_SESSION {
-      seen.withLock { $0.steps.append(Step(opnum: opnum, connection: connection)) }
-    }
-    if opnum == .OP_EXCHANGE_ID, let arguments = try? EXCHANGE_ID4args(from: &decoder) {
-      seen.withLock { _ = $0.owners.insert(arguments.clientowner) }
+  /// Runs the rest of a COMPOUND as the script says now.
+  private func finish(_ compound: ScriptedCompound) throws -> ByteBuffer {
+    let script = script.withLock { $0 }
+    return try nfs.withLock { server in
+      if let file = server.onlyFile { server.tree.nodes[file.node].data = script.content }
+      server.forcesDelegations = script.grantsDelegation
+      server.shortBytes = script.readLimit
+      server.corruptsFirstByte = script.corrupts
+      return try server.finish(compound, hook: intercept)
     }
   }
 
@@ -273,58 +285,57 @@ final class ScriptedServer: RPCService {
     for body in finish { body() }
   }
 
-  private func run(_ run: inout CompoundRun, _ sessions: SessionService) {
+  /// Records an operation, and answers it unless it returns nil.
+  private func intercept(_ opnum: NfsOpnum4, _ compound: inout ScriptedCompound) throws
+    -> (any XDRCodable)?
+  {
+    seen.withLock { $0.operations.append(opnum) }
     let script = script.withLock { $0 }
-    let clientid = run.ticket?.clientid
-    let connection = run.connection
-    while run.remainingOperations > 0 {
-      run.step { opnum, run, encoder throws(OperationFailure) in
-        seen.withLock { $0.operations.append(opnum) }
-        switch opnum {
-        case .OP_REGISTER_DS:
-          try run.run(REGISTER_DS.self, &encoder) { _ throws(Nfsstat4) in
-            seen.withLock { $0.steps.append(Step(opnum: opnum, connection: connection)) }
-            guard script.registerStatus == .NFS4_OK else { throw script.registerStatus }
-            if let refusal = script.registerRefusals.first {
-              self.script.withLock { _ = $0.registerRefusals.removeFirst() }
-              throw refusal
-            }
-            seen.withLock { seen in
-              seen.registrations += 1
-              seen.client = clientid
-            }
-            return REGISTER_DS4resok(
-              stateid: .anonymous, cookie: script.cookie, leaseTime: script.leaseSeconds,
-              deviceid: Sessionid4(high: 0, low: 0), signingKey: signer.publicKey, member: 1,
-              seeds: [])
-          }
-        case .OP_UNREGISTER_DS:
-          try run.run(UNREGISTER_DS.self, &encoder) { _ throws(Nfsstat4) in
-            seen.withLock { $0.unregistrations += 1 }
-            guard script.unregisterStatus == .NFS4_OK else { throw script.unregisterStatus }
-            return Void4()
-          }
-        case .OP_PROXY_OPEN:
-          try run.run(PROXY_OPEN.self, &encoder) { arguments throws(Nfsstat4) in
-            try proxyOpen(arguments, script)
-          }
-        case .OP_PROXY_SYNC:
-          try run.run(PROXY_SYNC.self, &encoder) { _ throws(Nfsstat4) in
-            PROXY_SYNC4resok(epoch: 1, position: 0, leaseSeconds: 0, exports: [], entries: [])
-          }
-        case .OP_PUTFH: try run.run(PUTFH.self, &encoder) { _ throws(Nfsstat4) in Void4() }
-        case .OP_DELEGRETURN:
-          try run.run(DELEGRETURN.self, &encoder) { arguments throws(Nfsstat4) in
-            seen.withLock { $0.returnedDelegations.append(arguments.delegStateid) }
-            return Void4()
-          }
-        default:
-          guard try sessions.performSessionOperation(opnum, &run, &encoder) else {
-            return try runFileOperation(opnum, &run, &encoder)
-          }
-        }
+    let (client, step) = (compound.client, Step(opnum: opnum, connection: compound.connection))
+    switch opnum {
+    case .OP_SEQUENCE, .OP_CREATE_SESSION, .OP_DESTROY_SESSION, .OP_DESTROY_CLIENTID,
+      .OP_RECLAIM_COMPLETE:
+      break
+    case .OP_EXCHANGE_ID:
+      let owner = try compound.peek(EXCHANGE_ID.self).clientowner
+      seen.withLock { _ = $0.owners.insert(owner) }
+    case .OP_BIND_CONN_TO_SESSION: seen.withLock { $0.steps.append(step) }
+    case .OP_REGISTER_DS:
+      return try compound.answer(REGISTER_DS.self) { _ in
+        seen.withLock { $0.steps.append(step) }
+        return try register(client, script)
       }
+    case .OP_UNREGISTER_DS:
+      return try compound.answer(UNREGISTER_DS.self) { _ in
+        seen.withLock { $0.unregistrations += 1 }
+        guard script.unregisterStatus == .NFS4_OK else { throw script.unregisterStatus }
+        return Void4()
+      }
+    case .OP_PROXY_OPEN: return try compound.answer(PROXY_OPEN.self) { try proxyOpen($0, script) }
+    case .OP_PROXY_SYNC:
+      return try compound.answer(PROXY_SYNC.self) { _ in
+        PROXY_SYNC4resok(epoch: 1, position: 0, leaseSeconds: 0, exports: [], entries: [])
+      }
+    default: return try interceptFileOperation(opnum, &compound)
     }
+    return nil
+  }
+
+  private func register(_ client: Clientid4?, _ script: Script) throws(Nfsstat4)
+    -> REGISTER_DS4resok
+  {
+    guard script.registerStatus == .NFS4_OK else { throw script.registerStatus }
+    if let refusal = script.registerRefusals.first {
+      self.script.withLock { _ = $0.registerRefusals.removeFirst() }
+      throw refusal
+    }
+    seen.withLock { seen in
+      seen.registrations += 1
+      seen.client = client
+    }
+    return REGISTER_DS4resok(
+      stateid: .anonymous, cookie: script.cookie, leaseTime: script.leaseSeconds,
+      deviceid: Sessionid4(high: 0, low: 0), signingKey: signer.publicKey, member: 1, seeds: [])
   }
 
   private func proxyOpen(
@@ -344,23 +355,13 @@ final class ScriptedServer: RPCService {
   func callback<Op: NfsCbOperation & SendableMetatype>(
     _ operation: Op.Type, _ arguments: Op.Arguments
   ) async throws -> Nfsstat4? {
-    let sessions = sessions.withLock { $0 }
     guard let client = seen.withLock({ $0.client }),
-      let ticket = sessions.withTable({ $0.takeBackSlot(client) }),
-      let connection = seen.withLock({ $0.connections[ticket.connection] })
+      let callback = nfs.withLock({ $0.callback(operation, arguments, to: client) })
     else { return nil }
-    var builder = CbCompoundBuilder(minorversion: 2)
-    builder.append(
-      CB_SEQUENCE.self,
-      CB_SEQUENCE4args(
-        sessionid: ticket.sessionid, sequenceid: ticket.sequenceid, slotid: ticket.slotid,
-        highestSlotid: ticket.highestSlotid, cachethis: false, referringCallLists: []))
-    builder.append(operation, arguments)
-    let reply = try await connection.call(
-      program: ticket.program, version: NFS4.cbVersion, procedure: NFS4.CB_COMPOUND,
-      credential: ticket.credential, arguments: builder.finish(), timeout: .seconds(60)
-    ).get()
-    sessions.withTable { $0.releaseBackSlot(ticket, .seen) }
-    return try CbCompoundResults(reply).status
+    defer { nfs.withLock { $0.answered(callback) } }
+    guard let connection = seen.withLock({ $0.connections[callback.connection] }) else {
+      return nil
+    }
+    return try await CbCompoundResults(callback.send(on: connection).get()).status
   }
 }

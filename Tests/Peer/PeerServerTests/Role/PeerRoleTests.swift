@@ -310,10 +310,7 @@ import Testing
     try await RunningPeer.with(Self.script()) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
-      peer.server.sessions.withLock({ $0 }).withTable { table in
-        table.expire(now: .seconds(1 << 30))
-        _ = table.takeDropped()
-      }
+      peer.server.expireClients()
       for connection in peer.server.seen.withLock({ $0.connections.values.map { $0 } }) {
         connection.close()
       }
@@ -341,9 +338,7 @@ import Testing
       await eventually { peer.server.seen.withLock { $0.unregistrations == 1 } }
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
       // The session is destroyed last.
-      await eventually {
-        peer.server.sessions.withLock({ $0 }).withTable { $0.clientCount } == 0
-      }
+      await eventually { peer.server.clientCount == 0 }
     }
   }
 
