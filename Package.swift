@@ -161,7 +161,7 @@ let package = Package(
     .library("Tests/Support/RawNFS", ["ClusterWire", "NFSClient"]),
     .library("Tests/Support/TestTree", ["LocalDisk", "TestSupport"], .testable + .unoptimized),
     .library(
-      "Tests/Support/ScriptedFilers", ["FilerClients", "TestSupport"], .testable + .unoptimized),
+      "Tests/Support/ScriptedFilers", ["FilerClients", "TestMemoryTree"], .testable + .unoptimized),
     .library(
       "Tests/Support/TestBackends", ["Filer", "ScriptedFilers", "TestTree"],
       .testable + .unoptimized),

@@ -117,7 +117,7 @@ import VFS
       var shared = try withinTick(
         mds, .init(data: bytes("one")), isCoarse: isCoarse, isFarBehind: isFarBehind, read: read
       ) {
-        $0.nodes[$1].data = bytes("two")
+        $0.nodes[$1].content = bytes("two")
       }
       try mds.waitUntil("peers get the file") {
         shared = try shared ?? read()

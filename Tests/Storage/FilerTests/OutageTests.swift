@@ -126,7 +126,7 @@ import VFS
       #expect(try isPublic())
       try mds.filer?.withTree { tree in
         tree.change(try #require(tree.index(of: "d"))) { $0.mode = 0o700 }
-        tree.change(try #require(tree.index(of: "d/f"))) { $0.data = [1] }
+        tree.change(try #require(tree.index(of: "d/f"))) { $0.content = [1] }
       }
       try mds.waitUntil("the new version has settled") {
         let version = try mds.tree.version(of: file)

@@ -310,7 +310,7 @@ private struct Script {
       words(state.tree.access(to: id).rawValue | ~0x3f)
     case .READLINK:
       optionalAttributes(id)
-      results.opaque(node.data)
+      results.opaque(node.content)
     case .READ:
       let (offset, count) = try (arguments.uint64(), Int(arguments.uint32()))
       guard count <= state.transferBytes else { throw Nfsstat4.NFS4ERR_INVAL }
@@ -430,7 +430,7 @@ private struct Script {
   private mutating func attributes(_ id: Int) {
     let node = state.tree.nodes[id]
     words(node.type.rawValue, node.mode, node.linkCount, node.uid, node.gid)
-    for value in [UInt64(node.data.count), 0, 0, node.fsid, state.tree.fileid(id)] {
+    for value in [UInt64(node.content.count), 0, 0, node.fsid, state.tree.fileid(id)] {
       results.uint64(value)
     }
     times(node.accessed, node.modified, node.changed)
@@ -442,7 +442,7 @@ private struct Script {
   }
 
   private mutating func wcc(_ id: Int, _ before: Node) {
-    words(1, 0, UInt32(before.data.count))
+    words(1, 0, UInt32(before.content.count))
     times(before.modified, before.changed)
     optionalAttributes(id)
   }

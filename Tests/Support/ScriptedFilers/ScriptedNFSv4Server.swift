@@ -212,7 +212,7 @@ struct ScriptedNFSv4Server: Sendable {
     var all = FileAttributes()
     all.type = node.type
     all.change = tree.changeAttribute(index)
-    all.size = UInt64(node.data.count)
+    all.size = UInt64(node.content.count)
     all.fsid = Fsid4(major: node.fsid, minor: 1)
     all.fileid = tree.fileid(index)
     all.filehandle = tree.handle(index)
@@ -382,7 +382,7 @@ struct ScriptedNFSv4Server: Sendable {
       let name = try input.bytes(limit: 255)
       current.node = try onlyFile?.node ?? tree.lookup(name, in: current.node)
     case .OP_LOOKUPP: current.node = try tree.lookup(Array("..".utf8), in: current.node)
-    case .OP_READLINK: return READLINK4resok(link: tree.nodes[current.node].data)
+    case .OP_READLINK: return READLINK4resok(link: tree.nodes[current.node].content)
     case .OP_GETATTR:
       if guardsAttributes { try tree.require(4, to: current.node) }
       return try attributes(of: current.node, Bitmap4(from: &input))

@@ -2,36 +2,31 @@ import Glibc
 import NFSv4
 import NIOCore
 import ONCRPC
+import TestMemoryTree
 import TestSupport
 
-/// The file system of a scripted filer, in memory. The exported directory is /a/b/c.
+/// A scripted filer's rules for an `InodeTable`. The exported directory is /a/b/c.
 ///
 /// It checks permissions, and drops a file with its last name even if it is open.
 struct ScriptedTree {
-  struct Node {
-    var type = NfsFtype4.NF4REG
-    var data: [UInt8] = []
-    var mode: UInt32 = 0o755
-    var uid: UInt32 = 1000
-    var gid: UInt32 = 1000
+  typealias Node = Inode<Int, Details>
+
+  /// The properties of a node beyond those of every `Inode`.
+  struct Details {
     /// A user to whom its ACL denies everything.
     var deniedUser: UInt32?
     /// The error for reading the ACL with NFSv4, or NFS4ERR_MOVED for a referral.
     var refusal: Nfsstat4?
     /// How often NFSv4 repeats the ACL's last entry.
-    var aclCount = 1
+    var aclCount: Int
     /// The two lists of NFSv3's SETACL, which are stored but not enforced.
     var aclLists: ByteBuffer?
-    var fsid: UInt64 = 77
+    var fsid: UInt64
     /// The index of the original, if it belongs to a snapshot.
     var original: Int?
-    var entries: [[UInt8]: (node: Int, cookie: UInt64)] = [:]
-    var parent = 0
-    var linkCount: UInt32 = 1
-    var verifier: Verifier4?
     var accessed = ScriptedTree.longAgo
     var modified = ScriptedTree.longAgo
-    var changed = ScriptedTree.longAgo
+    var changed: Nfstime4
   }
 
   /// What the timestamps of changes are. NFSv4's change attribute is the ctime.
@@ -54,10 +49,9 @@ struct ScriptedTree {
   var user = AuthsysParms(uid: 0, gid: 0) {
     didSet { if squashesRoot, user.uid == 0 { user = AuthsysParms(uid: 65534, gid: 65534) } }
   }
-  var nodes = [Node(type: .NF4DIR)]
+  var nodes = InodeTable(root: Node(type: .NF4DIR), id: 0)
   /// The number of entries that calls have added or removed.
   private(set) var entryChangeCount = 0
-  private var lastCookie: UInt64 = 2
 
   init() {
     for (parent, name) in ["a", "b", "c"].enumerated() {
@@ -67,18 +61,17 @@ struct ScriptedTree {
 
   // MARK: Changes at the filer itself
 
-  /// Adds an object without changing any timestamp.
+  /// Adds an object without changing any timestamp. It takes the name from any other object.
   @discardableResult
   mutating func add(_ name: String, _ node: Node = Node(), in directory: Int = root) -> Int {
-    nodes.append(node)
-    enter(nodes.count - 1, as: Array(name.utf8), in: directory)
-    return nodes.count - 1
+    nodes.withdraw(Array(name.utf8), from: directory)
+    return nodes.insert(node, as: Array(name.utf8), in: directory)
   }
 
   /// Returns the object at a path below the exported directory.
   func index(of path: String) -> Int? {
     path.split(separator: "/").reduce(Self.root) { directory, name in
-      directory.flatMap { nodes[$0].entries[Array(name.utf8)]?.node }
+      directory.flatMap { nodes[$0].child(Array(name.utf8)) }
     }
   }
 
@@ -99,18 +92,12 @@ struct ScriptedTree {
     func copy(_ index: Int, named name: [UInt8], in directory: Int) {
       var node = nodes[index]
       node.original = index
-      let (new, entries) = (nodes.count, exchange(&node.entries, with: [:]))
-      nodes.append(node)
-      enter(new, as: name, in: directory)
-      for (name, entry) in entries { copy(entry.node, named: name, in: new) }
+      let entries = exchange(&node.entries, with: [])
+      nodes.withdraw(name, from: directory)
+      let new = nodes.insert(node, as: name, in: directory)
+      for entry in entries { copy(entry.id, named: entry.name, in: new) }
     }
     copy(Self.root, named: Array(".snapshot".utf8), in: Self.root)
-  }
-
-  private mutating func enter(_ index: Int, as name: [UInt8], in directory: Int) {
-    lastCookie += 1
-    nodes[directory].entries[name] = (index, lastCookie)
-    nodes[index].parent = directory
   }
 
   // MARK: Queries
@@ -123,7 +110,7 @@ struct ScriptedTree {
 
   func index(of handle: NfsFh4, isOpen: (Int) -> Bool = { _ in false }) throws(Nfsstat4) -> Int {
     let index: Int = handle.bytes.getInteger(at: handle.bytes.writerIndex - 8) ?? -1
-    guard nodes.indices.contains(index), nodes[index].linkCount > 0 || isOpen(index) else {
+    guard let node = nodes.all[index], node.linkCount > 0 || isOpen(index) else {
       throw .NFS4ERR_STALE
     }
     return index
@@ -140,10 +127,8 @@ struct ScriptedTree {
   /// Returns the caller's rights as the bits of a mode.
   private func rights(to index: Int) -> UInt32 {
     let node = nodes[index]
-    guard user.uid != 0 else { return 7 }
-    guard user.uid != node.deniedUser else { return 0 }
-    let isMember = (user.gids + [user.gid]).contains(node.gid)
-    return node.mode >> (user.uid == node.uid ? 6 : isMember ? 3 : 0) & 7
+    guard user.uid == 0 || user.uid != node.deniedUser else { return 0 }
+    return node.rights(of: user.uid, in: user.gids + [user.gid])
   }
 
   func access(to index: Int) -> Access4 {
@@ -164,42 +149,40 @@ struct ScriptedTree {
     guard nodes[directory].type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     try require(1, to: directory)
     if name == Array("..".utf8) { return nodes[directory].parent }
-    guard let entry = nodes[directory].entries[name] else { throw .NFS4ERR_NOENT }
-    return entry.node
+    return try nodes[directory].existingChild(name)
   }
 
   func list(_ directory: Int) throws(Nfsstat4) -> [(name: [UInt8], node: Int, cookie: UInt64)] {
     try require(4, to: directory)
-    return nodes[directory].entries.filter { $0.key != Array(".snapshot".utf8) }
-      .map { (name: $0.key, node: $0.value.node, cookie: $0.value.cookie) }
-      .sorted { $0.cookie < $1.cookie }
+    return nodes[directory].entries.filter { $0.name != Array(".snapshot".utf8) }
+      .map { (name: $0.name, node: $0.id, cookie: $0.cookie) }
   }
 
   func read(_ index: Int, at offset: UInt64, count: Int) throws(Nfsstat4) -> (
     data: ArraySlice<UInt8>, isEnd: Bool
   ) {
     try require(4, to: index, ownerOverride: true)
-    return nodes[index].data.read(at: offset, count: count)
+    return nodes[index].content.read(at: offset, count: count)
   }
 
   // MARK: Changes by callers
 
   mutating func write(_ bytes: [UInt8], to index: Int, at offset: Int) throws(Nfsstat4) {
     try require(2, to: index, ownerOverride: true)
-    change(index) { $0.data.write(bytes, at: offset) }
+    change(index) { $0.content.write(bytes, at: offset) }
   }
 
   /// - Parameter new: has numeric owners.
   mutating func set(_ new: FileAttributes, of index: Int) throws(Nfsstat4) {
     if new.size != nil { try require(2, to: index, ownerOverride: true) }
-    let isOwner = user.uid == 0 || user.uid == nodes[index].uid
+    let isOwner = nodes[index].isOwned(by: user.uid)
     guard isOwner || new.mode == nil && new.ownerGroup == nil, user.uid == 0 || new.owner == nil
     else { throw .NFS4ERR_PERM }
     change(index, modifies: new.size != nil) { node in
       node.mode = new.mode ?? node.mode
       if case .id(let id)? = new.owner { node.uid = id }
       if case .id(let id)? = new.ownerGroup { node.gid = id }
-      if let size = new.size { node.data.resize(to: Int(size)) }
+      if let size = new.size { node.content.resize(to: Int(size)) }
     }
     if case .clientTime(let time)? = new.timeAccessSet { nodes[index].accessed = time }
     if case .clientTime(let time)? = new.timeModifySet { nodes[index].modified = time }
@@ -209,31 +192,33 @@ struct ScriptedTree {
     _ name: [UInt8], _ type: NfsFtype4, _ new: FileAttributes, data: [UInt8] = [], in directory: Int
   ) throws(Nfsstat4) -> Int {
     try require(3, to: directory)
-    guard nodes[directory].entries[name] == nil else { throw .NFS4ERR_EXIST }
-    let index = nodes.count
-    nodes.append(
+    try nodes[directory].requireNoChild(name)
+    let index = nodes.allocate(
       Node(type: type, data: data, uid: user.uid, gid: user.gid, fsid: nodes[directory].fsid))
     change(index) { _ in }
     nodes[index].accessed = nodes[index].modified
     try set(new, of: index)
-    setEntry(name, to: index, in: directory)
+    nodes.enter(index, as: name, in: directory)
+    entryChanged(in: directory)
     return index
   }
 
   mutating func link(_ index: Int, as name: [UInt8], in directory: Int) throws(Nfsstat4) {
     try require(3, to: directory)
     guard nodes[index].fsid == nodes[directory].fsid else { throw .NFS4ERR_XDEV }
-    guard nodes[directory].entries[name] == nil else { throw .NFS4ERR_EXIST }
-    change(index, modifies: false) { $0.linkCount += 1 }
-    setEntry(name, to: index, in: directory)
+    try nodes[directory].requireNoChild(name)
+    nodes.link(index, as: name, in: directory)
+    change(index, modifies: false) { _ in }
+    entryChanged(in: directory)
   }
 
   mutating func remove(_ name: [UInt8], in directory: Int) throws(Nfsstat4) {
     let index = try lookup(name, in: directory)
     try require(3, to: directory)
     guard nodes[index].entries.isEmpty else { throw .NFS4ERR_NOTEMPTY }
-    change(index, modifies: false) { $0.linkCount -= 1 }
-    setEntry(name, to: nil, in: directory)
+    nodes.unlink(name, in: directory)
+    change(index, modifies: false) { _ in }
+    entryChanged(in: directory)
   }
 
   mutating func rename(_ name: [UInt8], in from: Int, to newName: [UInt8], in to: Int)
@@ -242,21 +227,33 @@ struct ScriptedTree {
     let index = try lookup(name, in: from)
     for directory in [from, to] { try require(3, to: directory) }
     guard nodes[from].fsid == nodes[to].fsid else { throw .NFS4ERR_XDEV }
-    if let target = nodes[to].entries[newName]?.node {
+    if let target = nodes[to].child(newName) {
       guard target != index else { return }
       guard (nodes[target].type == .NF4DIR) == (nodes[index].type == .NF4DIR) else {
         throw nodes[target].type == .NF4DIR ? .NFS4ERR_ISDIR : .NFS4ERR_NOTDIR
       }
       try remove(newName, in: to)
     }
+    nodes.move(index, named: name, in: from, to: newName, in: to)
     change(index, modifies: false) { _ in }
-    setEntry(name, to: nil, in: from)
-    setEntry(newName, to: index, in: to)
+    for directory in [from, to] { entryChanged(in: directory) }
   }
 
-  private mutating func setEntry(_ name: [UInt8], to index: Int?, in directory: Int) {
+  private mutating func entryChanged(in directory: Int) {
     entryChangeCount += 1
-    change(directory) { $0.entries[name] = nil }
-    if let index { enter(index, as: name, in: directory) }
+    change(directory) { _ in }
+  }
+}
+
+extension ScriptedTree.Node {
+  init(
+    type: NfsFtype4 = .NF4REG, data: [UInt8] = [], mode: UInt32 = 0o755, uid: UInt32 = 1000,
+    gid: UInt32 = 1000, refusal: Nfsstat4? = nil, aclCount: Int = 1, fsid: UInt64 = 77,
+    original: Int? = nil, changed: Nfstime4 = ScriptedTree.longAgo
+  ) {
+    self.init(
+      type: type, content: data, mode: mode, uid: uid, gid: gid,
+      details: Details(
+        refusal: refusal, aclCount: aclCount, fsid: fsid, original: original, changed: changed))
   }
 }

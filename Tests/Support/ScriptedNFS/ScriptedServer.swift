@@ -249,7 +249,7 @@ final class ScriptedServer: RPCService {
   private func finish(_ compound: ScriptedCompound) throws -> ByteBuffer {
     let script = script.withLock { $0 }
     return try nfs.withLock { server in
-      if let file = server.onlyFile { server.tree.nodes[file.node].data = script.content }
+      if let file = server.onlyFile { server.tree.nodes[file.node].content = script.content }
       server.forcesDelegations = script.grantsDelegation
       server.shortBytes = script.readLimit
       server.corruptsFirstByte = script.corrupts

@@ -90,20 +90,20 @@ final class BackendFixture {
         tree.add(name, .init(data: bytes(content), mode: mode, uid: geteuid(), gid: getegid()))
         return tree.change(ScriptedTree.root) { _ in }
       }
-      tree.change(index) { ($0.data, $0.mode) = (bytes(content), mode) }
+      tree.change(index) { ($0.content, $0.mode) = (bytes(content), mode) }
     }
   }
 
   /// Returns the contents of a file as the storage has them; nil if it does not exist.
   func stored(_ path: String) -> String? {
     guard let filer else { return local.content(path) }
-    return filer.withTree { tree in tree.index(of: path).map { text(tree.nodes[$0].data) } }
+    return filer.withTree { tree in tree.index(of: path).map { text(tree.nodes[$0].content) } }
   }
 
   /// The names in the exported directory, including those that the MDS has hidden.
   var storedNames: Set<String> {
     if let filer {
-      return Set(filer.withTree { $0.nodes[ScriptedTree.root].entries.keys.map(text) })
+      return Set(filer.withTree { $0.nodes[ScriptedTree.root].entries.map { text($0.name) } })
     }
     let names = ["", "/.p2pnfs-removed"].flatMap {
       (try? FileManager.default.contentsOfDirectory(atPath: local.export + $0)) ?? []

@@ -27,7 +27,9 @@ extension MemoryTree {
     }
 
     deinit {
-      tree.nodes.withLock { $0[file]?.locks.removeAll { $0.owner == self.owner } }
+      tree.nodes.withLock { nodes in
+        nodes.update(file) { $0.locks.removeAll { $0.owner == self.owner } }
+      }
     }
   }
 
@@ -80,21 +82,22 @@ extension MemoryTree {
     return node
   }
 
+  private func advanceChange(of id: UInt64, in nodes: inout InodeTable<UInt64, Details>) {
+    nodes.update(id) { $0.details.advanceChange(simulation) }
+  }
+
   private func bump(_ directory: UInt64) -> ChangeInfo4 {
     nodes.withLock { nodes in
-      let before = nodes[directory]?.change ?? 0
-      nodes[directory]?.advanceChange(simulation)
+      let before = nodes.all[directory]?.change ?? 0
+      advanceChange(of: directory, in: &nodes)
       return ChangeInfo4(
-        atomic: true, before: before, after: nodes[directory]?.change ?? before + 1)
+        atomic: true, before: before, after: nodes.all[directory]?.change ?? before + 1)
     }
   }
 
-  private func newNode(
-    _ type: NfsFtype4, in directory: Object, _ attributes: FileAttributes, _ caller: Caller
-  ) -> Node {
+  private func newNode(_ type: NfsFtype4, _ attributes: FileAttributes, _ caller: Caller) -> Node {
     let umask = attributes.modeUmask.map { $0.mode & ~$0.umask }
-    var node = Node(
-      type: type, parent: directory.id, mode: attributes.mode ?? umask ?? 0o600)
+    var node = Node(type: type, mode: attributes.mode ?? umask ?? 0o600, details: Details())
     if case .sys(let uid, let gid, _) = caller.principal {
       node.uid = uid
       node.gid = gid
@@ -114,8 +117,8 @@ extension MemoryTree {
     try checkName(name)
     let node = try node(directory.id)
     guard node.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
-    if let index = node.names.firstIndex(of: name) {
-      let object = try object(node.children[index])
+    if let id = node.child(name) {
+      let object = try object(id)
       let existing = try self.node(object.id)
       var attributesSet = Bitmap4()
       switch mode {
@@ -130,9 +133,9 @@ extension MemoryTree {
         directoryChange: ChangeInfo4(atomic: true, before: node.change, after: node.change))
     }
     _ = try changeable(directory, caller)
-    var new = newNode(.NF4REG, in: directory, attributes, caller)
+    var new = newNode(.NF4REG, attributes, caller)
     if case .exclusive(let verifier) = mode { new.verifier = verifier }
-    let object = nodes.withLock { Self.insert(new, as: name, in: directory.id, &$0) }
+    let object = insert(new, as: name, in: directory.id)
     var attributesSet = set(attributes)
     if new.verifier != nil { attributesSet.insert(bit: FATTR4.TIME_ACCESS_SET) }
     return CreateResult(
@@ -147,25 +150,24 @@ extension MemoryTree {
     simulation?.interleave()
     try checkName(name)
     let parent = try changeable(directory, caller)
-    guard !parent.names.contains(name) else { throw .NFS4ERR_EXIST }
+    try parent.requireNoChild(name)
     var node: Node
     switch type {
     case .reg, .attrdir, .namedattr, .undefined: throw .NFS4ERR_BADTYPE
-    case .dir: node = newNode(.NF4DIR, in: directory, attributes, caller)
+    case .dir: node = newNode(.NF4DIR, attributes, caller)
     case .lnk(let text):
-      node = newNode(.NF4LNK, in: directory, attributes, caller)
+      node = newNode(.NF4LNK, attributes, caller)
       node.content = text
     case .blk(let device), .chr(let device):
       if case .sys(let uid, _, _) = caller.principal, uid != 0 { throw .NFS4ERR_PERM }
       var isBlock = false
       if case .blk = type { isBlock = true }
-      node = newNode(isBlock ? .NF4BLK : .NF4CHR, in: directory, attributes, caller)
+      node = newNode(isBlock ? .NF4BLK : .NF4CHR, attributes, caller)
       node.device = device
-    case .sock: node = newNode(.NF4SOCK, in: directory, attributes, caller)
-    case .fifo: node = newNode(.NF4FIFO, in: directory, attributes, caller)
+    case .sock: node = newNode(.NF4SOCK, attributes, caller)
+    case .fifo: node = newNode(.NF4FIFO, attributes, caller)
     }
-    let made = node
-    let object = nodes.withLock { Self.insert(made, as: name, in: directory.id, &$0) }
+    let object = insert(node, as: name, in: directory.id)
     defer { simulation?.interleave() }
     return CreateResult(
       object: object, file: nil, attributesSet: set(attributes),
@@ -179,13 +181,11 @@ extension MemoryTree {
     try checkName(name)
     let parent = try changeable(directory, caller)
     guard object.type != .NF4DIR else { throw .NFS4ERR_ISDIR }
-    guard !parent.names.contains(name) else { throw .NFS4ERR_EXIST }
+    try parent.requireNoChild(name)
     _ = try node(object.id)
     nodes.withLock { nodes in
-      nodes[object.id]?.linkCount += 1
-      nodes[object.id]?.advanceChange(simulation)
-      nodes[directory.id]?.names.append(name)
-      nodes[directory.id]?.children.append(object.id)
+      nodes.link(object.id, as: name, in: directory.id)
+      advanceChange(of: object.id, in: &nodes)
     }
     defer { simulation?.interleave() }
     return bump(directory.id)
@@ -201,13 +201,7 @@ extension MemoryTree {
 
   private func unlink(_ name: [UInt8], in directory: UInt64) {
     nodes.withLock { nodes in
-      guard let index = nodes[directory]?.names.firstIndex(of: name),
-        let id = nodes[directory]?.children[index]
-      else { return }
-      nodes[directory]?.names.remove(at: index)
-      nodes[directory]?.children.remove(at: index)
-      nodes[id]?.linkCount -= 1
-      nodes[id]?.advanceChange(simulation)
+      if let id = nodes.unlink(name, in: directory) { advanceChange(of: id, in: &nodes) }
     }
   }
 
@@ -217,10 +211,10 @@ extension MemoryTree {
     pause()
     try checkName(name)
     let parent = try changeable(directory, caller)
-    guard let index = parent.names.firstIndex(of: name) else { throw .NFS4ERR_NOENT }
-    guard isExpected(parent.children[index], expected) else { throw .NFS4ERR_DELAY }
-    let node = try node(parent.children[index])
-    guard node.type != .NF4DIR || node.names.isEmpty else { throw .NFS4ERR_NOTEMPTY }
+    let id = try parent.existingChild(name)
+    guard isExpected(id, expected) else { throw .NFS4ERR_DELAY }
+    let node = try node(id)
+    guard node.type != .NF4DIR || node.entries.isEmpty else { throw .NFS4ERR_NOTEMPTY }
     unlink(name, in: directory.id)
     defer { simulation?.interleave() }
     return bump(directory.id)
@@ -236,27 +230,21 @@ extension MemoryTree {
     try checkName(newName)
     let source = try changeable(directory, caller)
     let target = try changeable(newDirectory, caller)
-    guard let index = source.names.firstIndex(of: name) else { throw .NFS4ERR_NOENT }
-    let id = source.children[index]
-    let replaced = target.names.firstIndex(of: newName).map { target.children[$0] }
+    let id = try source.existingChild(name)
+    let replaced = target.child(newName)
     guard isExpected(id, expectedSource), isExpected(replaced, expectedTarget) else {
       throw .NFS4ERR_DELAY
     }
     if let replaced {
       let (moved, old) = (try node(id), try node(replaced))
-      guard (moved.type == .NF4DIR) == (old.type == .NF4DIR), old.names.isEmpty else {
+      guard (moved.type == .NF4DIR) == (old.type == .NF4DIR), old.entries.isEmpty else {
         throw .NFS4ERR_EXIST
       }
       if name != newName || directory.id != newDirectory.id { unlink(newName, in: newDirectory.id) }
     }
     nodes.withLock { nodes in
-      if let index = nodes[directory.id]?.names.firstIndex(of: name) {
-        nodes[directory.id]?.names.remove(at: index)
-        nodes[directory.id]?.children.remove(at: index)
-      }
-      nodes[newDirectory.id]?.names.append(newName)
-      nodes[newDirectory.id]?.children.append(id)
-      nodes[id]?.advanceChange(simulation)
+      nodes.move(id, named: name, in: directory.id, to: newName, in: newDirectory.id)
+      advanceChange(of: id, in: &nodes)
     }
     let change = bump(directory.id)
     defer { simulation?.interleave() }
@@ -299,7 +287,7 @@ extension MemoryTree {
       change(object) { $0.uid = uid }
       done.insert(bit: FATTR4.OWNER)
     }
-    change(object) { $0.advanceChange(simulation) }
+    change(object) { $0.details.advanceChange(simulation) }
     return SetAttributesResult(status: .NFS4_OK, set: done.union(set(attributes)))
   }
 
@@ -314,7 +302,7 @@ extension MemoryTree {
     let bytes = simulation?.nextBlock() ?? Array(data)
     change(try object(file.id)) { node in
       node.content.write(bytes, at: Int(offset))
-      node.advanceChange(simulation)
+      node.details.advanceChange(simulation)
       node.isDirty = stability == .UNSTABLE4
     }
     defer { simulation?.interleave() }
@@ -331,7 +319,7 @@ extension MemoryTree {
   }
 
   package func isUncommitted(_ file: OpenFile) -> Bool {
-    file.access.contains(.write) && nodes.withLock { $0[file.id]?.isDirty == true }
+    file.access.contains(.write) && nodes.withLock { $0.all[file.id]?.isDirty == true }
   }
 
   /// Simulates evicting a file from the page cache, which also discards any pending writeback

@@ -24,7 +24,7 @@ extension MemoryTree {
     guard count > 0, count < 1 << 30, offset < 1 << 30 else { throw .NFS4ERR_INVAL }
     change(try object(file.id)) { node in
       node.content.resize(to: max(node.content.count, Int(offset + count)))
-      node.advanceChange(simulation)
+      node.details.advanceChange(simulation)
     }
   }
 
@@ -34,7 +34,7 @@ extension MemoryTree {
     change(try object(file.id)) { node in
       let end = min(UInt64(node.content.count), offset.addingReportingOverflow(count).partialValue)
       for index in Int(min(offset, end))..<Int(end) { node.content[index] = 0 }
-      node.advanceChange(simulation)
+      node.details.advanceChange(simulation)
     }
   }
 
@@ -131,7 +131,7 @@ extension MemoryTree {
     let bytes = Array(value)
     change(object) {
       $0.extended[name] = bytes
-      $0.advanceChange(simulation)
+      $0.details.advanceChange(simulation)
     }
     return ChangeInfo4(atomic: false, before: node.change, after: node.change + 1)
   }
@@ -156,7 +156,7 @@ extension MemoryTree {
     guard node.extended[name] != nil else { throw .NFS4ERR_NOXATTR }
     change(object) {
       $0.extended[name] = nil
-      $0.advanceChange(simulation)
+      $0.details.advanceChange(simulation)
     }
     return ChangeInfo4(atomic: false, before: node.change, after: node.change + 1)
   }

@@ -33,19 +33,11 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     }
   }
 
-  package struct Node: Sendable {
-    package var type: NfsFtype4
-    package var parent: UInt64
-    package var names: [[UInt8]] = []
-    package var children: [UInt64] = []
-    package var content: [UInt8] = []
-    package var mode: UInt32
-    package var uid: UInt32 = 0
-    package var gid: UInt32 = 0
-    package var linkCount: UInt32 = 1
+  package typealias Node = Inode<UInt64, Details>
+
+  /// The properties of a node beyond those of every ``Inode``.
+  package struct Details: Sendable {
     package var device = Specdata4(specdata1: 0, specdata2: 0)
-    /// The verifier of the EXCLUSIVE4_1 create that made the file.
-    package var verifier: Verifier4?
     package var extended: [[UInt8]: [UInt8]] = [:]
     package var locks: [MemoryLock] = []
     /// Whether the file has uncommitted writes.
@@ -74,9 +66,8 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   package static let rootID: UInt64 = 1
   package static let rootObject = Object(id: rootID, type: .NF4DIR, exportID: 0)
 
-  package let nodes = Mutex<[UInt64: Node]>([
-    MemoryTree.rootID: Node(type: .NF4DIR, parent: MemoryTree.rootID, mode: 0o755)
-  ])
+  package let nodes = Mutex(
+    InodeTable(root: Node(type: .NF4DIR, mode: 0o755, details: Details()), id: MemoryTree.rootID))
 
   /// Whether all metadata counts as cached, so that operations can run inline on an event loop.
   package let isAtHand = Atomic<Bool>(true)
@@ -122,44 +113,35 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     _ name: String, _ type: NfsFtype4 = .NF4REG, content: [UInt8] = Array("content".utf8),
     mode: UInt32 = 0o644, uid: UInt32 = 0, in directory: UInt64 = MemoryTree.rootID
   ) -> Object {
-    nodes.withLock { nodes in
-      let node = Node(
-        type: type, parent: directory, content: type == .NF4DIR ? [] : content, mode: mode,
-        uid: uid)
-      return Self.insert(node, as: Array(name.utf8), in: directory, &nodes)
-    }
+    let node = Node(
+      type: type, content: type == .NF4DIR ? [] : content, mode: mode, uid: uid, details: Details())
+    return insert(node, as: Array(name.utf8), in: directory)
   }
 
-  package static func insert(
-    _ node: Node, as name: [UInt8], in directory: UInt64, _ nodes: inout [UInt64: Node]
-  ) -> Object {
-    let id = (nodes.keys.max() ?? 0) + 1
-    nodes[id] = node
-    nodes[directory]?.names.append(name)
-    nodes[directory]?.children.append(id)
+  func insert(_ node: Node, as name: [UInt8], in directory: UInt64) -> Object {
+    let id = nodes.withLock { $0.insert(node, as: name, in: directory) }
     return Object(id: id, type: node.type, exportID: 1)
   }
 
   /// The object's current node, or nil if it was removed.
-  package subscript(object: Object) -> Node? { nodes.withLock { $0[object.id] } }
+  package subscript(object: Object) -> Node? { nodes.withLock { $0.all[object.id] } }
 
   /// Returns the object with the given name in the root or in another directory.
   package func named(_ name: String, in directory: UInt64 = MemoryTree.rootID) -> Object? {
     nodes.withLock { nodes in
-      guard let node = nodes[directory], let index = node.names.firstIndex(of: Array(name.utf8)),
-        let child = nodes[node.children[index]]
+      guard let id = nodes.all[directory]?.child(Array(name.utf8)), let child = nodes.all[id]
       else { return nil }
-      return Object(id: node.children[index], type: child.type, exportID: 1)
+      return Object(id: id, type: child.type, exportID: 1)
     }
   }
 
   package func change(_ object: Object, _ body: (inout Node) -> Void) {
     nodes.withLock { nodes in
-      guard var node = nodes[object.id] else { return }
-      let before = node.content
-      body(&node)
-      simulation?.contentChanged(of: object.id, from: before, to: node.content)
-      nodes[object.id] = node
+      nodes.update(object.id) { node in
+        let before = node.content
+        body(&node)
+        simulation?.contentChanged(of: object.id, from: before, to: node.content)
+      }
     }
   }
 
@@ -167,7 +149,7 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   package func rewrite(_ object: Object, _ content: String = "another") {
     change(object) {
       $0.content = Array(content.utf8)
-      $0.advanceChange(simulation)
+      $0.details.advanceChange(simulation)
     }
   }
 
@@ -187,26 +169,23 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     twins.withLock { [$0[object.handle]].compactMap { $0 } }
   }
 
-  package func remove(_ object: Object) { nodes.withLock { $0[object.id] = nil } }
+  package func remove(_ object: Object) { nodes.withLock { $0.discard(object.id) } }
 
   package func node(_ id: UInt64) throws(Nfsstat4) -> Node {
     if let fault = fault.withLock({ $0 }) { throw fault }
-    guard let node = nodes.withLock({ $0[id] }) else { throw .NFS4ERR_STALE }
+    guard let node = nodes.withLock({ $0.all[id] }) else { throw .NFS4ERR_STALE }
     return node
   }
 
   package func may(_ access: FileAccess, _ node: Node, _ caller: Caller) -> Bool {
     let bits = (access.contains(.read) ? 4 : 0) | (access.contains(.write) ? 2 : 0) as UInt32
-    switch caller.principal {
-    case .sys(let uid, _, _) where uid == 0: return true
-    case .sys(let uid, _, _) where uid == node.uid: return node.mode >> 6 & bits == bits
-    default: return node.mode & bits == bits
-    }
+    return node.rights(of: user(caller)) & bits == bits
   }
 
-  package func owns(_ node: Node, _ caller: Caller) -> Bool {
-    if case .sys(let uid, _, _) = caller.principal { return uid == 0 || uid == node.uid }
-    return false
+  package func owns(_ node: Node, _ caller: Caller) -> Bool { node.isOwned(by: user(caller)) }
+
+  private func user(_ caller: Caller) -> UInt32? {
+    if case .sys(let uid, _, _) = caller.principal { uid } else { nil }
   }
 
   package func object(_ id: UInt64) throws(Nfsstat4) -> Object {
@@ -233,7 +212,7 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     guard handle.bytes.readableBytes == 8, let id = Self.id(of: handle) else {
       throw .NFS4ERR_BADHANDLE
     }
-    guard let node = nodes.withLock({ $0[id] }) else { throw .NFS4ERR_STALE }
+    guard let node = nodes.withLock({ $0.all[id] }) else { throw .NFS4ERR_STALE }
     return Object(id: id, type: node.type, exportID: exportID(of: handle))
   }
 
@@ -276,8 +255,7 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
       throw node.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
     try checkName(name)
-    guard let index = node.names.firstIndex(of: name) else { throw .NFS4ERR_NOENT }
-    return try object(node.children[index])
+    return try object(node.existingChild(name))
   }
 
   package func parent(of directory: Object, for caller: Caller) throws(Nfsstat4) -> Object {
@@ -328,14 +306,14 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
     _ body: (DirectoryEntry) -> Bool
   ) throws(Nfsstat4) -> Bool {
     let node = try node(directory.id)
-    // The first entry's cookie is 3.
+    // Cookies are positions, and the first entry's is 3.
     let skipped = cookie == 0 ? 0 : Int(cookie) - 2
-    for index in node.names.indices.dropFirst(skipped) {
-      let object = try object(node.children[index])
+    for (index, child) in node.entries.enumerated().dropFirst(skipped) {
+      let object = try object(child.id)
       var attributes = try attributes(of: object, mask: mask)
       if mask.contains(bit: FATTR4.FILEHANDLE) { attributes.filehandle = object.handle }
       let entry = DirectoryEntry(
-        name: node.names[index], cookie: UInt64(index + 3), attributes: attributes)
+        name: child.name, cookie: UInt64(index + 3), attributes: attributes)
       guard body(entry) else { return false }
     }
     return true
@@ -379,7 +357,7 @@ package final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManag
   package func keepAlive(_ object: Object) -> OpenFile { OpenFile(id: object.id) }
 
   package func isBeingWritten(_ file: OpenFile) -> Bool {
-    nodes.withLock { $0[file.id]?.isBeingWritten == true }
+    nodes.withLock { $0.all[file.id]?.isBeingWritten == true }
   }
 
   package func openUnchecked(_ object: Object) throws(Nfsstat4) -> OpenFile {

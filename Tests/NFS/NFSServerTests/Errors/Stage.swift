@@ -129,7 +129,7 @@ struct Stage {
       operation.append(&builder, .anonymous)
     }
     func changes() -> [UInt64: Changeid4] {
-      server.tree.nodes.withLock { $0.mapValues(\.change) }
+      server.tree.nodes.withLock { $0.all.mapValues(\.change) }
     }
     let first = server.reply(request, caller: client.caller, connection: client.connection)
     let before = changes()

@@ -56,7 +56,7 @@ import VFS
     /// The number of ranges that the file system holds for NFS clients, after merging adjacent
     /// ranges of the same type.
     var kept: Int {
-      let locks = tree.nodes.withLock { $0[object.id]?.locks ?? [] }
+      let locks = tree.nodes.withLock { $0.all[object.id]?.locks ?? [] }
         .filter { $0.owner != MemoryTree.processOwner }
         .sorted { $0.range.offset < $1.range.offset }
       let joined = zip(locks, locks.dropFirst()).count { one, next in

@@ -82,7 +82,7 @@ import Testing
       let entry = try #require(try list(client, directory, mask: mask).entries.first)
       return try FileAttributes(decoding: entry.attrs).size
     }
-    func grow() { server.tree.nodes.withLock { $0[file.id]?.content.append(0) } }
+    func grow() { server.tree.nodes.withLock { $0[file.id].content.append(0) } }
     #expect(try size(client) == 7)
     grow()
     #expect(try size(client) == 8)

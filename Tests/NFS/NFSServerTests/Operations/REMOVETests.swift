@@ -103,8 +103,9 @@ import Testing
     server.tree.interlude.withLock {
       $0 = { [server] in
         server.tree.change(root) { root in
-          guard let index = root.names.firstIndex(of: Array("file".utf8)) else { return }
-          root.names[index] = Array("elsewhere".utf8)
+          let index = root.entries.firstIndex { $0.name == Array("file".utf8) }
+          guard let index else { return }
+          root.entries[index].name = Array("elsewhere".utf8)
         }
         server.tree.add("file")
       }

@@ -13,18 +13,14 @@ extension CoherenceTree {
 
   /// Creates the directories, and links each file into two of them.
   func makeDirectories() {
-    change(MemoryTree.rootID) {
-      $0.names = []
-      $0.children = []
-    }
+    change(MemoryTree.rootID) { $0.entries = [] }
     for file in files { change(file.id) { $0.linkCount = 2 } }
     for (index, id) in Self.subdirectories.enumerated() {
       let directory = memory.add("\(id)", .NF4DIR, mode: 0o755, uid: Self.owner)
       precondition(directory.id == id)
-      change(id) {
-        $0.names = Array(Self.entryNames.prefix(2))
-        $0.children = (files + files)[index...].prefix(2).map(\.id)
-      }
+      let entries = zip(Self.entryNames.prefix(2), (files + files)[index...]).enumerated()
+        .map { MemoryTree.Node.Entry(name: $1.0, id: $1.1.id, cookie: UInt64($0 + 3)) }
+      change(id) { $0.entries = entries }
     }
   }
 
@@ -56,6 +52,6 @@ extension CoherenceTree {
 
   func listing(of directory: UInt64) -> [[UInt8]: UInt64] {
     guard let node = memory[Object(id: directory)] else { return [:] }
-    return Dictionary(uniqueKeysWithValues: zip(node.names, node.children))
+    return Dictionary(uniqueKeysWithValues: node.entries.map { ($0.name, $0.id) })
   }
 }

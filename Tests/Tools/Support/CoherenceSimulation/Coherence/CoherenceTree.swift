@@ -55,7 +55,7 @@ final class CoherenceTree: Sendable {
     change(file, isLocal: isLocal) { $0.content.resize(to: count * Self.blockBytes) }
   }
 
-  func changeAttribute(of id: UInt64) -> UInt64? { memory.nodes.withLock { $0[id]?.change } }
+  func changeAttribute(of id: UInt64) -> UInt64? { memory.nodes.withLock { $0.all[id]?.change } }
 
   /// Changes an object and updates its change attribute.
   func change(_ id: UInt64, isLocal: Bool = false, _ body: (inout MemoryTree.Node) -> Void) {
