@@ -10,11 +10,15 @@ import VFS
 /// Checks the inference against a model of exports(5), for all options and many small trees.
 @Suite struct NodeRightsTests {
   private static let entries = ClientOptions.Access.allCases.flatMap { access in
-    ClientOptions.Squash.allCases.map { squash in
-      var options = ClientOptions()
-      (options.access, options.squash) = (access, squash)
-      return options
-    }
+    ClientOptions.Squash.allCases.map { entry(access, $0) }
+  }
+
+  private static func entry(_ access: ClientOptions.Access, _ squash: ClientOptions.Squash)
+    -> ClientOptions
+  {
+    var options = ClientOptions()
+    (options.access, options.squash) = (access, squash)
+    return options
   }
 
   private static let objects = [(0, 0), (0, 50), (1000, 1000), (1001, 50)].flatMap { uid, gid in
@@ -51,7 +55,7 @@ import VFS
         var witness = object
         witness.replies = replies(object, through: mds)
         return (witness, replies(object, through: node))
-      })
+      }, isReadOnly: false)
   }
 
   @Test("the MDS allows no more than the filer, and as much if the node is adopted")
@@ -75,13 +79,34 @@ import VFS
     }
   }
 
-  @Test("a right that the witnesses no longer show stays as it was")
-  func memory() {
-    let (writer, reader) = (Self.entries[3], Self.entries[0])
+  @Test("a right that the witnesses no longer show becomes an open question")
+  func withdrawal() {
+    let (tree, mds) = ([Self.directory(mode: 0o755, uid: 7, gid: 7)], Self.entry(.readWrite, .root))
     var rights = NodeRights()
-    update(&rights, by: [Self.directory(mode: 0o700, uid: 7, gid: 7)], node: reader, mds: writer)
-    update(&rights, by: [Self.directory(mode: 0o755, uid: 0, gid: 0)], node: reader, mds: writer)
-    #expect(rights.options?.access == .readOnly && rights.keepsUsers == true)
+    update(&rights, by: tree, node: Self.entry(.readWrite, .root), mds: mds)
+    #expect(rights.keepsUsers == true)
+    update(&rights, by: tree, node: Self.entry(.readOnly, .all), mds: mds)
+    #expect(rights.options?.access == .readOnly && rights.openQuestions.contains(.userReads))
+  }
+
+  @Test("a squashed root does not make an export read-only, and stays squashed at the MDS")
+  func squashedRoot() {
+    let (squashed, trusted) = (Self.entry(.readWrite, .root), Self.entry(.readWrite, .none))
+    var rights = NodeRights()
+    update(&rights, by: [Self.directory(mode: 0o755, uid: 0, gid: 0)], node: squashed, mds: trusted)
+    #expect(rights.options == squashed)
+    update(&rights, by: Self.objects, node: squashed, mds: squashed)
+    #expect(rights.options == squashed)
+  }
+
+  @Test("a node gets nothing if the filer maps the MDS's users to the owner of a private file")
+  func mappedMDS() {
+    var witness = Self.directory(mode: 0o700, uid: 7, gid: 7)
+    witness.replies = Witness.Caller.allCases.map { _ in Witness.rights.rawValue }
+    var rights = NodeRights()
+    let own = replies(witness, through: Self.entry(.readOnly, .root))
+    rights.update(with: [(witness, own)], isReadOnly: true)
+    #expect(rights.options == nil && rights.difference?.contains("MDS's users") == true)
   }
 
   @Test("nested exports get the least of their rights")

@@ -11,8 +11,6 @@ struct AreaRights {
   private static let examinationInterval = Duration.seconds(300)
 
   private(set) var rights = NodeRights.refused
-  /// The rights that replies to ACCESS have shown. The other tests are repeated, not remembered.
-  private var shown = NodeRights()
   private var witnesses: [Witness] = []
   /// Those of them about which the filer has replied at some time.
   private var examined: Set<Witness> = []
@@ -51,15 +49,20 @@ struct AreaRights {
       self = AreaRights()
       return
     }
-    shown.update(with: evidence)
-    rights = shown
-    wasReadOnly = nil
-    if rights.mayWrite != true || !evidence.contains(where: { Self.mayModify($0.replies) }) {
-      wasReadOnly = Self.isReadOnly(current[0], client)
-      if wasReadOnly == true { rights.mayWrite = false }
+    let mayWrite: Bool = evidence.contains { Self.mayModify($0.replies) }
+    wasReadOnly = mayWrite ? nil : Self.isReadOnly(current[0], client)
+    rights.update(with: evidence, isReadOnly: wasReadOnly == true)
+    if rights.keepsRoot == nil || rights.keepsRoot == false && rights.anonymous == nil,
+      let owner = Self.owner(ofDirectoryMadeBy: .root, evidence, client)
+    {
+      rights.keepsRoot = rights.keepsRoot ?? (owner.uid == 0)
+      rights.anonymous = owner.uid == 0 ? nil : owner
     }
-    rights.keepsRoot = rights.keepsRoot ?? Self.isKept(.root, by: evidence, client)
-    rights.keepsUsers = rights.keepsUsers ?? Self.isKept(.stranger, by: evidence, client)
+    rights.keepsUsers =
+      rights.keepsUsers
+      ?? Self.owner(ofDirectoryMadeBy: .stranger, evidence, client).map {
+        $0.uid == Witness.strangerID
+      }
     examined = examined.intersection(current).union(evidence.map(\.witness))
     skipped = Set(current.filter { !examined.contains($0) }.flatMap(\.kinds))
     checks = Self.checks(from: evidence)
@@ -119,9 +122,9 @@ struct AreaRights {
 
   /// Creates and removes a directory, for a right that only the owner of a new object can show, as
   /// in an empty scratch directory.
-  private static func isKept(
-    _ caller: Witness.Caller, by evidence: Evidence, _ client: any FilerClient
-  ) -> Bool? {
+  private static func owner(
+    ofDirectoryMadeBy caller: Witness.Caller, _ evidence: Evidence, _ client: any FilerClient
+  ) -> NodeRights.Owner? {
     let open = evidence.first { $0.witness.isDirectory && mayModify([$0.replies[caller.rawValue]]) }
     guard let directory = open?.witness else { return nil }
     let (name, user) = (unusedName, directory.credential(of: caller))
@@ -132,7 +135,10 @@ struct AreaRights {
         .dir, named: name, in: directory.handle, attributes: attributes, as: user)
     else { return nil }
     _ = try? client.remove(name, in: directory.handle, isDirectory: true, as: user)
-    return Witness(directory.handle, made.attributes).uid == user.uid
+    let found = Witness(directory.handle, made.attributes)
+    // A setgid directory passes on its own group.
+    let isInherited: Bool = found.gid == directory.gid && found.uid != directory.uid
+    return NodeRights.Owner(uid: found.uid, gid: isInherited ? 65534 : found.gid)
   }
 
   /// Chooses the questions whose replies would change with the rights.
