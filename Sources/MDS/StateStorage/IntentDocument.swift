@@ -36,9 +36,14 @@ package struct IntentDocument: IntentStore {
     }
     inheritedIntents = records
     self.store = store
-    writes = RecoveryWriteLog(
-      location: "etcd", effect: "creating, renaming and removing files is delayed",
-      remedy: "check etcd's health and alarms", logger: logger)
+    writes =
+      store.isShared
+      ? RecoveryWriteLog(
+        location: "etcd", effect: "creating, renaming and removing files is delayed",
+        remedy: "check etcd's health and alarms", logger: logger)
+      : RecoveryWriteLog(
+        location: "state_dir", effect: "after a crash, a change can fail although it took effect",
+        remedy: "check that its disk has space", logger: logger)
   }
 
   package func write(_ records: [IntentRecord], replacing: Bool) -> Bool {
@@ -51,7 +56,7 @@ package struct IntentDocument: IntentStore {
     }
     if store.isShared { return writes.perform(save) }
     // Later records would follow a gap, so the journal ends until it is next replaced.
-    if (try? save()) == nil { try? store.remove(Self.documentName) }
+    if !writes.perform(save) { try? store.remove(Self.documentName) }
     return true
   }
 }
