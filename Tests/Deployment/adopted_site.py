@@ -67,13 +67,16 @@ class Site:
 
     @contextlib.contextmanager
     def outage(self, kind):
-        """Kills the MDS, freezes it or cuts it off from the nodes."""
-        routes = "; ".join(f"ip route %s blackhole {node.address}" for node in self.nodes)
+        """Kills the MDS, freezes it, or cuts it off from the nodes or from the filer."""
+        lost = [self.filer] if kind == "storage" else self.nodes
+        routes = "; ".join(f"ip route %s blackhole {host.address}" for host in lost)
+        cut = routes.replace("%s", "add"), routes.replace("%s", "del")
         begin, end = {
             "kill": ("systemctl kill -s KILL p2pnfs-mds; systemctl stop p2pnfs-mds",
                      "systemctl reset-failed; systemctl start p2pnfs-mds"),
             "freeze": ("systemctl kill -s STOP p2pnfs-mds", "systemctl kill -s CONT p2pnfs-mds"),
-            "cut": (routes.replace("%s", "add"), routes.replace("%s", "del")),
+            "cut": cut,
+            "storage": cut,
         }[kind]
         self.server.run(begin)
         try:

@@ -136,6 +136,17 @@ def test_mounts_below_a_path_and_bind_mounts_follow_it(site):
         wait_for_route(node, "p2pnfs")
 
 
+def test_an_automount_point_below_a_path_keeps_working(site):
+    node = site.nodes[0]
+    node.run("systemd-mount --automount=yes -t nfs filer:/sw /data/local; test -e /data/local/tool")
+    node.run("p2pnfs bypass", check=False)
+    wait_until(lambda: "automount point /data/local" in node.output("p2pnfs status"), "the reason")
+    node.run("umount /data/local; test -e /data/local/tool; systemd-umount /data/local")
+    wait_for_route(node, "filer")
+    node.run("p2pnfs bypass --off")
+    wait_for_route(node, "p2pnfs")
+
+
 def test_a_private_file_in_a_public_export_is_readable_at_once(site):
     site.filer.run("mkdir -p /sw/a/b; echo key | install -m 600 -o 4201 /dev/stdin /sw/a/b/licence")
     for node in site.nodes:
@@ -204,6 +215,21 @@ def test_a_node_with_more_rights_than_the_mds_stays_on_the_filer(site):
     wait_for_route(node, "p2pnfs")
 
 
+def test_a_squashed_root_stays_what_the_filer_makes_of_it(site):
+    node = site.nodes[0]
+    # The loop keeps the mount busy while the MDS gets more rights.
+    node.run("systemd-run -u loop -p WorkingDirectory=/data sh -c 'until touch root; do sleep .2; done'")
+    site.filer.run("mkdir -m 755 /mapped; mkdir -m 1777 /mapped/tmp")
+    site.export(f"/data {site.server.address}(rw,no_root_squash)\n{EXPORTS}"
+                f"/mapped {Network.cidr}(rw,anonuid=4300,anongid=4301)\n")
+    node.run("mount filer:/mapped /media")
+    wait_for_route(node, "p2pnfs", ["/media"])
+    assert node.output("touch /media/tmp/a; stat -c %u:%g /media/tmp/a; umount /media") == "4300:4301"
+    node.run("systemctl stop loop")
+    assert not site.filer.succeeds("test -e /data/root")
+    site.export(EXPORTS)
+
+
 def test_bypass_works_for_one_node_and_for_all(site):
     node, other = site.nodes
     print(node.output("p2pnfs bypass"))
@@ -220,7 +246,7 @@ def test_bypass_works_for_one_node_and_for_all(site):
         wait_for_route(host, "p2pnfs")
 
 
-@pytest.mark.parametrize("kind", ["kill", "freeze", "cut"])
+@pytest.mark.parametrize("kind", ["kill", "freeze", "cut", "storage"])
 def test_new_jobs_start_during_an_outage_and_old_ones_go_on_after_it(site, kind):
     jobs = [Job(site, node, f"/data/project/{node.name}-{kind}") for node in site.nodes]
     for node in site.nodes:

@@ -23,7 +23,7 @@ import Testing
     "a mount whose results would differ stays on the filer",
     arguments: [
       ("/data", "sec=krb5", "sec=krb5"), ("/data", "xprtsec=tls", "xprtsec"),
-      ("/data", "noac", "noac"),
+      ("/data", "noac", "noac"), ("/data", "hard,soft", "soft"),
       ("/data", "actimeo=1", "actimeo"), ("/data", "lookupcache=pos", "lookupcache"),
       ("/data", "vers=3,nolock", "locks"), ("/data", "port=2050", "port"),
       ("/database", "rw", "no export"), ("/sw", "ro", "no entry"),
@@ -36,12 +36,12 @@ import Testing
   @Test("the peer's line keeps the filer's name and the options that it can have")
   func line() {
     let options =
-      #"ro,nosuid,vers=3,proto=tcp,soft,timeo=50,context="a:b:c0,c1",local_lock=none,bg"#
+      #"ro,nosuid,vers=3,proto=tcp,hard,timeo=50,context="a:b:c0,c1",local_lock=none,bg"#
     #expect(policy.obstacle(to: mount("/sw/bin", options)) == nil)
     let line = policy.line(for: mount("/sw/bin/", options))
     #expect(line?.source == "10.0.0.1:/sw/bin" && line?.server?.host == "127.80.0.1")
     #expect(
-      line?.options.hasPrefix(#"ro,nosuid,soft,timeo=50,context="a:b:c0,c1",vers=4.2"#) == true)
+      line?.options.hasPrefix(#"ro,nosuid,hard,timeo=50,context="a:b:c0,c1",vers=4.2"#) == true)
   }
 
   @Test("overlapping paths share a route only if one of them is writable")
@@ -68,11 +68,12 @@ import Testing
         4 2 0:4 / /data rw - autofs p2pnfs-gate rw
         5 4 0:5 / /data rw - nfs4 nas:/data rw,addr=127.80.0.1
         6 5 0:6 / /data/volume rw - nfs4 nas:/data/volume rw,addr=127.80.0.1
+        9 5 0:5 / /data/own rw - nfs4 nas:/data/own rw,addr=127.80.0.1
         7 1 0:7 / /sw rw - autofs systemd-1 rw
         8 7 0:8 / /sw ro - nfs nas:/sw ro,addr=10.0.0.1
 
         """))
-    #expect(stacks.keys.sorted() == ["/", "/data", "/data/volume", "/sw"])
+    #expect(stacks.keys.sorted() == ["/", "/data", "/data/own", "/data/volume", "/sw"])
     #expect(stacks["/data"]?.ownLayers.map(\.id) == ["2", "4", "5"])
     #expect(stacks.filter(\.value.isAutomatic).map(\.key) == ["/data/volume"])
     #expect(stacks.filter(\.value.isAutomounted).map(\.key) == ["/sw"])

@@ -60,6 +60,8 @@ final class FilerSurvey {
   private var areas: [String: Area]
   private var listedAt: Instant?
   private var epochs: [String: UInt32] = [:]
+  /// The number of checks in a row to which the filer has not replied.
+  private var failureCount = 0
 
   /// - Parameter offered: the clients of each export that an earlier run has offered.
   init(
@@ -78,6 +80,9 @@ final class FilerSurvey {
 
   /// The clients of each export that the MDS could use.
   var offered: [String: [String]] { areas.filter(\.value.isOffered).mapValues(\.clients) }
+
+  /// The filer's name if it has stopped replying. One failure may only be one export's.
+  var silentFiler: String? { failureCount > 1 ? filer.host : nil }
 
   /// What the nodes need to find their rights.
   var published: [RightsCall.Area] {
@@ -126,11 +131,12 @@ final class FilerSurvey {
     }
     urgent += areas.filter { $0.value.checkedAt == nil }.keys.sorted().prefix(Self.newLimit)
     let due: [String] = areas.compactMap { path, area in area.checkedAt.map { (path, $0) } }
-      .filter { now - $0.1 >= RightsCall.interval }.sorted { $0.1 < $1.1 }
+      .filter { now - $0.1 >= RightsCall.interval || failureCount > 0 }.sorted { $0.1 < $1.1 }
       .prefix(RightsCall.areasPerSecond).map(\.0)
     for path in urgent + due {
       // The others come first next time, because only this one may be offline.
-      guard check(path) else { break }
+      failureCount = check(path) ? 0 : failureCount + 1
+      guard failureCount == 0 else { break }
     }
     epochs = epochs.filter { members[$0.key] != nil }
     for (outer, paths) in members {

@@ -173,6 +173,13 @@ public enum Adoption {
             "this mount is busy:\n  \(line)\nNothing was changed. Stop its users, and try again.")
         }
         do {
+          try exchange.requireNoTriggers(MountStack.visible())
+        } catch {
+          throw SetupError(
+            "\(exchange.changes[0].line.directory): \(error). Nothing was changed. Stop that "
+              + "automounter, and try again.")
+        }
+        do {
           try exchange.flush(MountStack.visible())
         } catch  where !force {
           throw SetupError(

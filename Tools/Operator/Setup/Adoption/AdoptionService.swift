@@ -141,9 +141,10 @@ public final class AdoptionService: Sendable {
       policy.mountAddress = policy.mountAddress ?? ClusterMounts(includesMDS: false).mountAddress
       let isPeerReady: Bool = known.hasPeerBeenReady && !known.isPeerAway && !known.isPeerDrained
       policy.isPeerSilent =
-        known.failure != nil || known.isPeerAway
+        known.failure != nil || known.isPeerAway || known.reply?.silentFiler != nil
       var fault: String? = known.failure.map { "the MDS is out of reach (\($0))" }
       if known.reply?.isInGrace == true { fault = "the MDS is in its grace period" }
+      if let filer = known.reply?.silentFiler { fault = "\(filer) does not reply to the MDS" }
       if !isPeerReady { fault = fault ?? "this node's peer is not ready" }
       let isAdmitted: Bool =
         known.reply?.isSurveyed == true && known.rights.areas.count == known.reply?.areaCount

@@ -60,6 +60,7 @@ struct Exchange {
   /// - Throws: ``Postponed``, or ``SetupError`` if a mount fails. The paths are then as before.
   func run() async throws {
     let stacks: [String: MountStack] = MountStack.visible()
+    try requireNoTriggers(stacks)
     try requireReach(stacks)
     if needsIdleness {
       try requireQuiet(group.compactMap { stacks[$0.line.directory] })
@@ -230,6 +231,19 @@ struct Exchange {
   private func subtrees(of mounts: [AdoptedMount], in stacks: [String: MountStack]) -> [MountStack]
   {
     stacks.values.filter { stack in mounts.contains { stack.directory.isWithin($0.line.directory) }
+    }
+  }
+
+  /// An automounter would not know a copy of its mount, so the path would stay empty.
+  func requireNoTriggers(_ stacks: [String: MountStack]) throws {
+    let own = Set(roots.map(\.line.directory))
+    for stack in subtrees(of: changes, in: stacks)
+    where !own.contains(stack.directory)
+      && stack.layers.contains(where: { $0.entry.type == "autofs" && !$0.isGate })
+    {
+      throw Postponed(
+        description: "the automount point \(stack.directory) below it cannot be moved",
+        isQuick: true)
     }
   }
 

@@ -35,7 +35,10 @@ struct MountKeeper {
         continue
       }
       last = (policy, AdoptionFiles.now)
-      let groups: [[AdoptedMount]] = AdoptedMount.groups(of: try await present(policy))
+      var groups: [[AdoptedMount]] = AdoptedMount.groups(of: try await present(policy))
+      // All jobs need the fixed mounts, so those must not wait for hundreds of homes.
+      let stacks: [String: MountStack] = MountStack.visible()
+      _ = groups.partition { $0.allSatisfy { stacks[$0.line.directory]?.isAutomounted == true } }
       let keys = Set(groups.map { $0[0].line.directory })
       failures = failures.filter { keys.contains($0.key) }
       for group in groups where !group.contains(where: \.isBeingMade) {

@@ -31,10 +31,13 @@ struct MountStack: Equatable {
   /// Whether the kernel makes the mount by itself, on crossing into another file system of its
   /// server. With NFSv3, that depends on the server's options.
   var isAutomatic: Bool {
-    guard let outer = parent?.entry, outer.type == "nfs4", layers.count == 1 else { return false }
+    guard let outer = parent?.entry, outer.type == "nfs4", layers.count == 1,
+      parent?.device != top.device
+    else { return false }
     let rest: Substring = directory.dropFirst(outer.directory.count)
     return (outer.export + "/" + rest).normalizedPath == top.entry.export
       && outer.options(without: "rsize", "wsize") == top.entry.options(without: "rsize", "wsize")
+      && (try? MountEntry.all())?.contains { $0.directory == directory } != true
   }
 
   /// Returns the stacks that no other mount hides, by mount point.

@@ -16,7 +16,7 @@ struct RoutePolicy: Codable, Equatable, Sendable {
   private static let keptOptions: Set<Substring> = [
     "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "sync", "async", "dirsync",
     "atime", "noatime", "relatime", "strictatime", "nodiratime", "lazytime", "nosymfollow", "hard",
-    "soft", "softerr", "softreval", "timeo", "retrans", "nocto", "acregmin", "acregmax", "acdirmin",
+    "softreval", "timeo", "retrans", "nocto", "acregmin", "acregmax", "acdirmin",
     "acdirmax", "actimeo", "nosharecache", "context", "fscontext", "defcontext", "rootcontext",
   ]
   /// A change by another client can be seen four seconds late through a peer.
@@ -83,6 +83,11 @@ struct RoutePolicy: Codable, Equatable, Sendable {
     let lookups: String? = line.option("lookupcache").flatMap { $0 == "all" ? nil : "lookupcache" }
     if let option = line.has("noac") ? "noac" : short ?? lookups {
       return "its option \(option) asks for fresher attributes than a peer has"
+    }
+    let recovery = line.options.split(separator: ",").last(
+      where: ["hard", "soft", "softerr"].contains)
+    if let recovery, recovery != "hard" {
+      return "its option \(recovery) would turn an outage of the MDS into I/O errors"
     }
     if line.has("nolock") || line.option("local_lock") ?? "none" != "none" {
       return "it keeps its locks on this node"
