@@ -40,6 +40,24 @@ final class StormNetwork: Sendable {
     self.racks = racks
   }
 
+  /// Creates the switches, the node of the MDS and the nodes of the peers.
+  static func create(for options: StormOptions, on network: Network) async throws
+    -> (topology: StormNetwork, mdsNode: Node, nodes: [Node])
+  {
+    let limit = options.limit(options.rate)
+    let topology = try await StormNetwork.create(
+      on: network, rackCount: options.racks, between: options.limit(options.rackRate),
+      congestionControl: options.congestionControl)
+    let mdsNode = try await topology.node("mds", rack: 1, limit: limit)
+    var nodes: [Node] = []
+    for number in 1...options.peers {
+      nodes.append(
+        try await topology.node("peer\(number)", rack: options.rack(of: number), limit: limit))
+    }
+    try await StormNetwork.introduce([mdsNode] + nodes)
+    return (topology, mdsNode, nodes)
+  }
+
   /// Creates the switches.
   /// - Parameters:
   ///   - between: the limit on the links between racks.

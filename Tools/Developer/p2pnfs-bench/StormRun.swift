@@ -47,17 +47,7 @@ struct StormRun {
     try JSONEncoder().encode(manifest).write(to: URL(filePath: manifestPath))
 
     progress.note("Creating \(options.peers + 1) network nodes")
-    let limit = options.limit(options.rate)
-    let topology = try await StormNetwork.create(
-      on: network, rackCount: options.racks, between: options.limit(options.rackRate),
-      congestionControl: options.congestionControl)
-    let mdsNode = try await topology.node("mds", rack: 1, limit: limit)
-    var nodes: [Node] = []
-    for number in 1...options.peers {
-      nodes.append(
-        try await topology.node("peer\(number)", rack: options.rack(of: number), limit: limit))
-    }
-    try await StormNetwork.introduce([mdsNode] + nodes)
+    let (topology, mdsNode, nodes) = try await StormNetwork.create(for: options, on: network)
     let cluster = try Cluster(mdsNode: mdsNode, nodes: nodes)
     configure(cluster, options, exporting: choice.root, byteCount: manifest.uncompressedBytes)
     progress.note("Starting the metadata server")
@@ -72,7 +62,7 @@ struct StormRun {
     return run
   }
 
-  private static func files(
+  static func files(
     _ options: StormOptions, in directory: String, _ progress: ProgressLine
   ) throws -> FileChoice {
     let limit = options.megabytes << 20
@@ -93,7 +83,7 @@ struct StormRun {
     }
   }
 
-  private static func setup(_ options: StormOptions, _ manifest: Manifest) -> StormSetup {
+  static func setup(_ options: StormOptions, _ manifest: Manifest) -> StormSetup {
     StormSetup(
       peerCount: options.peers, linkRate: options.rate.bitsPerSecond, rackCount: options.racks,
       rackRate: options.rackRate.bitsPerSecond, pattern: options.pattern.description,
