@@ -15,6 +15,7 @@ filer_packages=(attr btrfs-progs cachefilesd e2fsprogs nfs-kernel-server python3
 other_filer_packages=(nfs-ganesha nfs-ganesha-vfs)
 kerberos_packages=(krb5-admin-server krb5-kdc krb5-user nfs-common)
 browser_packages=(chromium)
+torrent_packages=(python3-libtorrent)
 
 has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
 

@@ -34,7 +34,11 @@ struct StormCommand: BenchmarkCommand {
   @Flag(help: "Let 'p2pnfs-tune advise' watch each run, follow its advice, and print the gain.")
   var advise = false
 
+  @Flag(help: "Run the storm with libtorrent instead of p2pnfs. The MDS's node is the only seed.")
+  var bittorrent = false
+
   func validate() throws {
+    if bittorrent { try TorrentStorm.check(CommandLine.arguments) }
     guard !advise || output.json == nil && svg == nil && !keep else {
       throw ValidationError("--advise cannot be combined with --json, --svg or --keep")
     }
@@ -55,14 +59,13 @@ struct StormCommand: BenchmarkCommand {
     var report: StormReport?
     try await driver.run([["Peers in the storm: \(options.peers)"]]) { (_: String) in
       try await Network.temporary { (network: Network) async throws -> Void in
-        let run: StormRun = try await StormRun.prepare(options, on: network, progress)
-        let measurement: StormMeasurement = try await run.measure()
+        let (setup, measurement) = try await measureOnce(on: network, progress)
         try driver.record(measurement)
         guard driver.entries.count == `repeat` else { return }
-        let finished: StormReport = StormReport(setup: run.setup, runs: driver.entries)
+        let finished: StormReport = StormReport(setup: setup, runs: driver.entries)
         report = finished
         if let svg {
-          try Data(StormChart(run.setup, measurement).svg.utf8).write(to: URL(filePath: svg))
+          try Data(StormChart(setup, measurement).svg.utf8).write(to: URL(filePath: svg))
         }
         guard keep else { return }
         try publish(finished)
@@ -78,6 +81,17 @@ struct StormCommand: BenchmarkCommand {
   func json(of report: StormReport) throws -> Data { Data(try report.json()) }
 
   func passes(_ report: StormReport) -> Bool { report.isComplete }
+
+  private func measureOnce(on network: Network, _ progress: ProgressLine) async throws
+    -> (StormSetup, StormMeasurement)
+  {
+    if bittorrent {
+      let storm: TorrentStorm = try await TorrentStorm.prepare(options, on: network, progress)
+      return (storm.setup, try await storm.measure())
+    }
+    let run: StormRun = try await StormRun.prepare(options, on: network, progress)
+    return (run.setup, try await run.measure())
+  }
 
   private func stay(on network: Network, _ progress: ProgressLine) async throws {
     progress.note(

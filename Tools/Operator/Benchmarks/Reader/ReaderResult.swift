@@ -25,3 +25,13 @@ public struct ReaderResult: Codable, Equatable, Sendable {
     case cpuSeconds = "cpu_seconds"
   }
 }
+
+extension ReaderResult {
+  /// Creates the results of a node that has received the files without NFS.
+  public init(name: String, bytes: Int, files: Int, seconds: Double) {
+    self.init(
+      name: name, bytes: bytes, files: files, seconds: seconds, fileSeconds: [],
+      latency: LatencyHistogram(), longestSilenceSeconds: 0, cpuSeconds: 0,
+      counters: PnfsClient.Counters())
+  }
+}

@@ -109,8 +109,17 @@ public struct StormMetrics: Sendable {
 
   /// All results, in display order.
   public var all: [Metric] {
-    timeMetrics + byteMetrics + latencyMetrics + faultMetrics + resourceMetrics + idleMetrics
+    guard setup.rival == nil else {
+      return timeMetrics + (byteMetrics + resourceMetrics).filter { Self.external.contains($0.key) }
+    }
+    return timeMetrics + byteMetrics + latencyMetrics + faultMetrics + resourceMetrics + idleMetrics
   }
+
+  /// The keys of the results that come from the kernel's counters, and so exist for any program.
+  private static let external: Set<String> = [
+    "mds_egress_ratio", "excess_share", "upload_max_to_mean", "upload_mean_bytes",
+    "rack_link_ratio", "cpu_share", "peer_cpu_seconds",
+  ]
 
   private var idleMetrics: [Metric] {
     guard let idle = measurement.idle else { return [] }

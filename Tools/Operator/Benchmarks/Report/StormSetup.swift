@@ -20,9 +20,11 @@ public struct StormSetup: Codable, Hashable, Sendable {
   public var seed: UInt64
   /// Descriptions of the injected faults.
   public var faults: [String]
+  /// The name and version of the program that ran instead of p2pnfs, if any.
+  public var rival: String?
 
   enum CodingKeys: String, CodingKey {
-    case pattern, files, seed, faults
+    case pattern, files, seed, faults, rival
     case peerCount = "peers"
     case linkRate = "link_rate"
     case rackCount = "racks"
@@ -67,6 +69,7 @@ public struct StormSetup: Codable, Hashable, Sendable {
     if rackCount > 1 {
       text += ", \(rackCount) racks with \(LinkRate(bitsPerSecond: rackRate)) between them"
     }
+    if let rival { text += ", \(rival) instead of p2pnfs" }
     for fault in faults { text += ", \(fault)" }
     return text + "; \(files): \(fileCount) files, \(Quantity.bytes(uncompressedBytes)),"
       + " stored \(Quantity.bytes(storedBytes))"
