@@ -1,5 +1,5 @@
 // swift-tools-version: 6.2
-// p2pnfs: peer-to-peer NFS. docs/internals/code.md describes the targets. Each is named after
+// p2pnfs: peer-to-peer NFS. docs/internals/source-map.md has the targets. Each is named after
 // its folder, and lists only the dependencies that its others do not bring along.
 // Tests/System/HouseTests/DependencyTests.swift lists the imports that are allowed.
 import PackageDescription
