@@ -106,13 +106,20 @@ import Testing
     #expect(entry.detail == "\(rates), which delayed 2 nodes by 3.6 s within 4 s")
   }
 
-  @Test("a downloader that two peers or the MDS report is named", arguments: [false, true])
+  @Test("a downloader that two uploaders report is named", arguments: [false, true])
   mutating func downlink(isMDS: Bool) {
-    for id in isMDS ? [Cluster.origin] : [1, 2] { cluster.announce(id, reports: 3) }
+    for id in [isMDS ? Cluster.origin : 1, 2] { cluster.announce(id, reports: 3) }
     cluster.run(2, Self.slow(isMDS ? CulpritList.mds : 1, 3))
     #expect(cluster.listed() == ["n3 downlink"])
     cluster.run(1, Self.fast(4, 3))
     #expect(cluster.parts.isEmpty)
+  }
+
+  @Test("a peer is not blamed for a slow uplink of the MDS")
+  mutating func slowServer() {
+    cluster.announce(Cluster.origin, reports: 3)
+    cluster.run(4, Self.slow(CulpritList.mds, 3))
+    #expect(cluster.parts == [.sender(CulpritList.mds)])
   }
 
   @Test("a slow downloader's own report tells why", arguments: ["cpu", "cache_disk", "link"])

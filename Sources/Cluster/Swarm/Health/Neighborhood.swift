@@ -344,9 +344,7 @@ public struct Neighborhood: Sendable {
     }
     // A member that cannot leave its only source also calls itself slow, so that is no evidence.
     let witnesses: [MemberID] = downloaders.witnesses(of: member)
-    if isSeenToBeSlow(member), witnesses.count > 1 || witnesses.first == origin {
-      return .downloader
-    }
+    if isSeenToBeSlow(member), witnesses.count > 1 { return .downloader }
     // An uploader withdraws its report once the downloader has proved to be fast elsewhere.
     let capacity: Double = members[uploader]?.capacityBytesPerSecond ?? 0
     let isLow: Bool = capacity > 0 && capacity * SlowRate.factor < usualBytesPerSecond
