@@ -60,8 +60,9 @@ final class FilerSurvey {
   private var areas: [String: Area]
   private var listedAt: Instant?
   private var epochs: [String: UInt32] = [:]
-  /// The number of checks in a row to which the filer has not replied.
-  private var failureCount = 0
+  private var repliedAt: Instant = MonotonicClock.now()
+  /// Whether a check has got no reply since then.
+  private var hasFailed = false
 
   /// - Parameter offered: the clients of each export that an earlier run has offered.
   init(
@@ -82,7 +83,9 @@ final class FilerSurvey {
   var offered: [String: [String]] { areas.filter(\.value.isOffered).mapValues(\.clients) }
 
   /// The filer's name if it has stopped replying. One failure may only be one export's.
-  var silentFiler: String? { failureCount > 1 ? filer.host : nil }
+  var silentFiler: String? {
+    hasFailed && MonotonicClock.now() - repliedAt > RightsCall.interval * 2 ? filer.host : nil
+  }
 
   /// What the nodes need to find their rights.
   var published: [RightsCall.Area] {
@@ -131,12 +134,14 @@ final class FilerSurvey {
     }
     urgent += areas.filter { $0.value.checkedAt == nil }.keys.sorted().prefix(Self.newLimit)
     let due: [String] = areas.compactMap { path, area in area.checkedAt.map { (path, $0) } }
-      .filter { now - $0.1 >= RightsCall.interval || failureCount > 0 }.sorted { $0.1 < $1.1 }
+      .filter { now - $0.1 >= RightsCall.interval }.sorted { $0.1 < $1.1 }
       .prefix(RightsCall.areasPerSecond).map(\.0)
     for path in urgent + due {
       // The others come first next time, because only this one may be offline.
-      failureCount = check(path) ? 0 : failureCount + 1
-      guard failureCount == 0 else { break }
+      guard check(path) else {
+        hasFailed = true
+        break
+      }
     }
     epochs = epochs.filter { members[$0.key] != nil }
     for (outer, paths) in members {
@@ -205,6 +210,7 @@ final class FilerSurvey {
       }
       area.obstacle = nil
       area.isOffered = true
+      (repliedAt, hasFailed) = (MonotonicClock.now(), false)
     } catch {
       guard error.cause != .outage else { return false }
       area.obstacle = error.description

@@ -29,7 +29,7 @@ final class FollowedFilers: Sendable {
     var areas: [RightsCall.Area] = []
     var version = UInt32.random(in: 0...(.max))
     var isBypassed = false
-    var silentFiler: String?
+    var silentFilers: [String] = []
   }
 
   /// Without this copy, a start during a filer's outage would make all its filehandles stale.
@@ -122,8 +122,8 @@ final class FollowedFilers: Sendable {
             problems: service.problems))
       }
       for survey in surveys { survey.advance() }
-      let silentFiler: String? = surveys.compactMap(\.silentFiler).first
-      published.withLock { $0.silentFiler = silentFiler }
+      let silent: [String] = surveys.compactMap(\.silentFiler)
+      published.withLock { $0.silentFilers = silent }
       let offers = Offers(surveys.map { ($0.entry.pseudo, $0.offered) }) { $1 }
       return (offers, surveys.flatMap(\.published))
     }
@@ -167,7 +167,7 @@ final class FollowedFilers: Sendable {
     var reply = RightsCall.Reply(version: current.version, areaCount: current.areas.count)
     reply.isSurveyed = hasSurveyed.load(ordering: .relaxed)
     reply.isBypassed = current.isBypassed
-    reply.silentFiler = current.silentFiler
+    reply.silentFilers = current.silentFilers
     reply.isInGrace = service.operations.recovery.standing.graceSecondsLeft > 0
     reply.admitting = service.operations.fileSystem.exports.map(\.definition)
       .filter { $0.onRemoteObject != nil && $0.servesMetadata }

@@ -20,6 +20,8 @@ struct AreaRights {
   /// The last result of `isReadOnly`, if that was needed.
   private var wasReadOnly: Bool?
   private var examinedAt: Instant?
+  /// When a new directory last showed what the filer makes of root.
+  private var rootProbedAt = Instant.distantPast
   private var failedAt: Instant?
 
   /// Whether the filer has not replied for too long.
@@ -51,18 +53,30 @@ struct AreaRights {
     }
     let mayWrite: Bool = evidence.contains { Self.mayModify($0.replies) }
     wasReadOnly = mayWrite ? nil : Self.isReadOnly(current[0], client)
+    let previous: NodeRights = rights
     rights.update(with: evidence, isReadOnly: wasReadOnly == true)
-    if rights.keepsRoot == nil || rights.keepsRoot == false && rights.anonymous == nil,
+    // New witnesses are frequent in a scratch directory, and say nothing about the anonymous user.
+    if rights.keepsRoot == false, previous.keepsRoot == false, current != witnesses,
+      previous.anonymous != nil, MonotonicClock.now() - rootProbedAt < Self.examinationInterval
+    {
+      rights.anonymous = previous.anonymous
+    } else if rights.keepsRoot != true,
       let owner = Self.owner(ofDirectoryMadeBy: .root, evidence, client)
     {
       rights.keepsRoot = rights.keepsRoot ?? (owner.uid == 0)
       rights.anonymous = owner.uid == 0 ? nil : owner
+      rootProbedAt = MonotonicClock.now()
     }
     rights.keepsUsers =
       rights.keepsUsers
       ?? Self.owner(ofDirectoryMadeBy: .stranger, evidence, client).map {
         $0.uid == Witness.strangerID
       }
+    // The witnesses that are gone may be those that have shown a restriction.
+    if evidence.count < current.count {
+      if previous.mayWrite == false { rights.mayWrite = rights.mayWrite ?? false }
+      if previous.keepsUsers == false { rights.keepsUsers = rights.keepsUsers ?? false }
+    }
     examined = examined.intersection(current).union(evidence.map(\.witness))
     skipped = Set(current.filter { !examined.contains($0) }.flatMap(\.kinds))
     checks = Self.checks(from: evidence)

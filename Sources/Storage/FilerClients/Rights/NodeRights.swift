@@ -85,7 +85,7 @@ package struct NodeRights: Codable, Hashable, Sendable {
       }
     }
     let keptRoot: Bool = keepsRoot == true
-    self = NodeRights(anonymous: anonymous)
+    self = NodeRights()
     exceedsMDS = evidence.contains {
       zip($0.replies, $0.witness.replies).contains { $0 & ~$1 != 0 }
     }
@@ -130,6 +130,7 @@ package struct NodeRights: Codable, Hashable, Sendable {
   func exceeds(_ other: NodeRights) -> Bool {
     mayWrite == true && other.mayWrite == false || keepsUsers == true && other.keepsUsers == false
       || keepsRoot == true && other.keepsRoot == false
+      || anonymous?.uid ?? 65534 != other.anonymous?.uid ?? 65534
   }
 
   /// The rights that hold in two parts of an export.
@@ -142,6 +143,7 @@ package struct NodeRights: Codable, Hashable, Sendable {
       keepsUsers: least(keepsUsers, other.keepsUsers), keepsRoot: least(keepsRoot, other.keepsRoot),
       exceedsMDS: exceedsMDS || other.exceedsMDS,
       resemblesUser: resemblesUser || other.resemblesUser,
-      isMDSMapped: isMDSMapped || other.isMDSMapped, anonymous: anonymous ?? other.anonymous)
+      isMDSMapped: isMDSMapped || other.isMDSMapped,
+      anonymous: anonymous == other.anonymous ? anonymous : nil)
   }
 }

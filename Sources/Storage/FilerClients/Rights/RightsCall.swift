@@ -64,8 +64,8 @@ package enum RightsCall {
     /// Whether the operator has sent all nodes to the filers.
     package var isBypassed = false
     package var isInGrace = false
-    /// A followed filer that does not reply to the MDS.
-    package var silentFiler: String?
+    /// The followed filers that do not reply to the MDS.
+    package var silentFilers: [String] = []
 
     package init(version: UInt32, areaCount: Int) {
       self.version = version

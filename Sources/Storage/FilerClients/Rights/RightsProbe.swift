@@ -66,14 +66,17 @@ package final class RightsProbe {
     return Dictionary(grouping: areas, by: \.export).mapValues(outcome)
   }
 
-  /// Whether a refusal may only mean that a nested export has been removed. That would take the
-  /// whole outer export from the node's jobs, so the MDS first gets the time to notice it.
+  /// Whether a refusal may only mean that a nested export, or a user's entry in an ACL, has been
+  /// removed. It would affect all of the node's jobs, so the MDS first gets time to notice that.
   private func isDoubtful(
     _ found: AreaRights, of area: RightsCall.Area, among areas: [RightsCall.Area]
   ) -> Bool {
-    guard !found.rights.isAdmitted,
-      areas.contains(where: { $0.export == area.export && $0.path < area.path })
-    else {
+    let mayBeRemoved: Bool =
+      !found.rights.isAdmitted && areas.contains { $0.export == area.export && $0.path < area.path }
+    let restsOnACL: Bool =
+      found.rights.keepsUsers == false && known[area.path]?.rights.keepsUsers == true
+      && area.witnesses.allSatisfy { $0.grantee != nil || !$0.favorsMember }
+    guard mayBeRemoved || restsOnACL else {
       doubtedAt[area.path] = nil
       return false
     }

@@ -132,19 +132,23 @@ public final class AdoptionService: Sendable {
     while true {
       let known: Knowledge = knowledge.withLock { $0 }
       let now: Int = AdoptionFiles.now
+      let silent: [String] = known.reply?.silentFilers ?? []
       if !known.rights.areas.isEmpty
         || known.reply.map({ $0.isSurveyed && $0.areaCount == 0 }) == true
       {
         policy.hosts.merge(known.rights.hosts) { $1 }
         policy.offers = known.rights.offers(admitting: known.admitting)
+        for index in policy.offers.indices where silent.contains(policy.offers[index].host) {
+          policy.offers[index].obstacle = "its filer does not reply to the MDS"
+        }
       }
       policy.mountAddress = policy.mountAddress ?? ClusterMounts(includesMDS: false).mountAddress
       let isPeerReady: Bool = known.hasPeerBeenReady && !known.isPeerAway && !known.isPeerDrained
       policy.isPeerSilent =
-        known.failure != nil || known.isPeerAway || known.reply?.silentFiler != nil
+        known.failure != nil || known.isPeerAway
+        || !silent.isEmpty && policy.offers.allSatisfy { silent.contains($0.host) }
       var fault: String? = known.failure.map { "the MDS is out of reach (\($0))" }
       if known.reply?.isInGrace == true { fault = "the MDS is in its grace period" }
-      if let filer = known.reply?.silentFiler { fault = "\(filer) does not reply to the MDS" }
       if !isPeerReady { fault = fault ?? "this node's peer is not ready" }
       let isAdmitted: Bool =
         known.reply?.isSurveyed == true && known.rights.areas.count == known.reply?.areaCount
