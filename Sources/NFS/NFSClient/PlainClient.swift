@@ -1,6 +1,7 @@
 import NFSv4
 import NIOCore
 import ONCRPC
+import XDR
 
 /// A synchronous NFSv4.1 client with one session on one connection, for one thread at a time.
 ///
@@ -130,6 +131,19 @@ public final class PlainClient<Connection: BlockingConnection>: BlockingClient {
         throw ClientError.unusable("the layout is not a file layout")
       }
       return try NfsvFileLayout4(xdr: segment.content.body)
+    }
+  }
+}
+
+extension CompoundResultsOf where Opnum == NfsOpnum4 {
+  /// Reads the result of GETATTR.
+  /// - Throws: `CompoundError` if the operation failed, or its result or attributes are malformed.
+  public mutating func attributes() throws(CompoundError) -> FileAttributes {
+    let fattr = try next(GETATTR.self).objAttributes
+    do throws(XDRError) {
+      return try FileAttributes(decoding: fattr)
+    } catch {
+      throw .malformed(error)
     }
   }
 }

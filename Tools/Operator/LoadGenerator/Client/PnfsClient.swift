@@ -231,16 +231,3 @@ extension PnfsClient: CallbackHandler {
     return (try? NotifyDeviceidChange4(xdr: change.vals))?.deviceid
   }
 }
-
-extension CompoundResultsOf where Opnum == NfsOpnum4 {
-  /// Reads the result of GETATTR.
-  /// - Throws: `CompoundError` if the operation failed, or its result or attributes are malformed.
-  public mutating func attributes() throws(CompoundError) -> FileAttributes {
-    let fattr = try next(GETATTR.self).objAttributes
-    do throws(XDRError) {
-      return try FileAttributes(decoding: fattr)
-    } catch {
-      throw .malformed(error)
-    }
-  }
-}
