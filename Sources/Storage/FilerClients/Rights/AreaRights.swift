@@ -21,7 +21,7 @@ struct AreaRights {
   private var wasReadOnly: Bool?
   private var examinedAt: Instant?
   /// When a new directory last showed what the filer makes of root.
-  private var rootProbedAt = Instant.distantPast
+  private var rootProbedAt: Instant = .zero
   private var failedAt: Instant?
 
   /// Whether the filer has not replied for too long.
