@@ -84,8 +84,8 @@ struct RoutePolicy: Codable, Equatable, Sendable {
     if let option = line.has("noac") ? "noac" : short ?? lookups {
       return "its option \(option) asks for fresher attributes than a peer has"
     }
-    let recovery = line.options.split(separator: ",").last(
-      where: ["hard", "soft", "softerr"].contains)
+    let recoveries: Set<Substring> = ["hard", "soft", "softerr"]
+    let recovery: Substring? = line.options.split(separator: ",").last { recoveries.contains($0) }
     if let recovery, recovery != "hard" {
       return "its option \(recovery) would turn an outage of the MDS into I/O errors"
     }
