@@ -47,7 +47,10 @@ import VFS
 
   @Test("the stored rights hold until the nodes have had time to return")
   func storedRights() throws {
-    let rights = #"{"isAdmitted":true,"mayWrite":false,"exceedsMDS":false,"resemblesUser":false}"#
+    let rights = """
+      {"isAdmitted":true,"mayWrite":false,"exceedsMDS":false,"resemblesUser":false,
+       "isMDSMapped":false}
+      """
     let sample = #"[{"rights":{"/data":\#(rights)},"hosts":[[10,0,0,7]]}]"#
     let stored = try JSONDecoder().decode([NodeGrants.Stored].self, from: Data(sample.utf8))
     grants.restore(stored)
