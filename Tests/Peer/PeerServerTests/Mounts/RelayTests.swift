@@ -309,13 +309,16 @@ import Testing
         $0.append(READ.self, READ4args(stateid: file.stateid, offset: 0, count: 1))
       }
       client.connection.sendRecord(client.call(request).record)
+      var hasClosed = false
       try cluster.wait(for: "the READ to take its place") {
-        try peer.metric(#"mount_relayed_calls_total{reason="lone_reader"}"#) == 1
-          || peer.metric(windows) == 0
+        hasClosed = try peer.metric(windows) == 0
+        return try hasClosed
+          || peer.metric(#"mount_relayed_calls_total{reason="lone_reader"}"#) == 1
       }
       try cluster.mds.start()
-      _ = try #require(try client.connection.receiveRecord())
-      #expect(try peer.metric(windows) == 0)
+      let reply = try #require(try client.connection.receiveRecord())
+      // After an early close, the READ tries the cache, whose failure counts in the same gauge.
+      #expect(try hasClosed || peer.metric(windows) == 0, "\(reply)")
     }
   }
 
