@@ -16,10 +16,10 @@ final class CallLoop {
     case close = "CLOSE"
   }
 
-  /// The kinds that take turns. READ needs open files, and has rounds of its own: a peer tells the
-  /// MDS of opens that last, and that work must not fall into every round.
+  /// The kinds that take turns. READ and CLOSE need the opens of OPEN. A peer tells the MDS of
+  /// opens that last, and that work can fall into each READ between the two, so READ comes again.
   static let cycles: [[Kind]] = [
-    [.lookup], [.missing], [.getattr], [.access], [.open, .close], [.read],
+    [.lookup], [.missing], [.getattr], [.access], [.open, .read, .close], [.read],
   ]
 
   /// The files are named 0, 1 and so on.

@@ -29,7 +29,7 @@ struct CallsCommand: BenchmarkCommand {
   @Flag(help: "Count instructions with callgrind, instead of measuring nanoseconds of CPU time.")
   var instructions = false
 
-  @Option(help: "The number of rounds. (default: 10 for instructions, and otherwise 100)")
+  @Option(help: "The number of rounds. (default: 5 for instructions, and otherwise 100)")
   var rounds: Int?
 
   @Option(help: "The p2pnfsd of another build, to measure instead of this one.")
@@ -150,7 +150,7 @@ struct CallsCommand: BenchmarkCommand {
     var least: [String: Int] = [:]
     for cycle in CallLoop.cycles where cycle.contains(where: kinds.contains) {
       if cycle == [.read] { try loop.run(.open) }
-      for kind in repeatElement(cycle, count: rounds ?? (instructions ? 10 : 100)).joined() {
+      for kind in repeatElement(cycle, count: rounds ?? (instructions ? 5 : 100)).joined() {
         try loop.run(kind)
         let each = Int(try cost()) / CallLoop.fileCount
         least[kind.rawValue] = min(each, least[kind.rawValue] ?? each)
