@@ -138,10 +138,11 @@ def test_mounts_below_a_path_and_bind_mounts_follow_it(site):
 
 def test_an_automount_point_below_a_path_keeps_working(site):
     node = site.nodes[0]
-    node.run("systemd-mount --automount=yes -t nfs filer:/sw /data/local; test -e /data/local/tool")
+    trigger = "test $(stat -f -c %T /data/local/.) = tmpfs"
+    node.run(f"systemd-mount --automount=yes -t tmpfs tmpfs /data/local; {trigger}")
     node.run("p2pnfs bypass", check=False)
     wait_until(lambda: "automount point /data/local" in node.output("p2pnfs status"), "the reason")
-    node.run("umount /data/local; test -e /data/local/tool; systemd-umount /data/local")
+    node.run(f"umount /data/local; {trigger}; systemctl stop data-local.automount data-local.mount")
     wait_for_route(node, "filer")
     node.run("p2pnfs bypass --off")
     wait_for_route(node, "p2pnfs")
