@@ -142,7 +142,7 @@ def test_an_automount_point_below_a_path_keeps_working(site):
     node.run(f"systemd-mount --automount=yes -t tmpfs tmpfs /data/local; {trigger}")
     node.run("p2pnfs bypass", check=False)
     wait_until(lambda: "automount point /data/local" in node.output("p2pnfs status"), "the reason")
-    node.run(f"umount /data/local; {trigger}; systemctl stop data-local.automount data-local.mount")
+    node.run(f"umount /data/local; {trigger}; systemctl stop data-local.automount")
     wait_for_route(node, "filer")
     node.run("p2pnfs bypass --off")
     wait_for_route(node, "p2pnfs")
