@@ -269,13 +269,15 @@ def test_exchanges_with_faults_lose_no_write_and_show_no_old_data(site):
     exchanges = int(os.environ.get("P2PNFS_EXCHANGES", 40))
     chance = random.Random(1)
     jobs = [Job(site, node, f"/homes/alice/{node.name}-held") for node in site.nodes]
+    units = {"churn": "/data/project", "churn2": "/scratch"}
     for node in site.nodes:
         node.write("/run/churn", CHURN)
-        node.run(f"""systemd-run -u churn -p RemainAfterExit=yes \
-            {USER} python3 /run/churn /data/project/churn-{node.name}""")
+        for unit, path in units.items():
+            node.run(f"""systemd-run -u {unit} -p RemainAfterExit=yes \
+                {USER} python3 /run/churn {path}/churn-{node.name}""")
 
     def count():
-        script = "journalctl -o cat -u p2pnfs-adopt | grep -c '^/data now uses'"
+        script = "journalctl -o cat -u p2pnfs-adopt | grep -cE '^/(data|scratch) now uses'"
         return sum(int(node.output(script)) for node in site.nodes)
 
     end = count() + exchanges
@@ -290,12 +292,13 @@ def test_exchanges_with_faults_lose_no_write_and_show_no_old_data(site):
             wait_for_route(node, "p2pnfs")
     for node, job in zip(site.nodes, jobs, strict=True):
         node.run("touch /run/churn.end")
-        wait_until(lambda node=node: node.output("systemctl show -P SubState churn") != "running")
-        log = node.output("journalctl -o cat _SYSTEMD_UNIT=churn.service")
-        assert log.isdigit(), log
-        count_file = f"/data/project/churn-{node.name}/count"
+        states = f"systemctl show -P SubState {' '.join(units)}"
+        wait_until(lambda node=node, states=states: "running" not in node.output(states))
         node.run("sync")
-        assert site.filer.output(f"cat {count_file}") == log
+        for unit, path in units.items():
+            log = node.output(f"journalctl -o cat _SYSTEMD_UNIT={unit}.service")
+            assert log.isdigit(), log
+            assert site.filer.output(f"cat {path}/churn-{node.name}/count") == log
         job.end()
 
 
