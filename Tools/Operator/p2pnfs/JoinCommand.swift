@@ -20,7 +20,8 @@ struct JoinCommand: AsyncParsableCommand {
 
       With --adopt, the node's mounts of the filer in fstab, systemd units and autofs maps use \
       p2pnfs, and none of those files changes. A busy writable mount waits for its jobs to end. \
-      The node goes back to the filer while the metadata server is out of reach.
+      While the metadata server is out of reach, the node goes back to the filer, except with \
+      its busy writable mounts.
 
       Other users can see --key in the process list, and the shell saves it in its history. To \
       avoid that, omit it and paste the key at the prompt, or use --key-file:

@@ -12,7 +12,8 @@ struct LeaveCommand: AsyncParsableCommand {
       udev, the cache, the node's identity, the cluster key and peer.yml.
 
       Your own lines in /etc/fstab stay. Your own mounts are made again without the peer, from the \
-      metadata server or from the NFS server that has replaced it.
+      metadata server or from the NFS server that has replaced it. After 'join --adopt', the \
+      system's mount helper and the direct mounts of the filer are restored.
 
       If a mount is busy, the command names its users and changes nothing.
       """)
