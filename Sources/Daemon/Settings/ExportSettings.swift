@@ -77,6 +77,9 @@ public struct ExportSettings: Hashable, Sendable {
   /// Whether any entry lists a Kerberos flavor.
   public var usesKerberos: Bool { flavors.contains { $0 != .sys } }
 
+  /// Whether it has entries, and none of them may use `sec=sys`.
+  public var requiresKerberos: Bool { !clients.isEmpty && !flavors.contains(.sys) }
+
   /// Returns the export of one directory of a followed filer.
   /// - Parameter hosts: those that the filer lists; nil if it admits all.
   package func following(_ directory: String, for hosts: [ClientPattern]?) -> ExportSettings {
@@ -162,7 +165,8 @@ public struct ServeSettings: Hashable, Sendable {
   public var maxBytes: Int?
   /// The addresses of the peers that may serve the files; all peers by default.
   public var peers: [CIDR]
-  /// Whether the peer on a client's node also serves names and attributes; false by default.
+  /// Whether the peer on a client's node also serves names and attributes. By default it does, unless
+  /// the export admits no peer or requires Kerberos.
   public var metadata: Bool
   /// Whether peers also serve files that not every user may read (configuration key `private`);
   /// false by default.
@@ -212,7 +216,7 @@ public struct ServeSettings: Hashable, Sendable {
     exclude = patterns("exclude")
     maxBytes = section.optional("max_size", .bytes(1...Int.max, such: "4GiB"))
     peers = section.list("peers", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
-    metadata = section.optional("metadata", .boolean) ?? false
+    metadata = section.optional("metadata", .boolean) ?? true
     privateFiles = section.optional("private", .boolean) ?? false
     checksEachFile = section.optional("check_each_file", .boolean) ?? false
   }

@@ -151,7 +151,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
     }
     for index in exports.indices where isTrial { exports[index].makeReadOnly() }
     checkPseudoPaths(exportSections)
-    checkMetadataExports(exportSections, hasPeers: layouts != .none && admitsPeers)
+    limitMetadataExports(exportSections, hasPeers: layouts != .none && admitsPeers)
   }
 
   /// Returns the top-level configuration keys whose values differ from those in `other`.
@@ -184,9 +184,15 @@ public struct MetadataServerSettings: Hashable, Sendable {
   /// Whether any export lists a Kerberos flavor.
   public var usesKerberos: Bool { exports.contains(where: \.usesKerberos) }
 
-  /// Reports exports with `serve.metadata` whose clients cannot be referred to peers.
-  private func checkMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
-    for (export, section) in zip(exports, exportSections) where export.serve.metadata {
+  /// Switches `serve.metadata` off where clients cannot be referred to peers, and reports the
+  /// exports that ask for it although they have no peers.
+  private mutating func limitMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
+    for (index, export) in exports.enumerated() where export.serve.metadata {
+      guard exportSections[index].has("metadata", in: "serve") else {
+        exports[index].serve.metadata =
+          hasPeers && !export.serve.peers.isEmpty && !export.requiresKerberos
+        continue
+      }
       let reason: String
       if export.serve.peers.isEmpty {
         reason = "'serve.peers' admits no peer"
@@ -195,7 +201,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
       } else {
         continue
       }
-      section.section("serve", keys: ServeSettings.keys)
+      exportSections[index].section("serve", keys: ServeSettings.keys)
         .refuse("metadata", expected: "false, because \(reason)")
     }
   }

@@ -62,6 +62,13 @@ package struct Section {
   /// Whether the key is present and not null.
   package func has(_ key: String) -> Bool { present(key) != nil }
 
+  /// Whether the mapping under `outer` has a key that is not null.
+  package func has(_ key: String, in outer: String) -> Bool {
+    guard case .mapping(let inner) = present(outer)?.content else { return false }
+    return Section(inner, line: line, path: path, keys: [key], log: ProblemLog(file: log.file))
+      .has(key)
+  }
+
   /// Returns the line of a key, or the line of the section if the key is absent.
   package func line(of key: String) -> Int { entries[key]?.line ?? line }
 

@@ -290,8 +290,7 @@ public struct MetadataRole: Service {
     kerberos.keys.isRequired = usesKerberos
     kerberos.keys.tick()
     if usesKerberos { IDMap.loadInBackground() }
-    for export in exports
-    where export.serve.metadata && !export.clients.isEmpty && !export.flavors.contains(.sys) {
+    for export in exports where export.serve.metadata && export.requiresKerberos {
       logger.notice(
         "serve.metadata has no effect on an export that requires Kerberos",
         metadata: ["export": "\(export.pseudo)"])

@@ -12,10 +12,23 @@ import Testing
 
   @Test("a second, writable export of the same directory is accepted")
   func accepted() throws {
-    let exports = [Self.served, "path: /srv, pseudo: /srv-rw, access: rw"]
+    let exports = [Self.served, "path: /srv, pseudo: /rw, access: rw, serve: {metadata: no}"]
     let settings = try #require(try mds(text(exports)))
     #expect(settings.exports.map(\.serve.metadata) == [true, false])
     #expect(NodeSettings.mds(settings).values["exports[0].serve.metadata"] == "true")
+  }
+
+  @Test(
+    "it is on by default, wherever clients can be referred to peers",
+    arguments: [
+      ("path: /srv", "gossip: {key_file: /key}", true),
+      ("path: /srv, sec: [sys, krb5]", "gossip: {key_file: /key}", true),
+      ("path: /srv, sec: [krb5]", "gossip: {key_file: /key}", false),
+      ("path: /srv, serve: {peers: []}", "gossip: {key_file: /key}", false),
+      ("path: /srv", "layouts: none\ngossip: {key_file: /key}", false), ("path: /srv", "", false),
+    ])
+  func byDefault(export: String, more: String, isOn: Bool) throws {
+    #expect(try mds(text([export], more))?.exports.map(\.serve.metadata) == [isOn])
   }
 
   @Test("an export at the root and nested exports are accepted")

@@ -159,7 +159,7 @@ public struct Export: Sendable {
         path.hasPrefix("/") ? "path" : "filer": path, "pseudo": pseudo,
         "access": isWritable ? "rw" : "ro", "clients": clients,
         "squash": squash.rawValue, "secure": flag(isSecure, true), "sec": flavors.unlessEmpty,
-        "crossmnt": true, "serve.metadata": flag(servesMetadata, false),
+        "crossmnt": true, "serve.metadata": servesMetadata,
         "serve.private": flag(servesPrivate, false),
       ]
       return try makeMapping(values, overrides)

@@ -55,15 +55,19 @@ public final class InProcessCluster {
   public init(_ configuration: Configuration, in directory: TemporaryDirectory) throws {
     let base = directory.path
     let open = "clients: [127.0.0.0/8], secure: \(configuration.isSecure), squash: none"
+    // Most tests are about the MDS's own mounts, so a test asks for a peer's mount.
+    func serving(_ options: String) -> String {
+      options.contains("serve:") ? options : "serve: {metadata: false}, " + options
+    }
     var exports = try configuration.exports.map { name, folder, options in
       try FileManager.default.createDirectory(
         atPath: "\(base)/\(folder)", withIntermediateDirectories: true,
         attributes: [.posixPermissions: 0o755])
-      return "{path: \(base)/\(folder), pseudo: /\(name), \(open), \(options)}"
+      return "{path: \(base)/\(folder), pseudo: /\(name), \(open), \(serving(options))}"
     }
     exports += configuration.filers.map { name, port, options in
       "{filer: \"127.0.0.1:/a/b/c\", filer_port: \(port), filer_delegates: false, "
-        + "pseudo: /\(name), \(open), \(options)}"
+        + "pseudo: /\(name), \(open), \(serving(options))}"
     }
     self.directory = directory
     mds = InProcessNode(

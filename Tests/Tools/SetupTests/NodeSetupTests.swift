@@ -84,7 +84,7 @@ import Testing
     arguments: FilerSettings.Version.allCases)
   func filerService(version: FilerSettings.Version) throws {
     let text = try filer("[fd00::2]:/vol/a b/", version: version, port: 3000).text
-    let settings = try ServerSetup().withOptions(ServerFile(text), running: nil).settings
+    let settings = try ServerSetup().withOptions(ServerFile(text)).settings
     let export = settings.exports[0]
     #expect(export.path == "[fd00::2]:/vol/a b" && export.pseudo == "/vol/a b")
     #expect(export.filer?.version == version && export.filer?.port == 3000 && export.serve.metadata)

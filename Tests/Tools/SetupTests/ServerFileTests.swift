@@ -36,19 +36,20 @@ import Testing
     #expect(try Trial.beginning(after).text == trial.text)
   }
 
-  @Test("metadata is switched on for new exports, and stays off once it was declined")
+  @Test("metadata has the file's default, and stays off once it was declined")
   func metadata() throws {
-    func result(_ file: ServerFile, running: [String: String]? = nil) throws -> [Bool] {
-      try ServerSetup().withOptions(file, running: running).settings.exports.map(\.serve.metadata)
+    func result(_ file: ServerFile) throws -> [Bool] {
+      try ServerSetup().withOptions(file).settings.exports.map(\.serve.metadata)
     }
-    #expect(try result(file) == [false, true, false])
-    #expect(try result(file, running: file.values) == [false, false, false])
+    #expect(try ServerSetup().withOptions(file).settings == file.settings)
+    #expect(try result(file) == [true, true, false])
     var setup = ServerSetup()
     setup.metadata = false
-    #expect(try result(setup.withOptions(file, running: nil)) == [false, false, false])
+    setup.directory = "/new"
+    #expect(try result(setup.withOptions(file)) == [true, false, false])
     setup.metadata = true
     setup.directory = "/declined"
-    #expect(try result(setup.withOptions(file, running: nil)) == [false, true, true])
+    #expect(try result(setup.withOptions(file)) == [true, true, true])
   }
 
   @Test(

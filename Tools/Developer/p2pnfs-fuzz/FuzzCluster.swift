@@ -46,8 +46,8 @@ struct FuzzCluster {
       listen: \(Self.host):\(Self.ports.mds)
       state_dir: \(directory)/state
       exports:
-        - {path: \(directory)/ro, pseudo: /ro, \(open)}
-        - {path: \(directory)/rw, pseudo: /rw, access: rw, \(open)}
+        - {path: \(directory)/ro, pseudo: /ro, serve: {metadata: false}, \(open)}
+        - {path: \(directory)/rw, pseudo: /rw, access: rw, serve: {metadata: false}, \(open)}
         - {path: \(directory)/meta, pseudo: /meta, serve: {metadata: true}, \(open)}
         - {path: \(directory)/ro, pseudo: /krb5, sec: krb5, \(open)}
       kerberos: {keytab: \(directory)/absent}

@@ -13,7 +13,7 @@ public struct ServerSetup {
   public var configuration: ServerConfiguration?
   /// The exported directory to which `metadata` and `privateFiles` apply; nil for all.
   public var directory: String?
-  /// The value of `serve.metadata`; nil to switch it on for new exports that do not decline it.
+  /// The value of `serve.metadata`; nil to keep it.
   public var metadata: Bool?
   /// The value of `serve.private`; nil to keep it.
   public var privateFiles: Bool?
@@ -57,7 +57,7 @@ public struct ServerSetup {
     try new?.pinVersions(keeping: current?.settings.exports ?? [])
     var file = try new.map { try ServerFile($0.text) } ?? ServerFile.installed()
     let running = await Self.runningValues(of: current ?? file)
-    file = try withOptions(file, running: new == nil ? running : nil)
+    file = try withOptions(file)
     var named: String?
     if new != nil, let merged = try current?.merging(file, force: force) {
       named = file.settings.exports.first?.pseudo
@@ -145,8 +145,7 @@ public struct ServerSetup {
   }
 
   /// Applies `metadata` and `privateFiles`.
-  /// - Parameter running: the daemon's settings. What it serves without metadata stays so.
-  func withOptions(_ original: ServerFile, running: [String: String]?) throws -> ServerFile {
+  func withOptions(_ original: ServerFile) throws -> ServerFile {
     var file = original
     let path = directory.map { name in
       file.settings.exports.first { $0.path == name }?.path
@@ -155,14 +154,9 @@ public struct ServerSetup {
     if let path, !file.settings.exports.contains(where: { $0.path == path }) {
       throw SetupError("\(path) is not exported; to export only that directory, add --clients")
     }
-    let values = running ?? [:]
-    let plain = values.filter { $0.key.hasSuffix(".serve.metadata") && $0.value == "false" }
-      .map { values[$0.key.replacing("serve.metadata", with: "pseudo")] }
     for (index, export) in original.settings.exports.enumerated() {
-      if !file.choosesMetadata(export: index), !plain.contains(export.pseudo),
-        export.flavors.contains(.sys) || export.filer?.isFollowed == true
-      {
-        // Where this is impossible, the export's findings say that metadata is off.
+      if export.serve.metadata, !file.choosesMetadata(export: index) {
+        // The file shows the options that sites change most, unless its layout does not allow that.
         file = (try? file.serving(export: index, metadata: true, privateFiles: nil)) ?? file
       }
       guard path == nil || export.path == path else { continue }

@@ -56,7 +56,7 @@ struct InitCommand: AsyncParsableCommand {
 
   @Flag(
     inversion: .prefixedNo,
-    help: "Let peers also serve names and attributes (serve.metadata). It is on for new exports.")
+    help: "Let peers also serve names and attributes (serve.metadata). It is on by default.")
   var metadata: Bool?
 
   @Flag(
