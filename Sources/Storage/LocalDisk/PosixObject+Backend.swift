@@ -3,15 +3,6 @@ import Exports
 import Linux
 import NFSv4
 
-extension ExportTree {
-  /// The mounted file systems, whose descriptors and mounts need maintenance. The tree must have
-  /// that back end.
-  public var disk: PosixTree {
-    guard let disk = backend(.disk) as? PosixTree else { preconditionFailure("no local disks") }
-    return disk
-  }
-}
-
 extension ExportedObject {
   /// Nil for an object of another back end.
   var disk: PosixObject? { base as AnyObject as? PosixObject }

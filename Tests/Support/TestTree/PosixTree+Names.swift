@@ -8,6 +8,14 @@ import VFS
 @testable import Exports
 @testable import LocalDisk
 
+extension ExportTree {
+  /// The back end of local disks, which the tree must have.
+  var disk: PosixTree {
+    guard let disk = backend(.disk) as? PosixTree else { preconditionFailure("no local disks") }
+    return disk
+  }
+}
+
 extension PosixTree {
   /// Creates a tree with a catalog of its own.
   /// - Parameter store: by default the state directory.
