@@ -14,7 +14,7 @@ exports:
     serve:
       # Whether each node's peer also serves names and attributes, which helps programs that open
       # many small files. A node's mount then waits while its peer is down.
-      metadata: false
+      metadata: true
       # Whether peers also serve files that not every user may read. They cache them unencrypted.
       private: false
 

@@ -14,6 +14,8 @@ exports:
   - path: /usr/share
     pseudo: /share
     clients: [127.0.0.1]
+    # A mount of the peer would need port 2049, and firewall rules that protect that port.
+    serve: {metadata: false}
 state_dir: /tmp/p2pnfs/state
 gossip:
   listen: 127.0.0.1:7946
