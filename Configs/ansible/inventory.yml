@@ -4,7 +4,7 @@ all:
     p2pnfs_package: "{{ inventory_dir }}/p2pnfs.deb"
     # Create the file with "p2pnfs key new --output key". It can be encrypted with ansible-vault.
     p2pnfs_key: "{{ lookup('file', inventory_dir + '/key') }}"
-    # With three hosts in p2pnfs_mds, and exports of a filer that have "serve: {metadata: true}":
+    # With three hosts in p2pnfs_mds, and exports of a filer:
     # p2pnfs_failover: true
 
 p2pnfs_mds:

@@ -113,6 +113,8 @@ def site(network, programs, deb):
     mds, *peers = [Container(network, name, capability) for name in ("mds", "node1", "node2")]
     site = Site(network, programs, deb, [mds], peers)
     site.peer["cache"]["path"] = "/srv/local disk/cache"
+    # The role drains a peer only if no export has serve.metadata.
+    site.mds["exports"][0]["serve"] = {"metadata": False}
     assert changed(site.play("--check --limit mds,node1"))
     assert not mds.succeeds("test -e /etc/p2pnfs")
     site.play()
@@ -172,8 +174,9 @@ def test_a_changed_export_restarts_the_mds_only_if_it_becomes_writable(site):
 def test_an_export_with_a_mountpoint_is_writable_after_a_late_mount(site):
     mds = site.servers[0]
     mds.run("mkdir /srv/late")
-    site.mds["exports"].append(
-        {"path": "/srv/late/data", "mountpoint": "/srv/late", "access": "rw", "clients": ["*"]})
+    site.mds["exports"].append({
+        "path": "/srv/late/data", "mountpoint": "/srv/late", "access": "rw", "clients": ["*"],
+        "serve": {"metadata": False}})
     site.play("--limit mds")
     assert "late" not in mds.output("systemctl show -P RequiresMountsFor p2pnfs-mds")
     mds.run("""mount -t tmpfs none /srv/late; mkdir /srv/late/data
@@ -235,7 +238,7 @@ def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, pr
     for host in site.hosts:
         host.install(deb)
     site.variables["p2pnfs_package"] = ""
-    site.mds["exports"][0]["serve"] = {"metadata": True}
+    assert "serve" not in site.mds["exports"][0], "nodes mount their peers by default"
     site.inventory["p2pnfs_peers"]["vars"]["p2pnfs_mounts"] = site.mounts
     mds.write("/srv/images/a", "contents")
     site.mounts.append({**site.mounts[0], "path": "/mnt/old images", "opts": "nconnect=2"})

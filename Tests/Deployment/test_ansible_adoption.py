@@ -13,7 +13,7 @@ def test_the_playbook_adopts_a_site(network: Network, programs: Path, deb: Path)
     adopted_site.Site(filer, server, [node], deb)
     site = Site(network, programs, deb, [server], [node])
     site.variables |= {"p2pnfs_package": "", "p2pnfs_adopt": True}
-    site.mds["exports"] = [{"filer": "filer", "filer_version": 4.2, "serve": {"metadata": True}}]
+    site.mds["exports"] = [{"filer": "filer", "filer_version": 4.2}]
     site.play()
     adopted_site.wait_for_route(node, "p2pnfs")
     assert node.output("cksum </sw/tool") == filer.output("cksum </sw/tool")

@@ -64,7 +64,7 @@ def site(network: Network, programs: Path, deb: Path, filer: Guest) -> Site:
     site.variables |= {"p2pnfs_package": "", "p2pnfs_failover": True}
     site.mds["exports"] = [{
         "filer": f"{filer.address}:/data", "filer_version": 4.2, "access": "rw", "squash": "none",
-        "clients": [network.cidr], "serve": {"metadata": True}}]
+        "clients": [network.cidr]}]
     site.inventory["p2pnfs_peers"]["vars"]["p2pnfs_mounts"] = [
         {"src": f"{servers[0].address}:/data", "path": "/mnt/data"}]
     return site
@@ -83,9 +83,11 @@ def test_a_cluster_that_could_not_fail_over_is_refused(site: Site) -> None:
     third = site.inventory["p2pnfs_mds"]["hosts"].pop("c")
     assert "three members of etcd" in site.play(fails=True)
     site.inventory["p2pnfs_mds"]["hosts"]["c"] = third
-    serve = site.mds["exports"][0].pop("serve")
-    assert "follows a new leader" in site.play(fails=True)
-    site.mds["exports"][0]["serve"] = serve
+    export = site.mds["exports"][0]
+    for options in {"serve": {"metadata": False}}, {"serve": {"peers": []}}, {"sec": ["krb5"]}:
+        site.mds["exports"][0] = export | options
+        assert "follows a new leader" in site.play(fails=True)
+    site.mds["exports"][0] = export
     assert not site.servers[0].succeeds("command -v etcd")
 
 

@@ -16,17 +16,23 @@
     quiet: true
 
 - name: Check that clients can follow the leader without a service address
+  vars:
+    p2pnfs_exports: "{{ p2pnfs_server_config.exports | default([]) }}"
   ansible.builtin.assert:
     that:
+      - p2pnfs_exports | map(attribute='serve.metadata', default=true) is all
+      # In the following cases, serve.metadata is off although no export says so.
+      - p2pnfs_exports | map(attribute='serve.peers', default=true) is all
       - >-
-        p2pnfs_server_config.exports | default([])
-        | map(attribute='serve.metadata', default=false) is all
+        p2pnfs_exports | map(attribute='sec', default='sys')
+        | reject('contains', 'sys') | list | length == 0
+      - p2pnfs_server_config.layouts | default('files') != 'none'
       - p2pnfs_server_config.kerberos is undefined
       - not p2pnfs_server.p2pnfs_keytab | default('')
     fail_msg: >-
-      Only a mount of the node's own peer follows a new leader. That needs
-      "serve: {metadata: true}" in each export, and does not work with Kerberos. Otherwise set up a
-      service address, and name it in the servers' advertise.
+      Only a mount of the node's own peer follows a new leader. Nodes get no such mount with
+      Kerberos, with "layouts: none", or if an export sets serve.metadata to false or serve.peers to
+      []. In those cases, set up a service address, and name it in the servers' advertise.
     quiet: true
   when: p2pnfs_server_config.advertise is undefined
 
