@@ -151,11 +151,28 @@ def test_a_filer_needs_no_volume():
     assert "export-models" in pod and "export-home" not in pod
 
 
-def test_only_a_peer_that_serves_mounts_has_a_capability():
-    for value, added in ("false", None), ("true", ["SYS_RESOURCE"]):
-        objects = render("--set", f"exports.models.options.serve.metadata={value}")
-        peer = objects["DaemonSet", "p2pnfs-peer"]["spec"]["template"]["spec"]["containers"][0]
-        assert peer["securityContext"]["capabilities"].get("add") == added
+@pytest.mark.parametrize("options, config, serves_mounts", [
+    (None, {}, True),
+    ({"serve": {"private": True}}, {}, True),
+    ({"serve": {"metadata": True}}, {}, True),
+    ({"sec": ["krb5", "sys"]}, {}, True),
+    ({"serve": {"metadata": False}}, {}, False),
+    ({"serve": {"peers": []}}, {}, False),
+    ({"sec": ["krb5"]}, {}, False),
+    (None, {"layouts": "none"}, False),
+])
+def test_only_a_peer_that_serves_mounts_has_a_capability(options, config, serves_mounts):
+    export = {"volume": {"emptyDir": {}}}
+    objects = render(values={
+        "clients": VALUES["clients"],
+        "exports": {
+            "first": export | ({"options": options} if options else {}),
+            "second": export | {"options": {"serve": {"metadata": False}}}},
+        "mds": {"config": config},
+        "kerberos": {"mdsKeytabSecret": "a", "files": {"krb5.conf": "a", "idmapd.conf": "a"}}})
+    peer = objects["DaemonSet", "p2pnfs-peer"]["spec"]["template"]["spec"]["containers"][0]
+    added = peer["securityContext"]["capabilities"].get("add")
+    assert added == (["SYS_RESOURCE"] if serves_mounts else None)
 
 
 def test_labels_security_contexts_and_update_strategies_reach_all_pods():
@@ -164,7 +181,7 @@ def test_labels_security_contexts_and_update_strategies_reach_all_pods():
         "securityContext": {"capabilities": {"add": []}, "readOnlyRootFilesystem": False},
         "podSecurityContext": {"seLinuxOptions": {"type": "spc_t"}},
         "updateStrategy": {"type": "OnDelete"}}
-    objects = render("--set=exports.models.options.serve.metadata=true", *(
+    objects = render(*(
         f"--set-json={role}.{key}={json.dumps(value)}"
         for role in ("mds", "peer") for key, value in values.items()))
     for kind, name in ("StatefulSet", "mds"), ("DaemonSet", "peer"), ("DaemonSet", "peer-large"):

@@ -150,7 +150,7 @@ def test_files_that_were_open_all_the_time_can_be_read(site):
 def test_a_pod_writes_on_while_its_peer_is_replaced_killed_and_resized(site):
     site.shell("mkdir -m 777 out")
     export = {"volume": site.volume("out"), "claimNamespaces": ["default"],
-              "options": {"access": "rw", "serve": {"metadata": True}}}
+              "options": {"access": "rw"}}
     # The node is too small for the requests of a large one.
     sizes = {"large": {"resources": {"requests": {"cpu": "200m", "memory": "768Mi"}}}}
     values = {"exports": {"out": export}, "peer": {"sizes": sizes}}

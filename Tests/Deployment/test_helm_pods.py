@@ -24,7 +24,11 @@ class Installation(ClusterWithPods):
         self.values = {
             "clients": [network.cidr, POD_RANGE],
             "exports": {"models": {"volume": self.volume("export")}},
-            "peer": {"startupTaint": {"enabled": True}},
+            "peer": {
+                "startupTaint": {"enabled": True},
+                # These nodes deny SYS_RESOURCE.
+                "securityContext": {"capabilities": {"add": []}},
+            },
             "mds": {"config": {"lease_seconds": 10}},
         }
         self.wait_for_nodes(2)
@@ -121,8 +125,7 @@ def test_changed_clients_are_applied_without_a_restart(cluster):
 
 @pytest.mark.parametrize("setting, message", [
     ("mds.config.lease_secnds=30", "lease_secnds"),
-    # These nodes deny SYS_RESOURCE.
-    ("exports.models.options.serve.metadata=true", "set peer.securityContext.capabilities.add"),
+    ("peer.securityContext.capabilities.add={SYS_RESOURCE}", "If it denies SYS_RESOURCE, set"),
 ])
 def test_an_upgrade_that_cannot_work_says_why_and_changes_nothing(cluster, setting, message):
     def state():
@@ -137,11 +140,9 @@ def test_an_upgrade_that_cannot_work_says_why_and_changes_nothing(cluster, setti
 
 
 def test_peers_serve_without_the_capability_that_their_nodes_deny(cluster):
-    cluster.values["exports"]["models"]["options"] = {"serve": {"metadata": True}}
-    cluster.values["peer"]["securityContext"] = {"capabilities": {"add": []}}
-    cluster.upgrade()
+    status = "exec daemonset/p2pnfs-peer -- p2pnfs status --json"
+    wait_until(lambda: json.loads(cluster.kubectl(status))["detail"]["serves_mounts"], "the export")
     cluster.read_through_peers()
-    del cluster.values["exports"]["models"]["options"]
 
 
 def test_a_directory_with_other_files_does_not_become_a_cache(cluster):

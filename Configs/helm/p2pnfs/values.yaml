@@ -163,8 +163,8 @@ peer:
   priorityClassName: system-node-critical
   podAnnotations: {}
   podLabels: {}
-  # As for the MDS. With serve.metadata, the container asks for the optional capability
-  # SYS_RESOURCE. If your cluster denies that, set {capabilities: {add: []}}.
+  # As for the MDS. If an export has serve.metadata, which is the default, the container asks for
+  # the optional capability SYS_RESOURCE. If your cluster denies it, set {capabilities: {add: []}}.
   securityContext: {}
   podSecurityContext: {seccompProfile: {type: RuntimeDefault}}
 

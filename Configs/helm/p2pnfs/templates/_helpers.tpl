@@ -68,11 +68,22 @@ terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {{ toJson $context }}
 {{- end }}
 
+{{/* "true" unless the options of this export switch serve.metadata off or rule it out. */}}
+{{- define "p2pnfs.servesMetadata" -}}
+{{- $options := .options | default dict }}
+{{- $admitsPeers := dig "serve" "peers" true $options }}
+{{- /* An entry of "clients" can also allow sec=sys. */}}
+{{- $allowsSys := or (not $options.sec) (contains `"sys"` (toJson $options)) }}
+{{- if and (dig "serve" "metadata" true $options) $admitsPeers $allowsSys }}true{{ end }}
+{{- end }}
+
 {{/* A peer that serves mounts uses the capability to lock its code in memory, and for PR_SET_IO_FLUSHER. */}}
 {{- define "p2pnfs.peerContainer" -}}
 {{- $capabilities := list }}
+{{- if ne (toString .Values.mds.config.layouts) "none" }}
 {{- range .Values.exports }}
-{{- if regexMatch `[".]metadata":true` (toJson .options) }}{{ $capabilities = list "SYS_RESOURCE" }}{{ end }}
+{{- if include "p2pnfs.servesMetadata" . }}{{ $capabilities = list "SYS_RESOURCE" }}{{ end }}
+{{- end }}
 {{- end }}
 {{- include "p2pnfs.container" (list . 990 $capabilities .Values.peer.securityContext) }}
 {{- end }}
