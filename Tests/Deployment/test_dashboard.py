@@ -55,7 +55,8 @@ class Site(contextlib.ExitStack):
 
     def start_mds(self, name, **settings):
         export = {"path": f"{self.directory}/export", "pseudo": "/", "clients": ["127.0.0.1"]}
-        settings["exports"] = [export | {"secure": False}]
+        # With serve.metadata, the peer would take port 2049 of the machine that runs the tests.
+        settings["exports"] = [export | {"secure": False, "serve": {"metadata": False}}]
         self.start(name, role="mds", state_dir=f"{self.directory}/{name}", **settings)
 
     def command(self, name, *arguments, **options):

@@ -104,8 +104,9 @@ def test_a_second_export_is_added_and_can_be_warmed_before_any_job(hosts):
 @pytest.mark.parametrize("reboots", [False, True])
 def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reboots):
     server, filer, reader, other = hosts
-    server.run("""[ ! -d /srv/local ] || exit 0; mkdir /srv/local; echo local >/srv/local/file
-        sed -i '/^exports:/a\\  - {path: /srv/local, clients: [10.42.0.0/24]}' /etc/p2pnfs/mds.yml
+    export = "{path: /srv/local, clients: [10.42.0.0/24], serve: {metadata: false}}"
+    server.run(f"""[ ! -d /srv/local ] || exit 0; mkdir /srv/local; echo local >/srv/local/file
+        sed -i '/^exports:/a\\  - {export}' /etc/p2pnfs/mds.yml
         echo 'lease_seconds: 10' >>/etc/p2pnfs/mds.yml; p2pnfs init""")
     other.run("umount /mnt/data || true")
     reader.write("/root/job", """exec </mnt/data/sample >/mnt/data/out/sum; touch /run/opened

@@ -67,6 +67,8 @@ class Cluster:
         for name in "key", "token":
             self.p2pnfs(f"key new --output {directory / name}")
         options = {"clients": [network.cidr], "access": "rw", "squash": "none"}
+        # The tests count the calls of clients that mount the MDS and use layouts.
+        options["serve"] = {"metadata": False}
         self.exports = [
             {"path": f"{directory}/{name}", "pseudo": f"/{name}", **options}
             for name in ("data", "scratch")

@@ -12,7 +12,7 @@ from support import REPOSITORY, metric, run, wait_until
 
 EXAMPLES = "/usr/share/p2pnfs/mounts"
 FILE_BYTES = 2 << 20
-# The mount points of the examples. /data is a plain export, and /env has metadata on peers.
+# The mount points of the examples. /data is mounted from the MDS, and /env from the peer.
 PLAIN = ["/mnt/data", "/mnt/on-demand", "/nfs/data"]
 REFERRED = ["/mnt/env", "/opt/env", "/nfs/env", "/srv/env"]
 PEER = "the cluster's mount address"
@@ -40,9 +40,9 @@ class Server:
             # Every other guest counts as a virtual machine on the node.
             localities: [{{cidr: {network.cidr}, node: node}}]
             exports:
-              - {{path: {directory}/data, pseudo: /data, clients: [{network.cidr}]}}
-              - {{path: {directory}/env, pseudo: /env, clients: [{network.cidr}],
-                  serve: {{metadata: true}}}}
+              - {{path: {directory}/data, pseudo: /data, clients: [{network.cidr}],
+                  serve: {{metadata: false}}}}
+              - {{path: {directory}/env, pseudo: /env, clients: [{network.cidr}]}}
             """)
         command = [programs / "p2pnfsd", "--config", directory / "mds.yml"]
         assert network.spawn(command, stdout=subprocess.PIPE).stdout.readline().startswith(b"ready")

@@ -15,9 +15,10 @@ KEY, OTHER_KEY = (base64.b64encode(os.urandom(32)).decode() for _ in range(2))
 GOSSIP = "gossip: {key_file: /etc/p2pnfs/key}\n"
 TLS = "tls: {ca_file: /srv/ca.crt, cert_file: /srv/node.crt, key_file: /srv/node.key}\n"
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+# With serve.metadata, a peer without the firewall rules of the package would not be healthy.
 MDS = f"""role: mds
 state_dir: /srv/state
-exports: [{{path: /srv/data, pseudo: /data, clients: [{Network.cidr}]}}]
+exports: [{{path: /srv/data, pseudo: /data, clients: [{Network.cidr}], serve: {{metadata: false}}}}]
 """
 
 
