@@ -73,7 +73,8 @@ class Cluster:
             {"path": f"{directory}/{name}", "pseudo": f"/{name}", **options}
             for name in ("data", "scratch")
         ]
-        mds = {"role": "mds", "exports": self.exports}
+        # The Linux client runs on a host without a peer.
+        mds = {"role": "mds", "exports": self.exports, "placement": {"max_distance": "any"}}
         cache = {"path": f"{directory}/cache", "bytes": "256MiB"}
         failover = {"cluster": "test", "endpoints": ["http://127.0.0.1:1"]}
         self.settings = {
