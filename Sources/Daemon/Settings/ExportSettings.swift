@@ -58,6 +58,9 @@ public struct ExportSettings: Hashable, Sendable {
   /// Whether the export has no valid entry in the file any more. Its clients then wait.
   public var isSuspended = false
 
+  /// The default of ``revalidateSeconds``.
+  public static let defaultRevalidateSeconds: Int = 3
+
   static let keys =
     [
       "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
@@ -148,7 +151,7 @@ public struct ExportSettings: Hashable, Sendable {
     managesGroups = section.optional("manage_gids", .boolean) ?? false
     accessTimes = section.optional("atime", .word()) ?? .storage
     revalidateSeconds =
-      section.optional("revalidate_seconds", .seconds(0...86_400)) ?? 3
+      section.optional("revalidate_seconds", .seconds(0...86_400)) ?? Self.defaultRevalidateSeconds
     serve = ServeSettings(
       section.section("serve", keys: ServeSettings.keys),
       roots: [path, pseudo, filer?.path ?? path])

@@ -14,6 +14,9 @@ import XDR
 public struct REVALIDATE1args: XDRCodable, Hashable, Sendable {
   /// A check can miss the changes of this last period, because it uses the kernel's caches.
   public static let cacheTime = Duration.seconds(1)
+  /// The most entries of a remote directory that is distributed although it is checked often. In a
+  /// larger one, each use of a page would cost the filer far more than the call that it saves.
+  public static let entryLimit: Int = 1024
 
   public var directory: NfsFh4
   public var part: UInt32

@@ -119,9 +119,7 @@ package struct DirectoryScanner {
   static let headEntryLimit = 256
   /// The maximum number of entries in a directory, and in all distributed ones together.
   static let entryLimit = 16 << 20
-  /// The same for a remote directory that is checked more often than `rareCheckInterval`. Each use
-  /// of a page would cost the filer far more than the call that it saves.
-  private static let remoteEntryLimit = 1024
+  /// `REVALIDATE1args.entryLimit` applies to directories that are checked more often than this.
   private static let rareCheckInterval = Duration.seconds(300)
   /// The longest pause between the ctimes of files in one pack, in seconds. A shorter one splits
   /// the packs of a slow installation, and a longer one lets more new files rename an old pack.
@@ -220,7 +218,7 @@ package struct DirectoryScanner {
   /// Divides a large directory into pages, without reading the attributes of its entries.
   private mutating func addPages(to object: inout DirectoryObject) throws(Failure) {
     let isCostly = revalidateTime.map { $0 < Self.rareCheckInterval } == true
-    let limit = isCostly ? Self.remoteEntryLimit : Self.entryLimit
+    let limit = isCostly ? REVALIDATE1args.entryLimit : Self.entryLimit
     var pages = [UInt64]()
     var index = [UInt64]()
     var count = 0
