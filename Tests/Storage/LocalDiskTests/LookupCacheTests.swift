@@ -42,6 +42,16 @@ import Testing
     #expect(lookups.value(for: question("a"), changed: 0, now: later + Self.second) != nil)
   }
 
+  @Test("a caller's right to search an unchanged directory is cached for exactly one second")
+  func lifetime() {
+    var lookups = LookupCache(limit: 10)
+    record("a", in: &lookups, at: Self.now)
+    let end: Int64 = Self.now + Self.second
+    #expect(lookups.value(for: question("a"), changed: 0, now: Self.now) == handle("a"))
+    #expect(lookups.value(for: question("a"), changed: 0, now: end - 1) == handle("a"))
+    #expect(lookups.value(for: question("a"), changed: 0, now: end) == nil)
+  }
+
   @Test("a mount invalidates all cached names, including lookups in progress")
   func mounted() {
     var lookups = LookupCache(limit: 10)
