@@ -212,7 +212,7 @@ let package = Package(
     .tests("Tests/Cluster/NodeIdentityTests", ["NodeIdentity", "TestPKI", "TestSupport"]),
     .tests("Tests/Cluster/PlacementTests", ["Placement"]),
     .tests("Tests/Cluster/SwarmTests", ["Swarm", "TestSupport"]),
-    .tests("Tests/Daemon/AdminAPITests", ["AdminAPI", "TestReports"]),
+    .tests("Tests/Daemon/AdminAPITests", ["AdminAPI", "TestReports", .nioEmbedded]),
     .tests("Tests/Daemon/AdminServerTests", ["AdminServer", "ClusterControl", .nioEmbedded]),
     .tests("Tests/Daemon/HTTPClientTests", ["HTTPClient"]),
     .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
