@@ -137,7 +137,8 @@ exports:
       # Whether the peer on a client's node also serves names and attributes, so that programs that
       # open many small files do not load this server. Such a mount waits while its peer is down.
       # See "Metadata on peers" in docs/reference/exports.md. Default true, except if "peers" is [],
-      # if the export requires Kerberos, or if this server offers no layouts.
+      # if the export requires Kerberos or lies within one that has this off, or if this server
+      # offers no layouts.
       # metadata: false
       # Whether peers also serve files that not every user may read. They are then stored
       # unencrypted on the cache disks. See "Private files" in docs/deploy/security.md. Default false.

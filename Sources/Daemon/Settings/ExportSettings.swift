@@ -83,6 +83,9 @@ public struct ExportSettings: Hashable, Sendable {
   /// Whether it has entries, and none of them may use `sec=sys`.
   public var requiresKerberos: Bool { !clients.isEmpty && !flavors.contains(.sys) }
 
+  /// Whether its own options allow a client to mount a peer.
+  var canServeMetadata: Bool { !serve.peers.isEmpty && !requiresKerberos }
+
   /// Returns the export of one directory of a followed filer.
   /// - Parameter hosts: those that the filer lists; nil if it admits all.
   package func following(_ directory: String, for hosts: [ClientPattern]?) -> ExportSettings {
@@ -169,7 +172,7 @@ public struct ServeSettings: Hashable, Sendable {
   /// The addresses of the peers that may serve the files; all peers by default.
   public var peers: [CIDR]
   /// Whether the peer on a client's node also serves names and attributes. By default it does, unless
-  /// the export admits no peer or requires Kerberos.
+  /// the export admits no peer, requires Kerberos, or lies within an export that has it off.
   public var metadata: Bool
   /// Whether peers also serve files that not every user may read (configuration key `private`);
   /// false by default.

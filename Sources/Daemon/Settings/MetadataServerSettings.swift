@@ -187,10 +187,13 @@ public struct MetadataServerSettings: Hashable, Sendable {
   /// Switches `serve.metadata` off where clients cannot be referred to peers, and reports the
   /// exports that ask for it although they have no peers.
   private mutating func limitMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
+    // The path below /.direct would lead past an outer export whose mounts stay at the MDS.
+    let closed: [String] = exports.filter { !$0.canServeMetadata || !$0.serve.metadata }
+      .map { $0.pseudo + "/" }
     for (index, export) in exports.enumerated() where export.serve.metadata {
       guard exportSections[index].has("metadata", in: "serve") else {
         exports[index].serve.metadata =
-          hasPeers && !export.serve.peers.isEmpty && !export.requiresKerberos
+          hasPeers && export.canServeMetadata && !closed.contains(where: export.pseudo.hasPrefix)
         continue
       }
       let reason: String

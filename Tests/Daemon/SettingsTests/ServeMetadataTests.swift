@@ -31,6 +31,14 @@ import Testing
     #expect(try mds(text([export], more))?.exports.map(\.serve.metadata) == [isOn])
   }
 
+  @Test(
+    "by default, no path below /.direct leads past an outer export",
+    arguments: ["sec: [krb5]", "serve: {peers: []}", "serve: {metadata: false}"])
+  func enclosed(outer: String) throws {
+    let exports = ["path: /home/pub", "path: /home, \(outer)", "path: /homes"]
+    #expect(try mds(text(exports))?.exports.map(\.serve.metadata) == [false, false, true])
+  }
+
   @Test("an export at the root and nested exports are accepted")
   func nested() {
     let exports = ["/", "/a", "/a/b/c"].map { Self.served + ", pseudo: " + $0 }
