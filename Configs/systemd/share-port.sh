@@ -26,6 +26,14 @@ nfsd_addresses() {
   case $(nfsconf --get nfsd host 2>/dev/null) in '' | 0.0.0.0 | ::) echo all ;; *) echo some ;; esac
 }
 
+# Prints the same for the MDS, which does not listen while it is a standby.
+mds_addresses() {
+  case $(sed -n 's/^listen:\([^#]*\).*/\1/p' /etc/p2pnfs/mds.yml | tr -d "[:space:]\"'") in
+    '' | 0.0.0.0:2049 | '[::]:2049') echo all ;;
+    *:2049) echo some ;;
+  esac
+}
+
 if [ "$1" = peer ]; then
   rm -f $environment
   # Mounts that wait for the peer cannot move to another port.
@@ -33,8 +41,10 @@ if [ "$1" = peer ]; then
   addresses=
   if is_wanted nfs-server || has_exports; then addresses=$(nfsd_addresses); fi
   if [ -d /etc/ganesha ] && is_wanted nfs-ganesha; then addresses=all; fi
-  if [ -e /etc/p2pnfs/mds.yml ] && ! grep -q ^listen: /etc/p2pnfs/mds.yml && is_wanted p2pnfs-mds
-  then addresses=all; fi
+  if [ "$addresses" != all ] && [ -e /etc/p2pnfs/mds.yml ] && is_wanted p2pnfs-mds; then
+    wanted=$(mds_addresses)
+    addresses=${wanted:-$addresses}
+  fi
   [ -z "$addresses" ] || echo "P2PNFSD_RESERVED_PORT=$addresses" >$environment
   exit 0
 fi
