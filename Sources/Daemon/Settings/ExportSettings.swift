@@ -171,8 +171,8 @@ public struct ServeSettings: Hashable, Sendable {
   public var maxBytes: Int?
   /// The addresses of the peers that may serve the files; all peers by default.
   public var peers: [CIDR]
-  /// Whether the peer on a client's node also serves names and attributes. By default it does, unless
-  /// the export admits no peer, requires Kerberos, or lies within an export that has it off.
+  /// Whether the peer on a client's node also serves names and attributes. By default it does,
+  /// unless the export admits no peer, requires Kerberos, or lies within one that has it off.
   public var metadata: Bool
   /// Whether peers also serve files that not every user may read (configuration key `private`);
   /// false by default.

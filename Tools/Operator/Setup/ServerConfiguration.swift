@@ -24,7 +24,7 @@ public struct ServerConfiguration: Sendable {
       let lines: [String] = FilerKeys.lines(
         source: filer.source.yamlScalar, version: filer.version?.rawValue,
         port: filer.port.map { "\($0)" })
-      // The root of the namespace cannot have serve.metadata.
+      // Linux follows no referral at the root of the namespace.
       return filer.path == "/" && !filer.isFollowed ? lines + ["pseudo: /filer"] : lines
     }
   }
