@@ -50,6 +50,12 @@ private struct Site {
   }
 }
 
+extension Prediction {
+  fileprivate func saved(_ deployment: Deployment, withPrivate: Bool = false) throws -> Outlook {
+    try #require(outlooks.first { $0.deployment == deployment && $0.servesPrivate == withPrivate })
+  }
+}
+
 @Suite struct PredictionTests {
   /// Four nodes read the same ten files.
   private func storm(mode: UInt64 = 0o644, limits: LoadModel.Limits = .init()) -> Site {
@@ -71,6 +77,78 @@ private struct Site {
     #expect(prediction.gaining.first?.path == "/file10" && prediction.notGaining.isEmpty)
     #expect(prediction.cache.map { [$0.nodeBytes >> 20, $0.leastNodeBytes >> 20] } == [50, 16])
     #expect(prediction.text.contains("Peers would have served 75% of the bytes"))
+  }
+
+  @Test("a range contains one copy of four", arguments: Deployment.allCases)
+  func range(deployment: Deployment) throws {
+    let outlook = try storm().predict().saved(deployment)
+    #expect((0.65..<0.75).contains(outlook.savedAtLeast.bytes))
+    #expect((0.75..<0.8).contains(outlook.savedAtMost.bytes))
+  }
+
+  @Test("compression spares the MDS, but not a filer behind it")
+  func compression() throws {
+    var site = Site(nodes: 2)
+    site.compressedShare = 0.2
+    for node in 0..<2 { site.read(10..<20, by: node) }
+    #expect(try site.predict().saved(.server).savedAtLeast.bytes > 0.8)
+    #expect(try site.predict().saved(.filer).savedAtMost.bytes < 0.52)
+  }
+
+  @Test("private files are promised no savings by default", arguments: Deployment.allCases)
+  func privateByDefault(deployment: Deployment) throws {
+    let prediction = storm(mode: 0o640).predict()
+    #expect(try prediction.saved(deployment).savedAtMost.bytes < 0.07)
+    #expect(try prediction.saved(deployment, withPrivate: true).savedAtLeast.bytes > 0.65)
+    #expect(prediction.headline.hasSuffix("with serve.private."))
+  }
+
+  @Test("a filer sends a database again to each node that opens it for writing and locks it")
+  func lockedAtFiler() throws {
+    var site = Site(nodes: 4)
+    for node in 0..<4 {
+      for file in 10..<20 {
+        site.call(.open, by: node) { ($0.file, $0.isForWriting) = (file, true) }
+        site.call(.lock, by: node) { $0.file = file }
+      }
+      site.read(10..<20, by: node)
+    }
+    #expect(try site.predict().saved(.server).savedAtLeast.bytes > 0.65)
+    #expect(try site.predict().saved(.filer).savedAtMost.bytes < 0.15)
+  }
+
+  @Test(
+    "a filer gets the lookups of a job that uses one name in each directory",
+    arguments: [(1, 0.0..<0.5), (40, 0.9..<1.01)])
+  func listings(namesPerDirectory: Int, saved: Range<Double>) throws {
+    var site = Site(nodes: 2)
+    for node in 0..<2 {
+      for number in 0..<4000 {
+        site.seconds += 0.001
+        site.call(.lookup, by: node) {
+          $0.file = 100_000 + number / namesPerDirectory
+          $0.entries = [.init(file: 10 + number, name: "\(number)")]
+        }
+      }
+    }
+    let most = try site.predict().saved(.filer).savedAtMost.requests
+    #expect(saved.contains(most), "\(most)")
+  }
+
+  @Test("the first reader of a large file may get a copy of its own")
+  func loneReader() throws {
+    var site = Site(nodes: 2)
+    for node in 0..<2 {
+      for offset in stride(from: 0 as UInt64, to: 128 << 20, by: 1 << 20) {
+        site.call(.read, by: node) {
+          ($0.file, $0.attributes.size) = (10, 128 << 20)
+          $0.range = offset..<offset + (1 << 20)
+          $0.byteCount += 1 << 20
+        }
+      }
+    }
+    #expect(try site.predict().saved(.server).savedAtLeast.bytes < 0)
+    #expect(try site.predict().saved(.filer).savedAtLeast.bytes > 0.4)
   }
 
   @Test(

@@ -3,11 +3,23 @@ import Terminal
 extension Prediction {
   private static let lineWidth = 100
 
+  /// What the ranges leave out, even for a complete capture.
+  private static let blindSpots: [String] = [
+    "Locks with NFSv3, and the opens and locks of a client that holds a delegation.",
+    "ACLs that make a file private, and changes by machines that the capture does not show.",
+    "Caches that are too small for the job.",
+  ]
+
+  /// Whether a share of the savings depends on `serve.private`.
+  private var needsPrivate: Bool { savedOnPrivateFiles.larger >= 0.01 }
+
   /// The verdict in a sentence.
   public var headline: String {
     let hedge = isConfident ? "" : "probably "
+    let byDefault: Benefit = Benefit((served ?? .zero) - savedOnPrivateFiles)
+    let condition: String = needsPrivate && byDefault != .worthwhile ? ", with serve.private" : ""
     return switch verdict {
-    case .worthwhile: "p2pnfs is \(hedge)worth trying for this traffic."
+    case .worthwhile: "p2pnfs is \(hedge)worth trying for this traffic\(condition)."
     case .marginal: "p2pnfs would \(hedge)help little with this traffic."
     case .notWorthwhile: "p2pnfs is \(hedge)not worth installing for this traffic."
     case .unknown: "This capture cannot tell whether p2pnfs would help."
@@ -16,13 +28,16 @@ extension Prediction {
 
   /// The whole prediction for a terminal. It has no figure if the verdict is unknown.
   public var text: String {
-    var sections = [Self.wrapped(([headline] + savings).joined(separator: " "))]
+    var sections = [Self.wrapped(([headline] + savings).joined(separator: " ")), ranges]
     if !isConfident {
       sections.append(
         ["The figures are uncertain:"].filter { _ in saved != nil }
           + doubts.flatMap { Self.wrapped(TextTable.printable($0), prefix: "- ") })
     }
     if saved != nil {
+      sections.append(
+        ["A capture cannot show these, so the savings may be lower:"]
+          + Self.blindSpots.flatMap { Self.wrapped($0, prefix: "- ") })
       sections += [loads, Self.wrapped(advice.joined(separator: " "))]
       sections.append(
         table(of: gaining, "LARGEST SAVINGS") { $0.withoutPeers - $0.withPeers })
@@ -36,7 +51,7 @@ extension Prediction {
   }
 
   private var savings: [String] {
-    guard let served, let saved else { return [] }
+    guard let served else { return [] }
     let hedge = isConfident ? "" : "roughly "
     func share(_ part: KeyPath<Load, Double>) -> String {
       let (least, most) = (servedAtLeast[keyPath: part], servedAtMost[keyPath: part])
@@ -44,16 +59,10 @@ extension Prediction {
         ? hedge + Self.percent(served[keyPath: part])
         : "between \(Self.percent(least)) and \(Self.percent(most))"
     }
-    func change(_ share: Double) -> String {
-      let amount = Self.percent(abs(share)) + (share < 0 ? " more" : " fewer")
-      return hedge + (abs(share) < 0.005 ? "as many" : amount)
-    }
     var sentences = [
-      "Peers would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
-        + "requests.",
-      "In all, the server would have handled \(change(saved.bytes)) bytes and "
-        + "\(change(saved.requests)) requests, including the effects of compression, larger reads "
-        + "and the requests that busy peers add.",
+      (needsPrivate ? "With serve.private, peers" : "Peers")
+        + " would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
+        + "requests."
     ]
     if let projection {
       sentences.append(
@@ -62,6 +71,22 @@ extension Prediction {
           + "\(Self.percent(projection.servedAtLeast.requests)) of the requests, or more.")
     }
     return sentences
+  }
+
+  private var ranges: [String] {
+    let rows: [[String]] = outlooks.filter { needsPrivate || !$0.servesPrivate }.map { outlook in
+      func range(_ part: KeyPath<Load, Double>) -> String {
+        let ends: [Double] = [outlook.savedAtLeast, outlook.savedAtMost].map { $0[keyPath: part] }
+        return ends.map { Text.fixed(100 * $0, digits: 0) + "%" }.joined(separator: " to ")
+      }
+      let place: String = outlook.deployment == .filer ? "in front of your server" : "as the server"
+      let setting: String = outlook.servesPrivate ? ", with serve.private" : ""
+      return ["p2pnfs " + place + setting, range(\.bytes), range(\.requests)]
+    }
+    guard !rows.isEmpty else { return [] }
+    let rises: Bool = rows.joined().contains { $0.hasPrefix("-") }
+    return TextTable.lines([["THE SERVER IS SPARED", "BYTES", "REQUESTS"]] + rows)
+      + (rises ? ["A negative share means that the server's load rises."] : [])
   }
 
   private var loads: [String] {
@@ -76,7 +101,9 @@ extension Prediction {
     return TextTable.lines([
       [title, "BYTES", "REQUESTS", "PEAK BYTES", "PEAK REQUESTS"],
       row("the server today", withoutPeers, peakWithoutPeers),
-      row("with peers", withPeers, peakWithPeers),
+      row(
+        "p2pnfs as the server" + (needsPrivate ? ", with serve.private" : ""), withPeers,
+        peakWithPeers),
     ])
   }
 
@@ -93,7 +120,7 @@ extension Prediction {
           "With \(Quantity.bytes(cache.leastNodeBytes)) each, these nodes would together still "
             + "hold everything, but fetch it from each other more often.")
       }
-      if savedOnPrivateFiles.larger >= 0.01 {
+      if needsPrivate {
         sentences.append(
           "\(Self.percent(savedOnPrivateFiles.bytes)) of the bytes are saved only with "
             + "serve.private, because not every user may read those files.")

@@ -3,8 +3,9 @@ import Terminal
 
 /// What peers would have saved the server during a capture.
 ///
-/// Loads with peers are those of an MDS that answers the nodes in place of the server. They are a
-/// model's, and assume that all caches are empty at first.
+/// ``outlooks`` has a range for each way of deploying. The other loads with peers are those of an
+/// MDS that replaces the server and has `serve.private`. All are a model's, and assume that the
+/// caches are empty at first.
 public struct Prediction: Encodable, Sendable {
   /// Whether p2pnfs is worth installing for this traffic.
   public enum Benefit: String, Encodable, Sendable {
@@ -74,11 +75,15 @@ public struct Prediction: Encodable, Sendable {
   /// The bounds on the served shares, if peers serve none or all of the undecoded traffic.
   public let servedAtLeast: Load
   public let servedAtMost: Load
-  /// The shares by which the server's load falls. They include compression, the peers' larger
-  /// requests and their own traffic, and are negative if the load rises.
+  /// The likeliest shares by which the load falls with an MDS as the server and `serve.private`.
+  /// They include compression, the peers' larger requests and their own traffic, and are negative
+  /// if the load rises.
   public let saved: Load?
   /// The share of the load that is saved only with `serve.private`, as far as modes show that.
   public let savedOnPrivateFiles: Load
+  /// The range of the savings for each deployment, with and without `serve.private`. It is empty if
+  /// the verdict is unknown.
+  public let outlooks: [Outlook]
   public let projection: Projection?
   /// The nodes that have run a job.
   public let nodeCount: Int
@@ -133,6 +138,7 @@ public struct Prediction: Encodable, Sendable {
     verdict = isKnown ? expected : .unknown
     self.served = isKnown ? served : nil
     self.saved = isKnown ? saved : nil
+    outlooks = isKnown ? Outlook.all(of: model, hidden: hidden) : []
     self.projection = isKnown ? projection : nil
     withPeers = isKnown ? after : nil
     peakWithPeers = isKnown ? timeline.peak(of: \.withPeers) : nil

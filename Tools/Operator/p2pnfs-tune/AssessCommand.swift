@@ -19,9 +19,10 @@ struct AssessCommand: AsyncParsableCommand {
       A capture file holds the contents of files, so keep it private. The results have only names \
       and addresses.
 
-      In the JSON, 'verdict' is worthwhile, marginal, notWorthwhile or unknown. Keys that begin \
-      with 'served' or 'saved' have fractions, those with 'peak' have rates per second, and the \
-      others have bytes and requests.
+      In the JSON, 'verdict' is worthwhile, marginal, notWorthwhile or unknown, and 'outlooks' \
+      has the range of the savings for each way of deploying. Keys that begin with 'served' or \
+      'saved' have fractions, those with 'peak' have rates per second, and the others have bytes \
+      and requests.
       """)
 
   @Argument(help: "Capture files in any format that Wireshark reads.", completion: .file())

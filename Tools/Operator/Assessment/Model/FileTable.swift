@@ -1,7 +1,16 @@
+import NFSv4
 import Support
 
 /// What a capture has revealed about files and directories.
 struct FileTable {
+  /// The small files of a directory that peers have fetched.
+  struct Fetches {
+    var bytes: Double = 0
+    var latest: Call.FileKey?
+    /// It is positive while most of them have come in the order of their names.
+    var order: Int = 0
+  }
+
   struct File {
     var name: String?
     var parent: Call.FileKey?
@@ -15,8 +24,19 @@ struct FileTable {
     var changedAt = -Double.infinity
     /// NFSv3's ctime cannot be compared with NFSv4's change attribute.
     fileprivate var change: (value: UInt64, isVersion3: Bool)?
-    /// The number of a directory's small files that peers have fetched, and the latest of them.
-    var fetched: (count: Int, latest: Call.FileKey?) = (0, nil)
+    /// Whether a node has locked it, and whether one has opened it for writing.
+    var isLocked: Bool = false
+    var isOpenForWriting: Bool = false
+    var fetched: Fetches = Fetches()
+    /// Whether peers have fetched any of its data, or a directory's object.
+    var isFetched: Bool = false
+    /// The first node that has read it; nil once another has.
+    var loneReader: Int32? = -1
+    /// The bytes that this node may have read directly from the MDS, and no node has read again.
+    var directBytes: Double = 0
+    /// The number of a directory's entries that listings have named.
+    fileprivate var listedCount: Int = 0
+    fileprivate var isListed: Bool = false
     /// The first calls on its metadata, and their time.
     var firstUse: FirstUse?
     var firstUsedAt = 0.0
@@ -37,7 +57,7 @@ struct FileTable {
   /// The most parents to follow, because renames and reused handles can create a cycle.
   private static let depthLimit = 64
 
-  /// The files with calls that were evicted. An entry takes up to 450 bytes.
+  /// The files with calls that were evicted. An entry takes up to 500 bytes.
   private(set) var forgottenCount = 0
   private var files: BoundedCache<Call.FileKey, File>
 
@@ -68,6 +88,7 @@ struct FileTable {
     }
     update(call.otherDirectory) { $0.learn(Call.Attributes(), from: call, isChange: true) }
     for entry in call.entries {
+      var isNewlyListed: Bool = false
       update(entry.file) {
         $0.learn(entry.attributes, from: call, isChange: isChange)
         if call.kind == .mount { $0.name = $0.name ?? "" }
@@ -76,20 +97,31 @@ struct FileTable {
         }
         $0.name = name
         $0.parent = call.file
+        if call.kind == .list { isNewlyListed = !exchange(&$0.isListed, with: true) }
       }
+      if isNewlyListed { update(call.file) { $0.listedCount += 1 } }
     }
   }
 
   /// The sum of what peers save on files that not every user may read or reach.
-  var privateSavings: Load {
-    savings { key in lineage(of: key).contains { self[$0].isPrivate } }
+  var privateSavings: Load { savings(where: isPrivate) }
+
+  /// Whether the mode of a file, or of a directory above it, keeps some users out.
+  func isPrivate(_ key: Call.FileKey) -> Bool {
+    lineage(of: key).contains { self[$0].isPrivate }
+  }
+
+  /// The estimated entries of the directories that peers load although no node has listed them.
+  var unlistedEntryCount: Int {
+    files.reduce(0) { sum, entry in
+      let file: File = entry.value
+      return file.isDirectory && file.isFetched && file.listedCount == 0
+        ? sum + file.entryCount : sum
+    }
   }
 
   /// The sum of what peers save on HDF5, netCDF and database files, whose libraries take locks.
-  var savingsOnLockedFormats: Load {
-    let suffixes = [".h5", ".hdf5", ".nc", ".nc4", ".db", ".duckdb", ".sqlite", ".sqlite3"]
-    return savings { key in suffixes.contains { self[key].name?.hasSuffix($0) == true } }
-  }
+  var savingsOnLockedFormats: Load { savings { self[$0].mayHideLocks } }
 
   private func savings(where isIncluded: (Call.FileKey) -> Bool) -> Load {
     files.reduce(Load()) { sum, entry in
@@ -148,8 +180,34 @@ extension FileTable.Tree {
 }
 
 extension FileTable.File {
+  private static let lockedSuffixes: [String] = [
+    ".h5", ".hdf5", ".nc", ".nc4", ".db", ".duckdb", ".sqlite", ".sqlite3",
+  ]
+  /// The size of a directory over its number of entries, on common file systems.
+  private static let bytesPerEntry: UInt64 = 32
+  /// The estimate for a directory of one block, whose size says little.
+  private static let usualEntryCount: Int = 48
+
+  /// Whether the usual library for its format takes locks, although the capture shows none.
+  var mayHideLocks: Bool {
+    !isLocked && Self.lockedSuffixes.contains { name?.hasSuffix($0) == true }
+  }
+
+  /// Whether a peer opens it without the MDS, and loads it whole.
+  var isSmall: Bool { size ?? 0 <= PROXY_REOPEN.fileLimitBytes }
+
+  /// The number of a directory's entries, which is an estimate unless it has been listed.
+  var entryCount: Int {
+    guard listedCount == 0 else { return listedCount }
+    guard let size else { return Self.usualEntryCount }
+    guard size > 4096 else { return min(Int(size), Self.usualEntryCount) }
+    return Int(min(size / Self.bytesPerEntry, 1 << 24))
+  }
+
   fileprivate mutating func learn(_ attributes: Call.Attributes, from call: Call, isChange: Bool) {
     size = attributes.size ?? size
+    isLocked = isLocked || call.kind == .lock
+    isOpenForWriting = isOpenForWriting || call.kind == .open && call.isForWriting
     inode = attributes.inode ?? inode
     isDirectory = attributes.isDirectory ?? isDirectory
     if let mode = attributes.mode { isPrivate = mode & (isDirectory ? 0o1 : 0o4) == 0 }

@@ -7,9 +7,9 @@ import Support
 
 /// Computes what an MDS would have done for each captured call, had the nodes mounted their peers.
 ///
-/// It assumes `serve: {metadata: true, private: true}` and the default settings. The rules follow
-/// docs/internals/coherence.md. The prices are averages of real daemons, which
-/// `Tools/bench assess` checks.
+/// The rules follow docs/internals/coherence.md. The prices are averages of real daemons, which
+/// `Tools/bench assess` checks. Loads that are not ranges are those of the likeliest case, with
+/// `serve.private` and otherwise the default settings.
 struct LoadModel {
   /// The sizes of the tables.
   struct Limits {
@@ -43,8 +43,13 @@ struct LoadModel {
     static let second = Load(bytes: 3000, requests: 3)
     /// A directory's object, its name and a lease.
     static let directory = Load(bytes: 4000, requests: 2)
-    /// A call without data.
-    static let call = Load(bytes: 400, requests: 1)
+    /// What an entry adds to a directory's object, in bytes.
+    static let entryBytes: Double = 90
+    /// A lock and an unlock, and the calls that the peer relays because of them.
+    static let hiddenLock: Span = .calls(0...6)
+    /// The factors by which the cost of a relayed call, and that of maintenance, can be off.
+    static let relayError: ClosedRange<Double> = 0.95...1.05
+    static let maintenanceError: ClosedRange<Double> = 0.55...1.3
     /// A block's manifest and headers.
     static let blockBytes = 400.0
     /// What TLS and the MDS's verdict add to a call that a peer relays.
@@ -59,8 +64,6 @@ struct LoadModel {
   private static let smallFileBytes: UInt64 = PROXY_REOPEN.fileLimitBytes
   /// Files up to this size travel in bundles.
   private static let bundledFileBytes: UInt64 = UInt64(DirectoryObject.Pack.fileLimitBytes)
-  /// The size of a directory over its number of entries, on common file systems.
-  private static let directoryBytesPerEntry = 32.0
   /// With layouts, the MDS itself serves a file up to this size.
   private static let firstReadBytes: UInt64 = UInt64(Policy().effective(\.firstReadBytes))
   /// For how long after a change peers serve no data of a file.
@@ -88,6 +91,13 @@ struct LoadModel {
   /// As ``ClusterCache/repeated`` and ``ClusterCache/shared``, for the calls on metadata.
   private var repeatedMetadata = Load()
   private var sharedMetadata = Load()
+  /// The server's load in each deployment, with and without `serve.private`.
+  private var costs: [Deployment: Span] = [:]
+  private var defaultCosts: [Deployment: Span] = [:]
+  private var filer: FilerModel = FilerModel()
+  private var smallFiles: SmallFiles = SmallFiles()
+  /// What is being done for the current call.
+  private var handling: Handling = Handling()
   private var relayed: [Reason: Load] = [:]
   private var nodes: BoundedCache<IPAddress, Node>
   private var uses = BoundedCache<Int, Use>(capacity: 65_536)
@@ -125,16 +135,41 @@ struct LoadModel {
     let load = call.load
     withoutPeers += load
     servers[call.server, default: Load()] += load
+    handling = Handling()
     var (node, maintenance) = track(call)
     files.learn(from: call)
     let subject = call.kind == .open ? call.entries.first?.file ?? call.file : call.file
     let cost = cost(of: call, on: subject, by: &node.reader)
     nodes[call.client] = node
+    addCosts(of: call, on: subject, by: Int(node.reader.id))
     files.update(subject) {
       $0.withoutPeers += load
       $0.withPeers += cost
     }
     timeline.add(.init(withoutPeers: load, withPeers: cost + maintenance), at: call.seconds)
+  }
+
+  /// Returns the least and the most load of the server in a deployment.
+  func cost(in deployment: Deployment, servesPrivate: Bool) -> Span {
+    var cost: Span = (servesPrivate ? costs : defaultCosts)[deployment] ?? .zero
+    if deployment == .server {
+      cost.most.bytes += Double(files.unlistedEntryCount) * Price.entryBytes
+    }
+    return cost
+  }
+
+  private mutating func addCosts(of call: Call, on key: Call.FileKey?, by node: Int) {
+    let hidden: Span = handling.opens && files[key].mayHideLocks ? Price.hiddenLock : .zero
+    let relayed: Span = Span(Self.relayed(call), times: Price.relayError)
+    let all: [Deployment: (served: Span, unserved: Span)] = [
+      .server: (handling.cost + hidden, relayed + hidden),
+      .filer: filer.costs(of: call, handling, on: key, in: files, by: node),
+    ]
+    let needsPrivate: Bool = !handling.isRelayed && key.map(files.isPrivate) == true
+    for (deployment, cost) in all {
+      costs[deployment, default: .zero] += cost.served
+      defaultCosts[deployment, default: .zero] += needsPrivate ? cost.unserved : cost.served
+    }
   }
 
   /// Returns a call's node, and what its peer has cost since its previous call.
@@ -164,6 +199,8 @@ struct LoadModel {
 
   private mutating func relay(_ load: Load, _ reason: Reason) -> Load {
     relayed[reason, default: Load()] += load
+    handling.cost += Span(
+      load, times: reason == .maintenance ? Price.maintenanceError : Price.relayError)
     return load
   }
 
@@ -177,6 +214,8 @@ struct LoadModel {
   ) -> Load {
     let load = Self.relayed(call)
     let file = files[key]
+    handling.isRelayed = true
+    handling.opens = call.kind == .open
     switch call.kind {
     case .mount: return relay(load + Price.mount, .maintenance)
     case .other: return relay(load, .maintenance)
@@ -185,7 +224,7 @@ struct LoadModel {
     case .changeName:
       // NFSv4 also closes a file that it has created.
       let isFile = call.isVersion3 && call.entries.first?.attributes.isDirectory == false
-      return relay(isFile ? load + Price.call : load, .changes)
+      return relay(isFile ? load + Load.call : load, .changes)
     case .read: return key.map { read(call, of: $0, by: &node) } ?? .zero
     case .delegationReturn:
       // The MDS grants no write delegations.
@@ -197,12 +236,18 @@ struct LoadModel {
     let object = call.kind == .lookup ? call.entries.first?.file ?? key : key
     if call.seconds - files[object].changedAt < Self.busySeconds { return relay(load, .changing) }
     if [.open, .close, .delegationReturn].contains(call.kind), !file.isDirectory {
-      if call.isForWriting { return relay(load + Price.call, .locks) }
-      if file.size ?? 0 > Self.smallFileBytes { return relay(load, .largeOpens) }
+      if call.isForWriting { return relay(load + Load.call, .locks) }
+      if !file.isSmall { return relay(load, .largeOpens) }
     }
     recordMetadataUse(of: object, in: call, by: node.id)
+    handling.isRelayed = false
     let isInside = file.isDirectory || call.kind == .list || call.kind == .lookup
-    return loadDirectory(isInside ? key : file.parent, by: &node) + loadEntries(of: call, by: &node)
+    handling.directory = isInside ? key : file.parent
+    let loaded: Load = loadDirectory(handling.directory, by: &node)
+    let listed: Load = loadEntries(of: call, by: &node)
+    handling.cost += Span(loaded + listed, times: 0.7...1.1)
+    if loaded != .zero { files.update(handling.directory) { $0.isFetched = true } }
+    return loaded + listed
   }
 
   private mutating func recordMetadataUse(of key: Call.FileKey?, in call: Call, by node: Int32) {
@@ -246,19 +291,21 @@ struct LoadModel {
     guard call.seconds - file.changedAt >= Self.settlingSeconds else {
       return relay(load, .changing)
     }
+    handling.isRelayed = false
     let size = max(file.size ?? .max, call.range.upperBound)
     let useKey = [key, Int(node.id)].hashValue
     let previous = uses[useKey]
     uses[useKey] = Use(seconds: call.seconds, end: call.range.upperBound)
     let isOpen = call.seconds - (previous?.seconds ?? -.infinity) > Self.reopenSeconds
+    handling.opens = isOpen && call.isVersion3
     var cost = Load()
     if call.usesKerberos {
       guard size > Self.firstReadBytes else { return relay(load, .kerberos) }
       // The client gets and returns a layout, and the peer asks for the file.
-      if isOpen { cost += relay(Price.call * 2, .kerberos) }
+      if isOpen { cost += relay(Load.call * 2, .kerberos) }
     }
     if isOpen, call.isVersion3, size > Self.smallFileBytes {
-      cost += relay(Price.call * 2, .largeOpens)
+      cost += relay(Load.call * 2, .largeOpens)
     }
     guard !call.range.isEmpty else { return cost }
     let blockBytes = ClusterCache.blockBytes
@@ -267,6 +314,7 @@ struct LoadModel {
     let isSparse =
       !isSmall && call.range.count <= 64 << 10 && call.range.lowerBound != previous?.end
     let span = isSmall ? 0..<size : call.range
+    var fetched: Load = Load()
     for index in span.lowerBound / blockBytes...(span.upperBound - 1) / blockBytes {
       let whole = ClusterCache.pages(of: 0..<size, inBlock: index)
       let pages = ClusterCache.pages(of: call.range, inBlock: index)
@@ -275,34 +323,48 @@ struct LoadModel {
         call.load * (Double(part.count) / Double(call.range.count))
       let block = ClusterCache.Key(file: key, version: file.version, index: Int(index))
       let isBundled = size <= Self.bundledFileBytes && !call.usesKerberos
-      cost += cache.read(
+      fetched += cache.read(
         pages, of: block, by: &node, load: today, loading: isSparse ? pages : whole
       ) { count in
         let bytes = Double(min(size, UInt64(count) * ClusterCache.pageBytes))
-        let share = isBundled ? Self.shareOfFetch(of: key, bytes: bytes, in: &files) : 1
+        let fetch: SmallFiles.Fetch? =
+          isBundled ? smallFiles.fetch(key, bytes: bytes, in: &files) : nil
+        let share: Double = fetch?.isRequested == false ? 0 : 1
+        handling.fetchedBytes += bytes
+        handling.unreadBytes += fetch?.unreadBytes ?? 0
         return Load(
           bytes: bytes * call.compressedShare + Price.blockBytes * share,
           requests: isSparse ? 1 : Price.fetches(ofBlock: index) * share)
       }
     }
-    return cost
+    addFetch(fetched, for: call, of: key, by: node.id)
+    return cost + fetched
   }
 
-  /// Returns the share of a FETCH that a small file needs.
-  ///
-  /// A peer fetches files alone until they have cost a quarter of their bundle, which has their
-  /// neighbours by name. A reader in random order therefore needs longer in a large directory.
-  private static func shareOfFetch(of key: Call.FileKey, bytes: Double, in files: inout FileTable)
-    -> Double
+  /// Records how far the cost of a READ's fetches can be off.
+  private mutating func addFetch(_ load: Load, for call: Call, of key: Call.FileKey, by node: Int32)
   {
-    let file = files[key]
-    let directory = files[file.parent]
-    files.update(file.parent) { $0.fetched = ($0.fetched.count + 1, key) }
-    let bundleBytes = Double(DirectoryObject.Pack.bundleLimitBytes)
-    let isInOrder = files[directory.fetched.latest].name ?? "" < file.name ?? ""
-    let entryCount = Double(directory.size ?? 0) / directoryBytesPerEntry
-    let bundleCount = isInOrder ? 1 : max(1, entryCount * bytes / bundleBytes)
-    let aloneCount = bundleCount * bundleBytes / 4 / (bytes + 4096)
-    return Double(directory.fetched.count) < aloneCount ? 1 : min(1, 1.5 * bytes / bundleBytes)
+    var file: FileTable.File = files[key]
+    let bytes: Double = handling.fetchedBytes
+    // The MDS sends a lone reader of a large file a copy of its own, which no peer keeps.
+    file.loneReader = file.loneReader == -1 || file.loneReader == node ? node : nil
+    var direct: Double = 0
+    if bytes == 0 {
+      direct = min(file.directBytes, Double(call.range.count))
+      file.directBytes -= direct
+    } else if file.loneReader != nil, file.size ?? 0 >= LoneReaders.fileBytes {
+      file.directBytes += bytes
+    }
+    handling.isFirstFetch = bytes > 0 && !exchange(&file.isFetched, with: true)
+    files.update(key) { [file] in
+      ($0.loneReader, $0.directBytes, $0.isFetched) = (
+        file.loneReader, file.directBytes, file.isFetched
+      )
+    }
+    handling.cost += Span(
+      least: Load(bytes: load.bytes * 0.95, requests: load.requests * (file.isSmall ? 0.7 : 0.35)),
+      most: Load(
+        bytes: load.bytes * 1.05 + direct + handling.unreadBytes * call.compressedShare,
+        requests: load.requests * (file.isSmall ? 1.2 : 1) + direct / Double(1 << 20)))
   }
 }

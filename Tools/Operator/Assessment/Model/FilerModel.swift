@@ -1,0 +1,153 @@
+import ClusterWire
+import NFSv4
+import NIOCore
+import PeerDirectories
+import Settings
+import Support
+
+/// Computes what an MDS in front of the server would have asked of it for each captured call.
+///
+/// The rules follow docs/internals/filers.md. The prices are those of Linux's server with NFSv4.2,
+/// which `Tools/bench assess` checks. The low ends allow for a server at which the MDS reads a file
+/// without opening it.
+struct FilerModel {
+  /// What a node knows about directories.
+  private final class Node {
+    var demand: ListingDemand = ListingDemand()
+    /// When it has last had each directory listed.
+    var listedAt: BoundedCache<Call.FileKey, Double> = BoundedCache(capacity: 4096)
+  }
+
+  private enum Price {
+    /// Finding a directory, and asking for the rights to it.
+    static let directory: Span = .calls(2.5...4)
+    /// One entry of a listing.
+    static let entry: Span = Span(Load(bytes: 260.0, requests: 0.004), times: 0.7...1.4)
+    /// The first READ of a file, with the delegation and the rights that it needs.
+    static let file: Span = .calls(1.4...2.9)
+    /// The share of a bundle's unread files that the MDS has read at most. Packs are smaller at a
+    /// filer than on a disk.
+    static let unreadShare: Double = 0.25
+    /// The attributes that the MDS asks for along with a relayed call.
+    static let attributes: Span = Span(Load(bytes: 200.0, requests: 0), times: 0...1)
+    /// Opening a file at the server. That can take a lookup and a question about rights too.
+    static let open: Span = .calls(1...2.5)
+    /// An open with a lock and an unlock.
+    static let lockedOpen: Span = .calls(0...8)
+    /// A byte of data with its share of a READ.
+    static let byte: Span = Span(
+      least: Load(bytes: 1.0, requests: 1e-6), most: Load(bytes: 1.02, requests: 2e-6))
+  }
+
+  /// Only this many nodes are followed. Each further one is assumed to decide like one of them.
+  private static let nodeLimit: Int = 64
+  private static let checkSeconds: Double = Double(ExportSettings.defaultRevalidateSeconds)
+
+  private var nodes: [Node] = []
+  /// When the MDS has last sent each kind of call on each file.
+  private var relayedAt: BoundedCache<Int, Double> = BoundedCache(capacity: 65_536)
+  /// When the server has last listed each directory.
+  private var listedAt: BoundedCache<Call.FileKey, Double> = BoundedCache(capacity: 65_536)
+
+  /// Returns the server's load for a call, if peers may serve its file and if they may not.
+  /// - Parameter key: the file or directory that the call is about.
+  mutating func costs(
+    of call: Call, _ handling: Handling, on key: Call.FileKey?, in files: FileTable, by node: Int
+  ) -> (served: Span, unserved: Span) {
+    // Mounts with Kerberos stay on the server.
+    guard !call.usesKerberos else { return (Span(call.load), Span(call.load)) }
+    let file: FileTable.File = files[key]
+    let hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
+    let relayed: Span = relayed(call)
+    guard !handling.isRelayed else { return (relayed + hidden, relayed + hidden) }
+    var served: Span = hidden
+    if let directory = call.kind == .read ? file.parent : handling.directory {
+      let listing: Span? = use(directory, files[directory], for: call, by: node)
+      served += listing ?? (call.kind == .read ? .zero : relayed)
+    }
+    if call.kind == .read { served += Self.read(call, handling, of: file) }
+    return (served, relayed + hidden)
+  }
+
+  /// Returns the cost of the data of a READ that a peer answers.
+  private static func read(_ call: Call, _ handling: Handling, of file: FileTable.File) -> Span {
+    // Without a delegation, a lock ends the file's version, and so does the passing of time.
+    if file.isLocked && file.isOpenForWriting { return Span(call.load, times: 0.9...1.02) }
+    var cost: Span = Price.byte * handling.fetchedBytes
+    if handling.isFirstFetch { cost += Price.file }
+    let unreadCount: Double = handling.unreadBytes / Double(max(file.size ?? 0, 4096))
+    cost.most +=
+      (Price.byte.most * handling.unreadBytes + Price.file.most * unreadCount) * Price.unreadShare
+    if file.isLocked || file.isOpenForWriting || file.mayHideLocks {
+      cost.most = Load(
+        bytes: max(cost.most.bytes, call.load.bytes), requests: max(cost.most.requests, 1))
+    }
+    return handling.opens && !file.isSmall ? cost + Price.open : cost
+  }
+
+  /// Returns the cost of a call that the MDS carries out itself.
+  private mutating func relayed(_ call: Call) -> Span {
+    let subject: Int = [call.kind.hashValue, call.file, call.entries.first?.file].hashValue
+    let age: Double = call.seconds - (relayedAt[subject] ?? -.infinity)
+    // The MDS keeps attributes and names for a short time, and nodes share its opens.
+    let isRepeated: Bool = age < REVALIDATE1args.cacheTime.inSeconds
+    if !isRepeated { relayedAt[subject] = call.seconds }
+    let same: Span = Span(call.load) + Price.attributes
+    switch call.kind {
+    case .other, .delegationReturn: return .zero
+    case .mount: return .calls(0...2)
+    case .open: return isRepeated ? .calls(0.2...1) : Price.open
+    case .close: return .calls(isRepeated ? 0.2...0.7 : 0.7...1)
+    case .lookup, .attributes, .list:
+      return Span(call.load, times: isRepeated ? 0...0.5 : 0.8...1.5)
+    case .lock: return same + .calls(0...0.7)
+    case .changeName: return same + .calls(0...2)
+    case .read, .write: return same + .calls(0...0.1)
+    }
+  }
+
+  /// Returns what it costs to answer a call from a directory's object; nil if the peer relays it.
+  private mutating func use(
+    _ key: Call.FileKey, _ directory: FileTable.File, for call: Call, by id: Int
+  ) -> Span? {
+    func isCurrent(_ time: Double?) -> Bool {
+      call.seconds - (time ?? -.infinity) < Self.checkSeconds
+    }
+    let count: Int = directory.entryCount
+    guard count <= REVALIDATE1args.entryLimit, call.kind != .delegationReturn else { return nil }
+    while nodes.count <= min(id, Self.nodeLimit - 1) { nodes.append(Node()) }
+    let node: Node = nodes[id % Self.nodeLimit]
+    let handle: NfsFh4 = Self.handle(of: key)
+    let now: Instant = Instant(sinceOrigin: .seconds(min(max(call.seconds, 0), 1e15)))
+    let isAnswered: Bool = isCurrent(node.listedAt[key])
+    if id < Self.nodeLimit {
+      node.demand.expire(now: now)
+      // From a size that is not in whole blocks, it would learn a ratio to the estimated entries.
+      node.demand.recordSize((directory.size ?? 0) & ~511, of: handle)
+      if call.kind == .list { node.demand.recordListing(of: handle, now: now) }
+      node.demand.recordCall(on: handle, arrival: now, isAnswered: isAnswered, isFar: false)
+    }
+    guard !isAnswered else { return .zero }
+    // A file is closed where it was opened.
+    guard call.kind != .close else { return node.listedAt[key] == nil ? nil : .zero }
+    guard node.demand.pays(for: handle) else { return nil }
+    if id < Self.nodeLimit {
+      node.demand.charge(count, to: handle)
+      node.listedAt[key] = call.seconds
+    }
+    let previous: Double? = listedAt[key]
+    guard !isCurrent(previous) else { return .zero }
+    listedAt[key] = call.seconds
+    let listing: Span = .calls(1...1) + Price.entry * Double(count)
+    // How often a directory is listed again depends on how long the job takes with peers.
+    guard previous == nil else { return Span(least: listing.least * 0.5, most: listing.most * 2) }
+    return listing + Price.directory
+  }
+
+  /// Returns a filehandle that `ListingDemand` takes for one of a filer's directories.
+  private static func handle(of key: Call.FileKey) -> NfsFh4 {
+    var bytes: ByteBuffer = ByteBuffer(repeating: 3, count: 30)
+    bytes.writeInteger(key)
+    return NfsFh4(bytes)
+  }
+}

@@ -1,0 +1,17 @@
+/// What a peer and the MDS would have done for one call, had the export had `serve.private`.
+struct Handling {
+  /// Whether the peer passes the call on to the MDS.
+  var isRelayed: Bool = false
+  /// The directory from whose object the peer answers the call.
+  var directory: Call.FileKey?
+  /// Whether the call opens its file. In NFSv3, the first READ after a pause stands for that.
+  var opens: Bool = false
+  /// The file's data that the cluster fetches for the call, before compression.
+  var fetchedBytes: Double = 0
+  /// Whether those are the first data of the file.
+  var isFirstFetch: Bool = false
+  /// See ``SmallFiles/Fetch/unreadBytes``.
+  var unreadBytes: Double = 0
+  /// The load of the MDS.
+  var cost: Span = .zero
+}
