@@ -16,6 +16,8 @@ public struct Filer: Sendable {
     public var operations: [String: Int] = [:]
     /// The bytes sent on the network, headers included.
     public var bytes = 0
+    /// The bytes received.
+    public var receivedBytes = 0
     /// The cache flushes of all disks.
     public var flushes = 0
     /// The journal commits of all disks.
@@ -266,7 +268,9 @@ public struct Filer: Sendable {
         / transactions / { print "commits", $1 }' \
         /proc/net/rpc/nfsd /sys/block/loop*/stat /proc/fs/jbd2/*/info
       """)
-    counts.bytes += sign * Int(try await guest.counters().sentBytes)
+    let link: InterfaceCounters = try await guest.counters()
+    counts.bytes += sign * Int(link.sentBytes)
+    counts.receivedBytes += sign * Int(link.receivedBytes)
     for line in text.split(separator: "\n") {
       let values = line.split(separator: " ").compactMap { Int($0) }.map { sign * $0 }
       switch String(line.prefix { $0 != " " }) {

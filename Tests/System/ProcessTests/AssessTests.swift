@@ -38,13 +38,16 @@ extension ProcessTests {
           + ["p2pnfs-tune", "p2pnfs-bench"].map { try Daemon.program($0) }, within: .seconds(400))
     }
 
-    @Test(
-      "the prediction is within ten points of real peers, and a flawed capture is not confident")
+    @Test("real peers save what was promised, and a flawed capture is not confident")
     func prediction() async throws {
       let folder = FileManager.default.temporaryDirectory.path + "/assess-\(UUID().uuidString)"
       try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
       defer { try? FileManager.default.removeItem(atPath: folder) }
-      struct Row: Decodable { var predicted, measured: Shares }
+      struct Outlook: Decodable { var savedAtLeast, savedAtMost: Shares }
+      struct Row: Decodable {
+        var predicted: Outlook
+        var measured: Shares
+      }
       let rows = try await run(
         """
         umask 022; mkdir -p job/tree/lib job/tree/data
@@ -55,8 +58,11 @@ extension ProcessTests {
         cat rows
         """, in: folder)
       for row in try JSONDecoder().decode([Row].self, from: Data(rows.utf8)) {
-        #expect(abs(row.predicted.bytes - row.measured.bytes) < 0.1, "[cost] \(rows)")
-        #expect(abs(row.predicted.requests - row.measured.requests) < 0.1, "[cost] \(rows)")
+        for part in [\Shares.bytes, \.requests] {
+          let (least, most) = (row.predicted.savedAtLeast, row.predicted.savedAtMost)
+          let allowed = least[keyPath: part]...most[keyPath: part] + 0.1
+          #expect(allowed.contains(row.measured[keyPath: part]), "[cost] \(rows)")
+        }
       }
 
       for capture in ["job-3.pcapng", "job-4.2.pcapng"] {

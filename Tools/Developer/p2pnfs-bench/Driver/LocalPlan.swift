@@ -113,24 +113,27 @@ struct LocalPlan {
     into report: inout Report
   ) async throws {
     let workload: Workload = prepared.workload
-    let mode: Mode = series.server.mode
+    let server: Server = series.server
+    let mode: Mode = server.mode
     let steps: [Step] = series.stages.flatMap { self.steps(of: $0, in: workload) }
     let clients: [Client] = bed.nodes.indices.map {
-      Client(prepared: prepared, server: series.server, index: $0)
+      Client(prepared: prepared, server: server, index: $0)
     }
-    if try await prepared.prepare(runs: steps.flatMap { $0.nodes.map($0.runName) }, mode) {
+    if try await prepared.prepare(runs: steps.flatMap { $0.nodes.map($0.runName) }, for: server) {
       try await Task.sleep(for: Cluster.settlingTime)
     }
-    let root: String = mode.isImage ? try await prepared.makeImage(mode) : workload.exported
+    let root: String = try await prepared.export(for: server)
     defer { if mode.isImage { try? FileManager.default.removeItem(atPath: root) } }
     let capture: Capture? =
-      series.server.capturedVersion == nil ? nil : try await Capture.start("nfs", on: bed.origin)
+      server.capturedVersion == nil ? nil : try await Capture.start("nfs", on: bed.origin)
 
-    try await bed.serve(root, from: series.server, options: workload.options) { daemons in
+    try await bed.serve(root, from: server, options: workload.options) { daemons in
       for job in workload.jobs {
         for step in steps {
-          try await prepared.runOnServer(step.preparation, mode)
-          let run: Run = try await measure(job, step, on: Array(clients[step.nodes]), daemons)
+          try await prepared.runOnServer(step.preparation, for: server)
+          let run: Run = try await prepared.countingAtFiler(of: server) {
+            try await measure(job, step, on: Array(clients[step.nodes]), daemons)
+          }
           try driver.record(run, summary: run.summary)
           if step.stage == .first { try await disturb(prepared, from: clients[0]) }
         }
@@ -141,7 +144,7 @@ struct LocalPlan {
     if let dropped = try await capture?.stop().dropped, dropped > 0 {
       throw LabError("the capture dropped \(dropped) packets")
     }
-    try await prepared.runOnServer(workload.verification, mode)
+    try await prepared.runOnServer(workload.verification, for: server)
     report.capturePath = capture?.path
     report.kernelServer = prepared.kernel?.release ?? report.kernelServer
   }
@@ -183,7 +186,7 @@ struct LocalPlan {
   private func disturb(_ prepared: PreparedWorkload, from client: Client) async throws {
     let options: Set<Workload.Option> = prepared.workload.options
     if options.contains(.touched) {
-      try await prepared.runOnServer("find . -exec touch -ah {} +", client.server.mode)
+      try await prepared.runOnServer("find . -exec touch -ah {} +", for: client.server)
       try await Task.sleep(for: Cluster.settlingTime * 2)
     }
     if options.contains(.crowd) { try await Task.sleep(for: Cluster.settlingTime * 3) }

@@ -19,14 +19,14 @@ struct PreparedWorkload: Sendable {
     workload = original
     locals = try bed.copyToGuests(original.local)
     try await resetFiles(from: original)
-    try await prepare(runs: ["server"], .plain)
+    try await prepare(runs: ["server"])
     for job in workload.jobs {
       outputs[job.name] = try await runOnServer(
-        job.reference ?? job.command, .plain, variables: ["RUN_NAME": "server"])
+        job.reference ?? job.command, variables: ["RUN_NAME": "server"])
     }
-    try await runOnServer(workload.verification, .plain)
+    try await runOnServer(workload.verification)
     if !workload.isReusable { try await resetFiles(from: original) }
-    guard servers.contains(where: { !$0.mode.hasMDS }) else { return }
+    guard servers.contains(where: \.usesKernelServer) else { return }
     kernel = try await KernelServer(
       on: bed.origin, exporting: workload.exported, isWritable: workload.options.contains(.writable)
     )
@@ -52,20 +52,21 @@ struct PreparedWorkload: Sendable {
   /// Runs the workload's preparation for the runs with these values of `$RUN_NAME`.
   /// - Returns: whether the new files have to settle.
   @discardableResult
-  func prepare(runs: [String], _ mode: Mode) async throws -> Bool {
+  func prepare(runs: [String], for server: Server? = nil) async throws -> Bool {
     let names: [String] = workload.jobs.flatMap { job in runs.map { "\(job.name).\($0)" } }
     let variables: [String: String] = ["RUN_NAMES": names.joined(separator: " ")]
-    return try await !runOnServer(workload.preparation, mode, variables: variables).isEmpty
+    return try await !runOnServer(workload.preparation, for: server, variables: variables).isEmpty
   }
 
-  /// Runs a command, unless it is nil, in the copy of the directory that a mode serves.
+  /// Runs a command, unless it is nil, in the copy of the directory that a server serves.
+  /// - Parameter server: nil for the local directory.
   /// - Returns: its output.
   @discardableResult
-  func runOnServer(_ command: String?, _ mode: Mode, variables: [String: String] = [:])
-    async throws -> String
-  {
+  func runOnServer(
+    _ command: String?, for server: Server? = nil, variables: [String: String] = [:]
+  ) async throws -> String {
     guard let command else { return "" }
-    if !mode.hasMDS, let kernel {
+    if server?.usesKernelServer == true, let kernel {
       let script: String = workload.script(
         command, in: KernelServer.directory, local: "/run/local", variables: variables)
       return try await kernel.guest.check(script, within: TestBed.limit)
@@ -75,8 +76,30 @@ struct PreparedWorkload: Sendable {
     return try await bed.origin.run(["sh", "-c", script], within: TestBed.limit)
   }
 
+  /// Returns what the MDS of a server exports: a directory, or a filer's `HOST:/PATH`.
+  func export(for server: Server) async throws -> String {
+    if server.mode.isImage { return try await makeImage(server.mode) }
+    guard server.isInFrontOfFiler, let kernel else { return workload.exported }
+    // The MDS reads a file again while it is young, and a site's files are older than these.
+    if workload.options.contains(.fresh) { try await Task.sleep(for: .seconds(60)) }
+    return "\(kernel.guest.address):\(TestBed.exportPath)"
+  }
+
+  /// Adds the filer's work to a run, if the server has a filer. That includes the files that the
+  /// MDS closes in the five seconds after it.
+  func countingAtFiler(of server: Server, _ body: () async throws -> Run) async throws -> Run {
+    guard server.isInFrontOfFiler, let filer = kernel?.filer else { return try await body() }
+    var runs: [Run] = []
+    let counts: Filer.Counts = try await filer.counts {
+      runs.append(try await body())
+      try await Task.sleep(for: .seconds(5))
+    }
+    runs[0].filer = counts
+    return runs[0]
+  }
+
   /// Builds an image of the directory, and returns a new directory that holds it as `image`.
-  func makeImage(_ mode: Mode) async throws -> String {
+  private func makeImage(_ mode: Mode) async throws -> String {
     let node: Node = bed.origin
     let folder: String = "\(node.network.directory)/\(workload.name)-\(mode)"
     let words: [String] =

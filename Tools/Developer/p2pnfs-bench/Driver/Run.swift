@@ -1,3 +1,4 @@
+import Lab
 import Terminal
 
 /// What one job cost in one step. If several nodes ran, counts and CPU times are divided by their
@@ -27,6 +28,8 @@ struct Run: Encodable, Sendable, TableEntry {
   /// The bytes on the server's link, including headers.
   var sentBytes: Double = 0
   var receivedBytes: Double = 0
+  /// The work of the filer behind the MDS, for all nodes together.
+  var filer: Filer.Counts?
 
   /// The CPU time of the MDS, or nil with the kernel's server.
   var mdsCPUSeconds: Double?

@@ -36,6 +36,11 @@ struct Server: Sendable {
   /// If it is set, clients mount the kernel's server with this version of NFS and the default
   /// options, and the packets on the server's link are captured.
   var capturedVersion: Filer.Version?
+  /// Whether the MDS exports the kernel's server instead of a local directory.
+  var isInFrontOfFiler: Bool = false
+
+  /// Whether the files are on the ``KernelServer``.
+  var usesKernelServer: Bool { !mode.hasMDS || isInFrontOfFiler }
 
   /// The mode, after the word "other" if another build runs, or the kind of floor after "floor".
   var name: String {

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Assessment
 import Commands
 import Foundation
 import Lab
@@ -10,8 +11,9 @@ struct AssessCommand: BenchmarkCommand {
     commandName: "assess",
     abstract: "Compare the savings that 'p2pnfs-tune assess' predicts with those of real peers.",
     discussion: """
-      All nodes run each workload at once, on the kernel's server and through empty peers. The \
-      prediction sees only a capture of the former. Tools/bench also accepts --kernel VERSION.
+      All nodes run each workload at once: on the kernel's server, and through empty peers with an \
+      MDS in its place and in front of it. The prediction sees only a capture of the first run. \
+      Tools/bench also accepts --kernel VERSION.
       """)
 
   @Option(parsing: .upToNextOption, help: "The workloads, as for 'import'.")
@@ -28,34 +30,39 @@ struct AssessCommand: BenchmarkCommand {
 
   @OptionGroup var output: OutputOptions
 
-  struct Shares: Codable {
-    var bytes: Double
-    var requests: Double
-  }
-
-  /// The RPCs and the bytes on the server's link, as sums over all nodes and epochs.
+  /// The RPCs and the bytes on a server's link, as sums over all nodes and epochs.
   struct Cost: Encodable {
-    let rpcs: Double
-    let bytes: Double
+    var rpcs: Double = 0
+    var bytes: Double = 0
+    var seconds: Double = 0
+    /// The RPCs by operation. For a filer, these are all operations of each COMPOUND.
+    var operations: Counts = [:]
 
+    /// Counts at the filer, if the runs have one behind their MDS.
     init(of runs: [Run]) {
-      rpcs = runs.map { $0.rpcs * $0.nodeCount }.reduce(0, +)
-      bytes = runs.map { $0.linkBytes * $0.nodeCount }.reduce(0, +)
+      for run in runs {
+        let counts: Counts =
+          run.filer?.operations.mapValues(Double.init)
+          ?? run.operations.mapValues { $0 * run.nodeCount }
+        rpcs += run.filer.map { Double($0.requests) } ?? counts.sum()
+        bytes +=
+          run.filer.map { Double($0.bytes + $0.receivedBytes) } ?? run.linkBytes * run.nodeCount
+        seconds += run.seconds
+        operations.merge(counts, uniquingKeysWith: +)
+      }
     }
   }
 
   struct Row: Encodable, TableEntry {
     var workload: String
     var version: String
-    /// The fractions by which the MDS's load is lower than that of the kernel's server.
-    var predicted: Shares
-    var measured: Shares
+    var predicted: Outlook
+    /// The fractions by which the load is lower than that of the kernel's server without peers.
+    var measured: [String: Double]
     var withoutPeers: Cost
     var withPeers: Cost
-    /// The MDS's RPCs with peers, by operation.
-    var operations: Counts
 
-    var label: String { "\(workload), NFSv\(version)" }
+    var label: String { "\(workload), NFSv\(version), \(predicted.deployment)" }
   }
 
   func validate() throws { try check("nodes", nodes, 2...16) }
@@ -75,51 +82,60 @@ struct AssessCommand: BenchmarkCommand {
     }
   }
 
-  /// Runs a workload through empty peers, and then with each version on the kernel's server.
+  /// Runs a workload in each deployment, and then with each version on the kernel's server.
   private func compare(_ workload: Workload, on bed: TestBed, _ progress: ProgressLine)
     async throws -> [Row]
   {
-    var plan: LocalPlan = LocalPlan(
-      bed: bed, servers: [Server(mode: .metadata)], stages: [.together], progress: progress)
-    let peers: Report = try await plan.run([workload])
-    let after: Cost = Cost(of: peers.runs)
-    let operations: Counts = peers.runs.reduce([:]) { sums, run in
-      sums.merging(run.operations.mapValues { $0 * run.nodeCount }, uniquingKeysWith: +)
+    func run(on server: Server) async throws -> Report {
+      try await LocalPlan(bed: bed, servers: [server], stages: [.together], progress: progress)
+        .run([workload])
+    }
+    var costs: [Deployment: Cost] = [:]
+    for deployment in Deployment.allCases {
+      let server: Server = Server(mode: .metadata, isInFrontOfFiler: deployment == .filer)
+      costs[deployment] = Cost(of: try await run(on: server).runs)
     }
     var rows: [Row] = []
     for version in versions {
-      plan.servers = [Server(mode: .kernel, capturedVersion: version)]
-      let kernel: Report = try await plan.run([workload])
+      let kernel: Report = try await run(on: Server(mode: .kernel, capturedVersion: version))
       let before: Cost = Cost(of: kernel.runs)
       guard let capture = kernel.capturePath else { throw LabError("nothing was captured") }
       if let captures {
         let copy: String = "\(captures)/\(workload.name)-\(version.rawValue).pcapng"
         _ = try await ChildProcess.check(["cp", capture, copy])
       }
-      rows.append(
-        Row(
-          workload: workload.name, version: version.rawValue,
-          predicted: try await predict(from: capture),
-          measured: Shares(
-            bytes: 1 - after.bytes / before.bytes, requests: 1 - after.rpcs / before.rpcs),
-          withoutPeers: before, withPeers: after, operations: operations))
+      for outlook in try await predict(from: capture)
+      where outlook.servesPrivate == workload.options.contains(.private) {
+        guard let after = costs[outlook.deployment] else { continue }
+        rows.append(
+          Row(
+            workload: workload.name, version: version.rawValue, predicted: outlook,
+            measured: [
+              "bytes": 1 - after.bytes / before.bytes, "requests": 1 - after.rpcs / before.rpcs,
+            ], withoutPeers: before, withPeers: after))
+      }
     }
     return rows
   }
 
   func lines(of rows: [Row]) -> [String] {
     rows.table([
-      .median("bytes saved: predicted", .share, \.predicted.bytes),
-      .median("measured", .share, \.measured.bytes),
-      .median("requests: predicted", .share, \.predicted.requests),
-      .median("measured", .share, \.measured.requests),
+      .median("bytes saved: from", .share, \.predicted.savedAtLeast.bytes),
+      .median("to", .share, \.predicted.savedAtMost.bytes),
+      .median("measured", .share) { $0.measured["bytes"] },
+      .median("requests: from", .share, \.predicted.savedAtLeast.requests),
+      .median("to", .share, \.predicted.savedAtMost.requests),
+      .median("measured", .share) { $0.measured["requests"] },
     ])
   }
 
-  private func predict(from capture: String) async throws -> Shares {
-    struct Prediction: Decodable { var saved: Shares }
+  private func predict(from capture: String) async throws -> [Outlook] {
+    struct Prediction: Decodable { var outlooks: [Outlook] }
     let output = try await ChildProcess.check(
       [try Daemon.program("p2pnfs-tune"), "assess", "--json", capture], within: .seconds(600))
-    return try JSONDecoder().decode(Prediction.self, from: Data(output.utf8)).saved
+    let outlooks: [Outlook] = try JSONDecoder().decode(Prediction.self, from: Data(output.utf8))
+      .outlooks
+    guard !outlooks.isEmpty else { throw LabError("assess predicts nothing", logTail: output) }
+    return outlooks
   }
 }
