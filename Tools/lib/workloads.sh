@@ -6,6 +6,7 @@
 
 export P2PNFS_WORKLOADS=${P2PNFS_WORKLOADS:-$repository/.build-import}
 source "$repository/Tools/lib/programs.sh"
+source "$repository/Tools/lib/mixed-jobs.sh"
 
 # The workloads that `--workloads sites` stands for.
 site_workloads=(python python-group python-acl python-writable ls directory directory-one scattered
@@ -15,6 +16,9 @@ job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap notebook log-beside log-b
   script-beside script-below script-append ccache touched mount-only)
 # The workloads that `--workloads programs` stands for. They are built in programs.sh.
 program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode uv)
+# The workloads that `--workloads mixed` stands for. They are built in mixed-jobs.sh.
+mixed_workloads=(inference variants sweep restart log-report solver-build checkout crossmatch
+  archive-run sky-survey)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 
@@ -27,7 +31,7 @@ need_workloads() {
     IFS='=' read -r builder count <<<"$name"
     builder=workload_${builder//-/_}
     declare -F "$builder" >/dev/null && [[ $count =~ ^([1-9][0-9]*)?$ ]] ||
-      die "There is no workload '$name'. See workloads.sh and programs.sh in Tools/lib."
+      die "There is no workload '$name'. See Tools/lib/workloads.sh and the files it sources."
     say "Preparing the workload $name"
     rm -rf "$folder"
     (umask 022; mkdir -p "$folder/tree"; cd "$folder/tree"; "$builder" "$count" >../command.new)
