@@ -103,6 +103,35 @@ extension Prediction {
     #expect(prediction.headline.hasSuffix("with serve.private."))
   }
 
+  @Test("Kerberos, and a mode that keeps only the group out, make a file private too")
+  func otherPrivateFiles() throws {
+    var site = Site(nodes: 2)
+    site.usesKerberos = true
+    for node in 0..<2 { site.read(10..<20, by: node) }
+    for prediction in [site.predict(), storm(mode: 0o604).predict()] {
+      #expect(try prediction.saved(.server).savedAtMost.bytes < 0.07)
+    }
+  }
+
+  @Test("bundles may bring the small files between those that a job reads")
+  func unreadNeighbours() throws {
+    var site = Site(nodes: 4)
+    site.call(.list, by: 0) { call in
+      call.entries = (1000..<1800).map {
+        .init(file: $0, name: "\($0)", attributes: .init(size: 16 << 10))
+      }
+    }
+    for node in 0..<4 {
+      for file in stride(from: 1000, to: 1800, by: 2) {
+        site.call(.read, by: node) {
+          ($0.file, $0.range) = (file, 0..<16 << 10)
+          $0.byteCount += 16 << 10
+        }
+      }
+    }
+    #expect(try site.predict().saved(.server).savedAtLeast.bytes < 0.55)
+  }
+
   @Test("a filer sends a database again to each node that opens it for writing and locks it")
   func lockedAtFiler() throws {
     var site = Site(nodes: 4)

@@ -6,18 +6,29 @@ extension Prediction {
   /// What the ranges leave out, even for a complete capture.
   private static let blindSpots: [String] = [
     "Locks with NFSv3, and the opens and locks of a client that holds a delegation.",
-    "ACLs that make a file private, and changes by machines that the capture does not show.",
+    "Files that are private because of an ACL, or of a directory above the mount.",
+    "Changes by machines that the capture does not show.",
     "Caches that are too small for the job.",
   ]
 
   /// Whether a share of the savings depends on `serve.private`.
   private var needsPrivate: Bool { savedOnPrivateFiles.larger >= 0.01 }
 
+  /// The deployment that the loads with peers are about, in words.
+  public var modelledDeployment: String {
+    "p2pnfs as the server" + (needsPrivate ? ", with serve.private" : "")
+  }
+
   /// The verdict in a sentence.
   public var headline: String {
     let hedge = isConfident ? "" : "probably "
     let byDefault: Benefit = Benefit((served ?? .zero) - savedOnPrivateFiles)
-    let condition: String = needsPrivate && byDefault != .worthwhile ? ", with serve.private" : ""
+    let sparesFiler: Bool = outlooks.contains {
+      $0.deployment == .filer && Benefit($0.savedAtLeast) != .notWorthwhile
+    }
+    let condition: String =
+      (sparesFiler ? "" : ", as the server")
+      + (needsPrivate && byDefault != .worthwhile ? ", with serve.private" : "")
     return switch verdict {
     case .worthwhile: "p2pnfs is \(hedge)worth trying for this traffic\(condition)."
     case .marginal: "p2pnfs would \(hedge)help little with this traffic."
@@ -60,9 +71,8 @@ extension Prediction {
         : "between \(Self.percent(least)) and \(Self.percent(most))"
     }
     var sentences = [
-      (needsPrivate ? "With serve.private, peers" : "Peers")
-        + " would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
-        + "requests."
+      "Peers would have served \(share(\.bytes)) of the bytes and \(share(\.requests)) of the "
+        + (needsPrivate ? "requests, if they may store private files." : "requests.")
     ]
     if let projection {
       sentences.append(
@@ -102,7 +112,7 @@ extension Prediction {
       [title, "BYTES", "REQUESTS", "PEAK BYTES", "PEAK REQUESTS"],
       row("the server today", withoutPeers, peakWithoutPeers),
       row(
-        "p2pnfs as the server" + (needsPrivate ? ", with serve.private" : ""), withPeers,
+        modelledDeployment, withPeers,
         peakWithPeers),
     ])
   }

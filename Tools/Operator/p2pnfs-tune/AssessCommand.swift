@@ -107,14 +107,15 @@ struct AssessCommand: AsyncParsableCommand {
         timeline.intervals.map { $0[keyPath: load][keyPath: part] / timeline.intervalSeconds }
       }
       return LoadChart(
-        title: title, intervalSeconds: timeline.intervalSeconds,
+        title: "\(title) (\(prediction.modelledDeployment))",
+        intervalSeconds: timeline.intervalSeconds,
         withoutPeers: rates(\.withoutPeers),
         withPeers: prediction.saved == nil ? [] : rates(\.withPeers), label: label
       ).figure
     }
     let charts = [
-      chart("Bytes at the server", \.bytes) { $0 < 1 ? "0" : Quantity.rate($0) },
-      chart("Requests at the server", \.requests) { Text.fixed($0, digits: 0) + "/s" },
+      chart("Bytes", \.bytes) { $0 < 1 ? "0" : Quantity.rate($0) },
+      chart("Requests", \.requests) { Text.fixed($0, digits: 0) + "/s" },
     ]
     let servers = prediction.servers.keys.sorted().prefix(3).joined(separator: ", ")
     let start = Date(timeIntervalSince1970: min(timeline.startSeconds ?? 0, 1e11))

@@ -3,22 +3,16 @@ import Support
 
 /// What a capture has revealed about files and directories.
 struct FileTable {
-  /// The small files of a directory that peers have fetched.
-  struct Fetches {
-    var bytes: Double = 0
-    var latest: Call.FileKey?
-    /// It is positive while most of them have come in the order of their names.
-    var order: Int = 0
-  }
-
   struct File {
     var name: String?
     var parent: Call.FileKey?
     var inode: UInt64?
     var size: UInt64?
     var isDirectory = false
-    /// Whether its mode keeps some users from reading it.
+    /// Whether Kerberos or its mode keeps some users from reading it, or from passing a directory.
     var isPrivate = false
+    /// Whether its mode keeps some users from listing a directory.
+    var hidesNames: Bool = false
     /// The number of changes that were seen, and the time of the last one.
     var version: UInt32 = 0
     var changedAt = -Double.infinity
@@ -27,7 +21,6 @@ struct FileTable {
     /// Whether a node has locked it, and whether one has opened it for writing.
     var isLocked: Bool = false
     var isOpenForWriting: Bool = false
-    var fetched: Fetches = Fetches()
     /// Whether peers have fetched any of its data, or a directory's object.
     var isFetched: Bool = false
     /// The first node that has read it; nil once another has.
@@ -210,7 +203,11 @@ extension FileTable.File {
     isOpenForWriting = isOpenForWriting || call.kind == .open && call.isForWriting
     inode = attributes.inode ?? inode
     isDirectory = attributes.isDirectory ?? isDirectory
-    if let mode = attributes.mode { isPrivate = mode & (isDirectory ? 0o1 : 0o4) == 0 }
+    if let mode = attributes.mode {
+      isPrivate = ~mode & (isDirectory ? 0o111 : 0o444) != 0
+      hidesNames = isDirectory && ~mode & 0o444 != 0
+    }
+    isPrivate = isPrivate || call.usesKerberos
     if isChange {
       version &+= 1
       changedAt = call.seconds

@@ -75,9 +75,9 @@ struct FilerModel {
     if file.isLocked && file.isOpenForWriting { return Span(call.load, times: 0.9...1.02) }
     var cost: Span = Price.byte * handling.fetchedBytes
     if handling.isFirstFetch { cost += Price.file }
-    let unreadCount: Double = handling.unreadBytes / Double(max(file.size ?? 0, 4096))
+    let unread: SmallFiles.Unread = handling.unread
     cost.most +=
-      (Price.byte.most * handling.unreadBytes + Price.file.most * unreadCount) * Price.unreadShare
+      (Price.byte.most * unread.bytes + Price.file.most * unread.count) * Price.unreadShare
     if file.isLocked || file.isOpenForWriting || file.mayHideLocks {
       cost.most = Load(
         bytes: max(cost.most.bytes, call.load.bytes), requests: max(cost.most.requests, 1))
@@ -98,6 +98,9 @@ struct FilerModel {
     case .mount: return .calls(0...2)
     case .open: return isRepeated ? .calls(0.2...1) : Price.open
     case .close: return .calls(isRepeated ? 0.2...0.7 : 0.7...1)
+    // The names of failed lookups are not known, so they may all differ.
+    case .lookup where !call.hasSucceeded:
+      return Span(call.load, times: (isRepeated ? 0 : 0.8)...1.2)
     case .lookup, .attributes, .list:
       return Span(call.load, times: isRepeated ? 0...0.5 : 0.8...1.5)
     case .lock: return same + .calls(0...0.7)

@@ -10,8 +10,10 @@ struct Handling {
   var fetchedBytes: Double = 0
   /// Whether those are the first data of the file.
   var isFirstFetch: Bool = false
-  /// See ``SmallFiles/Fetch/unreadBytes``.
-  var unreadBytes: Double = 0
-  /// The load of the MDS.
+  /// By how much the files grow that bundles have brought and no node has read.
+  var unread: SmallFiles.Unread = SmallFiles.Unread()
+  /// The peer's reports and renewals since its previous call.
+  var maintenance: Span = .zero
+  /// The load of the MDS, including that.
   var cost: Span = .zero
 }

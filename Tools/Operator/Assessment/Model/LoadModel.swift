@@ -137,6 +137,7 @@ struct LoadModel {
     servers[call.server, default: Load()] += load
     handling = Handling()
     var (node, maintenance) = track(call)
+    handling.maintenance = handling.cost
     files.learn(from: call)
     let subject = call.kind == .open ? call.entries.first?.file ?? call.file : call.file
     let cost = cost(of: call, on: subject, by: &node.reader)
@@ -162,10 +163,12 @@ struct LoadModel {
     let hidden: Span = handling.opens && files[key].mayHideLocks ? Price.hiddenLock : .zero
     let relayed: Span = Span(Self.relayed(call), times: Price.relayError)
     let all: [Deployment: (served: Span, unserved: Span)] = [
-      .server: (handling.cost + hidden, relayed + hidden),
+      .server: (handling.cost + hidden, handling.maintenance + relayed + hidden),
       .filer: filer.costs(of: call, handling, on: key, in: files, by: node),
     ]
-    let needsPrivate: Bool = !handling.isRelayed && key.map(files.isPrivate) == true
+    let needsPrivate: Bool =
+      !handling.isRelayed
+      && (key.map(files.isPrivate) == true || files[handling.directory].hidesNames)
     for (deployment, cost) in all {
       costs[deployment, default: .zero] += cost.served
       defaultCosts[deployment, default: .zero] += needsPrivate ? cost.unserved : cost.served
@@ -327,11 +330,13 @@ struct LoadModel {
         pages, of: block, by: &node, load: today, loading: isSparse ? pages : whole
       ) { count in
         let bytes = Double(min(size, UInt64(count) * ClusterCache.pageBytes))
-        let fetch: SmallFiles.Fetch? =
-          isBundled ? smallFiles.fetch(key, bytes: bytes, in: &files) : nil
-        let share: Double = fetch?.isRequested == false ? 0 : 1
+        var isRequested: Bool = true
+        if isBundled {
+          (isRequested, handling.unread) = smallFiles.fetch(
+            file, bytes: bytes, compressedShare: call.compressedShare, in: files)
+        }
+        let share: Double = isRequested ? 1 : 0
         handling.fetchedBytes += bytes
-        handling.unreadBytes += fetch?.unreadBytes ?? 0
         return Load(
           bytes: bytes * call.compressedShare + Price.blockBytes * share,
           requests: isSparse ? 1 : Price.fetches(ofBlock: index) * share)
@@ -356,15 +361,11 @@ struct LoadModel {
       file.directBytes += bytes
     }
     handling.isFirstFetch = bytes > 0 && !exchange(&file.isFetched, with: true)
-    files.update(key) { [file] in
-      ($0.loneReader, $0.directBytes, $0.isFetched) = (
-        file.loneReader, file.directBytes, file.isFetched
-      )
-    }
+    files.update(key) { [file] in $0 = file }
     handling.cost += Span(
       least: Load(bytes: load.bytes * 0.95, requests: load.requests * (file.isSmall ? 0.7 : 0.35)),
       most: Load(
-        bytes: load.bytes * 1.05 + direct + handling.unreadBytes * call.compressedShare,
+        bytes: load.bytes * 1.05 + direct + handling.unread.bytes * handling.unread.compressedShare,
         requests: load.requests * (file.isSmall ? 1.2 : 1) + direct / Double(1 << 20)))
   }
 }
