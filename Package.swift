@@ -130,7 +130,10 @@ let package = Package(
       ["BlockCache", "Coherence", "LoadGenerator", "Settings", "Swarm", .heap]),
     .library(
       "Tools/Operator/Assessment",
-      ["BlockCache", "ClusterWire", "Linux", "PeerDirectories", "Settings", "Terminal", .subprocess]),
+      [
+        "BlockCache", "ClusterWire", "Linux", "PeerDirectories", "Settings", "Terminal",
+        .subprocess,
+      ]),
     .library("Tools/Operator/Benchmarks", ["Simulation"]),
     .shippedProgram("Tools/Operator/p2pnfs", ["Commands", "Doctor", "Reports", "Setup"]),
     .shippedProgram(
