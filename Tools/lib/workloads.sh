@@ -7,6 +7,7 @@
 export P2PNFS_WORKLOADS=${P2PNFS_WORKLOADS:-$repository/.build-import}
 source "$repository/Tools/lib/programs.sh"
 source "$repository/Tools/lib/mixed-jobs.sh"
+source "$repository/Tools/lib/unseen-jobs.sh"
 
 # The workloads that `--workloads sites` stands for.
 site_workloads=(python python-group python-acl python-writable ls directory directory-one scattered
@@ -19,6 +20,9 @@ program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode uv)
 # The workloads that `--workloads mixed` stands for. They are built in mixed-jobs.sh.
 mixed_workloads=(inference variants sweep restart log-report solver-build checkout crossmatch
   archive-run sky-survey)
+# The workloads that `--workloads unseen` stands for. They are built in unseen-jobs.sh.
+unseen_workloads=(seismic classify render pipeline-rerun word-count feature-cache event-analysis
+  regression shard-training ensemble)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 
