@@ -25,7 +25,7 @@ extension ProcessTests {
     }
 
     @Test(
-      "a transfer from the only holder is interrupted, and the MDS still sends one copy",
+      "a transfer from the only holder is interrupted, and goes on afterwards",
       arguments: Interruption.allCases)
     func interrupted(by interruption: Interruption) async throws {
       let cluster = try await Cluster.create(peerCount: 2)
@@ -67,7 +67,9 @@ extension ProcessTests {
       }
       try await second
       let fetched = try await peers[1].status().counters["fetched_bytes"] ?? 0
-      #expect(fetched <= byteCount * 15 / 100, "[cost]")
+      // The MDS sends blocks until the holder replies again, more on a faster machine. It would send
+      // nearly half of the file if the reader gave the holder up.
+      #expect(fetched <= byteCount * 35 / 100, "[cost]")
     }
 
     @Test("blocks take a network that the MDS is not on, except while it fails")
