@@ -132,6 +132,25 @@ extension Prediction {
     #expect(try site.predict().saved(.server).savedAtLeast.bytes < 0.55)
   }
 
+  @Test("a filer is asked about each file of a node that keeps taking locks")
+  func recurringLocks() throws {
+    func saved(mayLock: Bool) throws -> Double {
+      var site = Site(nodes: 2)
+      for number in 0..<2000 {
+        site.seconds += 0.01
+        if number % 100 < 2 {
+          site.call(.changeName, by: number % 2) { ($0.file, $0.mayLock) = (5, mayLock) }
+        }
+        site.call(.open, by: number % 2) {
+          $0.entries = [.init(file: 10 + number % 20, name: "\(number % 20)")]
+        }
+      }
+      return try site.predict().saved(.filer).savedAtMost.requests
+    }
+    #expect(try saved(mayLock: false) > 0.9)
+    #expect(try saved(mayLock: true) < 0)
+  }
+
   @Test("a filer sends a database again to each node that opens it for writing and locks it")
   func lockedAtFiler() throws {
     var site = Site(nodes: 4)

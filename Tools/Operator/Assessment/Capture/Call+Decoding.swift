@@ -6,6 +6,9 @@ extension Call {
   private static let gssFlavor: UInt64 = 6
   private static let directoryType: UInt64 = 2
 
+  /// MKDIR, SYMLINK and LINK.
+  private static let lockingProcedures3: Set<UInt64> = [9, 10, 15]
+
   /// The kinds of the procedures of NFSv3, by number (RFC 1813 §3).
   private static let kinds3: [Kind] = [
     .other, .attributes, .write, .lookup, .attributes, .attributes, .read, .write, .changeName,
@@ -67,6 +70,7 @@ extension Call {
       return false
     }
     kind = Self.kinds3[Int(procedure)]
+    mayLock = Self.lockingProcedures3.contains(procedure) || call.number(.createMode3) ?? 0 != 0
     let times = zip(reply.numbers(.ctimeSeconds), reply.numbers(.ctimeNanoseconds))
     // The reply to a change also has the earlier ctime.
     let changes = kind == .write || kind == .changeName ? [] : times.map { $0 << 32 | $1 }
@@ -100,6 +104,9 @@ extension Call {
     kind =
       Kind.allCases.first { Self.operations4[$0]?.isDisjoint(with: operations) == false } ?? .other
     guard !operations.isEmpty, kind != .other || !call.lacksOperations else { return false }
+    mayLock =
+      operations.contains { [.OP_CREATE, .OP_LINK, .OP_LOCK].contains($0) }
+      || call.number(.createMode4) ?? 0 != 0
     hasLayout = hasSucceeded && operations.contains(.OP_LAYOUTGET)
     let all = Self.attributes(reply, .size4, .type4, .mode4, .inode4, reply.numbers(.change))
     if kind == .list {

@@ -70,6 +70,8 @@ struct Call {
   var range: Range<UInt64> = 0..<0
   /// Whether an open or a lock allows writing.
   var isForWriting = false
+  /// Whether it takes a lock, or creates a name in one of the ways with which programs lock.
+  var mayLock: Bool = false
   /// Whether the client has got a pNFS layout.
   var hasLayout = false
 

@@ -5,6 +5,7 @@ struct DissectedMessage {
     case frame, flavor, gssService, status, handle
     case procedure, offset3, count3, size3, type3, mode3, inode3, ctimeSeconds, ctimeNanoseconds
     case operation, operationCount, offset4, count4, dataLength, openType, shareAccess, lockType
+    case createMode3, createMode4
     case size4, type4, mode4, inode4, change, name4, entryName4
 
     /// The field's name in Wireshark 4.
@@ -30,6 +31,8 @@ struct DissectedMessage {
       case .count4: "nfs.count4"
       case .dataLength: "nfs.read.data_length"
       case .openType: "nfs.open.opentype"
+      case .createMode3: "nfs.createmode"
+      case .createMode4: "nfs.createmode4"
       case .shareAccess: "nfs.open4.share_access"
       case .lockType: "nfs.locktype4"
       case .size4: "nfs.fattr4.size"

@@ -189,6 +189,9 @@ extension FileTable.File {
   /// Whether a peer opens it without the MDS, and loads it whole.
   var isSmall: Bool { size ?? 0 <= PROXY_REOPEN.fileLimitBytes }
 
+  /// Whether a READ is of a short part of a large file, as a database's are.
+  func isRecord(_ range: Range<UInt64>) -> Bool { !isSmall && (1...64 << 10).contains(range.count) }
+
   /// The number of a directory's entries, which is an estimate unless it has been listed.
   var entryCount: Int {
     guard listedCount == 0 else { return listedCount }

@@ -14,6 +14,7 @@ struct FilerModel {
   /// What a node knows about directories.
   private final class Node {
     var demand: ListingDemand = ListingDemand()
+    var points: NodePoints = NodePoints()
     /// When it has last had each directory listed.
     var listedAt: BoundedCache<Call.FileKey, Double> = BoundedCache(capacity: 4096)
   }
@@ -25,6 +26,8 @@ struct FilerModel {
     static let entry: Span = Span(Load(bytes: 260.0, requests: 0.004), times: 0.7...1.4)
     /// The first READ of a file, with the delegation and the rights that it needs.
     static let file: Span = .calls(1.4...2.9)
+    /// The further questions about rights to a file that is too large for a pack.
+    static let ownRights: Span = .calls(0...3)
     /// The share of a bundle's unread files that the MDS has read at most. Packs are smaller at a
     /// filer than on a disk.
     static let unreadShare: Double = 0.25
@@ -32,6 +35,10 @@ struct FilerModel {
     static let attributes: Span = Span(Load(bytes: 200.0, requests: 0), times: 0...1)
     /// Opening a file at the server. That can take a lookup and a question about rights too.
     static let open: Span = .calls(1...2.5)
+    /// The same if the MDS may trust nothing that it has cached.
+    static let checkedOpen: Span = .calls(1.5...4)
+    /// The lock and the unlock around the READ of a record, with their open and close.
+    static let lockedRead: Span = .calls(0...2.5)
     /// An open with a lock and an unlock.
     static let lockedOpen: Span = .calls(0...8)
     /// A byte of data with its share of a READ.
@@ -56,46 +63,66 @@ struct FilerModel {
   ) -> (served: Span, unserved: Span) {
     // Mounts with Kerberos stay on the server.
     guard !call.usesKerberos else { return (Span(call.load), Span(call.load)) }
+    while nodes.count <= min(node, Self.nodeLimit - 1) { nodes.append(Node()) }
     let file: FileTable.File = files[key]
-    let hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
-    let relayed: Span = relayed(call)
+    let now: Instant = Self.instant(call.seconds)
+    if call.mayLock, call.hasSucceeded, node < Self.nodeLimit {
+      nodes[node].points.record(in: nil, now: now)
+    }
+    // While a node keeps taking locks, the MDS checks each file that it uses.
+    let isChecked: Bool = nodes[node % Self.nodeLimit].points[0].map { $0 > now } == true
+    var hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
+    if file.mayHideLocks, file.isRecord(call.range) { hidden += Price.lockedRead }
+    let relayed: Span = relayed(call, isChecked: isChecked, opens: handling.opens)
     guard !handling.isRelayed else { return (relayed + hidden, relayed + hidden) }
     var served: Span = hidden
-    if let directory = call.kind == .read ? file.parent : handling.directory {
+    if isChecked {
+      if call.kind != .read { served += relayed }
+      if call.kind == .read, handling.opens { served += Price.checkedOpen }
+    } else if let directory = call.kind == .read ? file.parent : handling.directory {
       let listing: Span? = use(directory, files[directory], for: call, by: node)
       served += listing ?? (call.kind == .read ? .zero : relayed)
     }
-    if call.kind == .read { served += Self.read(call, handling, of: file) }
+    if call.kind == .read { served += Self.read(call, handling, of: file, isChecked: isChecked) }
     return (served, relayed + hidden)
   }
 
   /// Returns the cost of the data of a READ that a peer answers.
-  private static func read(_ call: Call, _ handling: Handling, of file: FileTable.File) -> Span {
-    // Without a delegation, a lock ends the file's version, and so does the passing of time.
+  private static func read(
+    _ call: Call, _ handling: Handling, of file: FileTable.File, isChecked: Bool
+  ) -> Span {
+    // Without a delegation, a lock ends the file's version, and so does the passing of time. The
+    // peer then fetches the pages around a record again.
     if file.isLocked && file.isOpenForWriting { return Span(call.load, times: 0.9...1.02) }
     var cost: Span = Price.byte * handling.fetchedBytes
-    if handling.isFirstFetch { cost += Price.file }
+    if handling.isFirstFetch {
+      cost += Price.file
+      if file.size ?? 0 > DirectoryObject.Pack.fileLimitBytes { cost += Price.ownRights }
+    }
     let unread: SmallFiles.Unread = handling.unread
     cost.most +=
       (Price.byte.most * unread.bytes + Price.file.most * unread.count) * Price.unreadShare
-    if file.isLocked || file.isOpenForWriting || file.mayHideLocks {
+    let mayLock: Bool = file.isLocked || file.mayHideLocks
+    if mayLock || file.isOpenForWriting || isChecked {
+      let bytes: Double = call.load.bytes * (mayLock && file.isRecord(call.range) ? 4.5 : 1)
       cost.most = Load(
-        bytes: max(cost.most.bytes, call.load.bytes), requests: max(cost.most.requests, 1))
+        bytes: max(cost.most.bytes, bytes), requests: max(cost.most.requests, 1))
     }
     return handling.opens && !file.isSmall ? cost + Price.open : cost
   }
 
   /// Returns the cost of a call that the MDS carries out itself.
-  private mutating func relayed(_ call: Call) -> Span {
+  private mutating func relayed(_ call: Call, isChecked: Bool, opens: Bool) -> Span {
     let subject: Int = [call.kind.hashValue, call.file, call.entries.first?.file].hashValue
     let age: Double = call.seconds - (relayedAt[subject] ?? -.infinity)
     // The MDS keeps attributes and names for a short time, and nodes share its opens.
-    let isRepeated: Bool = age < REVALIDATE1args.cacheTime.inSeconds
+    let isRepeated: Bool = !isChecked && age < REVALIDATE1args.cacheTime.inSeconds
     if !isRepeated { relayedAt[subject] = call.seconds }
     let same: Span = Span(call.load) + Price.attributes
     switch call.kind {
     case .other, .delegationReturn: return .zero
     case .mount: return .calls(0...2)
+    case .open where isChecked: return Price.checkedOpen
     case .open: return isRepeated ? .calls(0.2...1) : Price.open
     case .close: return .calls(isRepeated ? 0.2...0.7 : 0.7...1)
     // The names of failed lookups are not known, so they may all differ.
@@ -105,7 +132,7 @@ struct FilerModel {
       return Span(call.load, times: isRepeated ? 0...0.5 : 0.8...1.5)
     case .lock: return same + .calls(0...0.7)
     case .changeName: return same + .calls(0...2)
-    case .read, .write: return same + .calls(0...0.1)
+    case .read, .write: return same + .calls(0...0.1) + (opens ? Price.open : .zero)
     }
   }
 
@@ -113,15 +140,15 @@ struct FilerModel {
   private mutating func use(
     _ key: Call.FileKey, _ directory: FileTable.File, for call: Call, by id: Int
   ) -> Span? {
+    let node: Node = nodes[id % Self.nodeLimit]
     func isCurrent(_ time: Double?) -> Bool {
-      call.seconds - (time ?? -.infinity) < Self.checkSeconds
+      guard let time, call.seconds - time < Self.checkSeconds else { return false }
+      return node.points[0].map { $0 <= Self.instant(time) } != false
     }
     let count: Int = directory.entryCount
     guard count <= REVALIDATE1args.entryLimit, call.kind != .delegationReturn else { return nil }
-    while nodes.count <= min(id, Self.nodeLimit - 1) { nodes.append(Node()) }
-    let node: Node = nodes[id % Self.nodeLimit]
     let handle: NfsFh4 = Self.handle(of: key)
-    let now: Instant = Instant(sinceOrigin: .seconds(min(max(call.seconds, 0), 1e15)))
+    let now: Instant = Self.instant(call.seconds)
     let isAnswered: Bool = isCurrent(node.listedAt[key])
     if id < Self.nodeLimit {
       node.demand.expire(now: now)
@@ -145,6 +172,10 @@ struct FilerModel {
     // How often a directory is listed again depends on how long the job takes with peers.
     guard previous == nil else { return Span(least: listing.least * 0.5, most: listing.most * 2) }
     return listing + Price.directory
+  }
+
+  private static func instant(_ seconds: Double) -> Instant {
+    Instant(sinceOrigin: .seconds(min(max(seconds, 0), 1e15)))
   }
 
   /// Returns a filehandle that `ListingDemand` takes for one of a filer's directories.

@@ -47,6 +47,10 @@ struct LoadModel {
     static let entryBytes: Double = 90
     /// A lock and an unlock, and the calls that the peer relays because of them.
     static let hiddenLock: Span = .calls(0...6)
+    /// The calls that a client has saved with a write delegation, which the MDS does not grant.
+    static let writeDelegation: Span = .calls(0...2.2)
+    /// A peer's requests for the right to store a private file, which many files can share.
+    static let permit: Span = .calls(0...0.3)
     /// The factors by which the cost of a relayed call, and that of maintenance, can be off.
     static let relayError: ClosedRange<Double> = 0.95...1.05
     static let maintenanceError: ClosedRange<Double> = 0.55...1.3
@@ -160,7 +164,12 @@ struct LoadModel {
   }
 
   private mutating func addCosts(of call: Call, on key: Call.FileKey?, by node: Int) {
-    let hidden: Span = handling.opens && files[key].mayHideLocks ? Price.hiddenLock : .zero
+    let file: FileTable.File = files[key]
+    let isPrivate: Bool = key.map(files.isPrivate) == true
+    var hidden: Span = handling.opens && file.mayHideLocks ? Price.hiddenLock : .zero
+    if file.mayHideLocks, file.isRecord(call.range) { hidden += .calls(0...1) }
+    if call.kind == .delegationReturn, file.version > 0 { hidden += Price.writeDelegation }
+    if isPrivate, handling.isFirstFetch { handling.cost += Price.permit }
     let relayed: Span = Span(Self.relayed(call), times: Price.relayError)
     let all: [Deployment: (served: Span, unserved: Span)] = [
       .server: (handling.cost + hidden, handling.maintenance + relayed + hidden),
@@ -168,7 +177,7 @@ struct LoadModel {
     ]
     let needsPrivate: Bool =
       !handling.isRelayed
-      && (key.map(files.isPrivate) == true || files[handling.directory].hidesNames)
+      && (isPrivate || files[handling.directory].hidesNames)
     for (deployment, cost) in all {
       costs[deployment, default: .zero] += cost.served
       defaultCosts[deployment, default: .zero] += needsPrivate ? cost.unserved : cost.served
