@@ -67,8 +67,8 @@ extension ProcessTests {
       }
       try await second
       let fetched = try await peers[1].status().counters["fetched_bytes"] ?? 0
-      // The MDS sends blocks until the holder replies again, more on a faster machine. It would send
-      // nearly half of the file if the reader gave the holder up.
+      // The MDS sends blocks until the holder replies again, more on a faster machine. It would
+      // send nearly half of the file if the reader gave the holder up.
       #expect(fetched <= byteCount * 35 / 100, "[cost]")
     }
 
