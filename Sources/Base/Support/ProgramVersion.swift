@@ -1,5 +1,5 @@
 /// The version that the programs report.
-public let programVersion = "0.3.0-dev"
+public let programVersion = "0.3.0"
 
 /// Returns the output of `--version` for a program that needs glibc 2.`glibcMinor`.
 public func versionText(glibcMinor: Int32) -> String {
