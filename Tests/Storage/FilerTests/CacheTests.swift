@@ -60,6 +60,30 @@ import VFS
     }
   }
 
+  enum Sequel: CaseIterable { case nothing, read, hiddenWrite }
+
+  @Test(
+    "a writer's change attribute lasts, unless a client may have other contents under it",
+    arguments: Sequel.allCases)
+  func ownWrite(then sequel: Sequel) async throws {
+    try await BackendKind.nfsv4.run { mds in
+      let created = try mds.create("f")
+      let file = try #require(created.file)
+      try mds.write("one", to: file)
+      let written = try mds.tree.version(of: created.object)
+      mds.filer?.withTree { $0.clock = .stopped }
+      switch sequel {
+      case .nothing: break
+      case .read: #expect(try mds.read(file) == "one")
+      case .hiddenWrite: try mds.write("two", to: file)
+      }
+      let wasEarly = try !mds.tree.version(of: created.object).isSettled
+      try mds.waitUntil("the file settles") { try mds.tree.version(of: created.object).isSettled }
+      let hasLasted = try mds.tree.version(of: created.object).change == written.change
+      #expect(hasLasted == (sequel == .nothing) || sequel == .read && !wasEarly)
+    }
+  }
+
   @Test("a write that alters no attribute ends a version that was shared before an eviction")
   func unalteredAfterEviction() async throws {
     try await BackendKind.nfsv3.run { mds in

@@ -305,6 +305,25 @@ struct LongFilerTests {
     }
   }
 
+  @Test("a node reads the files that it has written from its own memory, as on a direct mount")
+  func readingBack() async throws {
+    try await withBed(filerShares().filter { $0.version != .v3 }, files: "") { bed in
+      let job = """
+        mkdir $(uname -n); cd $(uname -n)
+        for n in $(seq 20); do head -c 200K /dev/urandom > $n; done
+        sleep 3; cat * | wc -c
+        """
+      try await bed.start()
+      for share in bed.shares {
+        for guest in [bed.login, bed.clients[0]] {
+          let (counts, outputs) = try await bed.cost(of: job, on: [guest], in: share)
+          #expect(outputs == ["4096000\n"])
+          #expect(counts.bytes < 1 << 20, "\(share), \(guest.name): \(counts.operations)")
+        }
+      }
+    }
+  }
+
   @Test(
     "caches, and a working directory that root cannot reach, survive a reboot of the MDS's host")
   func reboot() async throws {

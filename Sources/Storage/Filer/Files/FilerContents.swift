@@ -242,6 +242,7 @@ package struct FilerContents {
     let object = file.object
     func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
       let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
+      object.state.withLock { if !$0.snapshot.isSettled { $0.wasReadUnsettled = true } }
       if isExposed(object),
         let error = export.versions.delegations.protect(
           [object], as: user, isOpen: file.user != nil)[0]

@@ -20,6 +20,11 @@ package final class FilerObject: FileObject {
     var isSettled = false
     /// The change attribute until then. No earlier state has had it.
     var transient = RemoteChange.transient()
+    /// Whether the change attribute is already the settled one, because the MDS has written the
+    /// file itself. The writer would otherwise drop its cached pages when the file settles.
+    var isAnticipated: Bool = false
+    /// Sets the change attribute apart from an anticipated one that may stand for other contents.
+    var salt: UInt64 = 0
     /// Changes with the object, except for the MDS's own atomic changes of a directory's entries.
     var epoch = Ticket.next()
     /// When the call was sent whose reply began the epoch.
@@ -60,6 +65,9 @@ package final class FilerObject: FileObject {
     var pointAt = Instant.distantPast
     /// The newest attributes in the replies to changes that have overlapped.
     var overlapped: Snapshot?
+    /// Whether a client has read it since it was last settled. Nothing protects those bytes from a
+    /// change that leaves the attributes as they are.
+    var wasReadUnsettled: Bool = false
     var linkText: [UInt8]?
     /// The name under which it was last found, and for a file with hard links the one before.
     var locations: [Location] = []
@@ -224,6 +232,13 @@ package final class FilerObject: FileObject {
       // A tick of whole seconds is too long for `awaitTick`.
       let mayRepeat = status.isCoarse && tickEnd(of: next).map { ticket.sentAt < $0 } == true
       next.isSettled = hasAged && !mayRepeat || isEqual && previous.isSettled
+      next.isAnticipated = isEqual ? previous.isAnticipated : isOwn && mayAnticipate(status, state)
+      if isEqual {
+        let isDoubtful: Bool = isModified || next.isSettled && state.wasReadUnsettled
+        let isVoid: Bool = previous.isAnticipated && !previous.isSettled && isDoubtful
+        next.salt = isVoid ? next.transient : previous.salt
+      }
+      if next.isSettled { state.wasReadUnsettled = false }
       // Attributes that have never settled stand for no version, so there is none to end.
       let mayBeShared = hasAged || next.isSettled || export.versions.isOld(status)
       isUnaltered = isEqual && isModified && mayBeShared
@@ -243,6 +258,13 @@ package final class FilerObject: FileObject {
     }
     if isUnaltered { export.versions.save() }
     return next
+  }
+
+  /// Whether the attributes after one of the MDS's own changes may be `Snapshot.isAnticipated`.
+  /// With NFSv3, the changes within one tick can return to earlier attributes.
+  private func mayAnticipate(_ status: FilerStatus, _ state: State) -> Bool {
+    type == .NF4REG && export.client.facts.version != .v3 && !status.isCoarse
+      && !state.wasReadUnsettled
   }
 
   /// Returns when a further change is certain to get another ctime, even if the filer's clock has
@@ -266,7 +288,8 @@ package final class FilerObject: FileObject {
 
   /// The change attribute that clients and peers see.
   func change(_ snapshot: Snapshot) -> Changeid4 {
-    snapshot.isSettled ? export.versions.change(of: self, snapshot) : snapshot.transient
+    snapshot.isSettled || snapshot.isAnticipated
+      ? export.versions.change(of: self, snapshot) : snapshot.transient
   }
 
   /// Returns the ACL that belongs to a snapshot, or a newer one; nil if the filer does not show it.
@@ -361,7 +384,8 @@ package final class FilerObject: FileObject {
       {
         status = other.status
       }
-      state.overlapped = Snapshot(status: status, ticket: Ticket())
+      state.overlapped = Snapshot(
+        status: status, ticket: Ticket(), isAnticipated: mayAnticipate(status, state))
     }
     return value
   }

@@ -93,13 +93,13 @@ final class FilerVersions: Sendable {
   /// Whether an earlier run may have seen these attributes.
   func isOld(_ status: FilerStatus) -> Bool { status.changed.seconds < startSeconds }
 
-  /// Returns the change attribute of a settled object.
+  /// Returns the change attribute that an object has once it has settled.
   func change(of object: FilerObject, _ seen: FilerObject.Snapshot) -> Changeid4 {
     let fingerprint = seen.status.fingerprint
     let (count, period) = ended.counts(inode: fingerprint, ctime: 0)
     var bytes = ByteBuffer()
     let token = delegations.token(of: object, seen)
-    bytes.writeMultipleIntegers(fingerprint, count, period, token)
+    bytes.writeMultipleIntegers(fingerprint, count, period, token ^ seen.salt)
     return RemoteChange.settled(
       ctime: seen.status.packedChangeTime, hash: xxh3Hash64(bytes, seed: 0))
   }
