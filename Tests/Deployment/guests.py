@@ -55,7 +55,7 @@ if [ ! -e "$3.initrd" ]; then
   # User-Mode Linux has no nftables for IP.
   mkdir -p root/etc/systemd/system.conf.d
   printf '[Manager]\\nDefaultEnvironment=P2PNFSD_PORT_PROTECTED=1\\n' \\
-    >root/etc/systemd/system.conf.d/p2pnfs.conf
+    >root/etc/systemd/system.conf.d/unprotected.conf
 fi
 echo 'd /run/sshd' >root/etc/tmpfiles.d/control.conf
 cat >root/etc/systemd/system/control.service <<'END'
