@@ -200,5 +200,6 @@ def test_init_adds_the_options_that_it_recommends_to_imported_exports(server):
 
 
 def test_without_systemd_init_says_how_to_start_the_daemon(server):
+    server.run("systemctl stop p2pnfs-mds")
     output = server.output("unshare -m sh -ec 'mount -t tmpfs tmpfs /run; p2pnfs init'")
     assert "p2pnfsd --config /etc/p2pnfs/mds.yml" in output
