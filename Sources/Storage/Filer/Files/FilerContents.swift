@@ -434,6 +434,10 @@ package struct FilerContents {
     let open = try file.writing()
     try export.requireReach()
     guard offset <= Int64.max - Int64(data.readableBytes) else { throw .NFS4ERR_FBIG }
+    // Linux keeps the change attribute in the reply to its last WRITE, and drops the file's pages
+    // if CLOSE returns another. The waiting costs little, because a COMMIT follows.
+    let arrival: Ticket = Ticket()
+    defer { if stability == .UNSTABLE4 { file.object.inode.awaitChanges(begunBefore: arrival) } }
     return try file.object.changing(modifies: true) { () throws(Nfsstat4) in
       let done = try export.client.write(data, at: offset, stability: stability, through: open)
       if done.committed == .UNSTABLE4 { file.hasUnstableData.store(true, ordering: .releasing) }

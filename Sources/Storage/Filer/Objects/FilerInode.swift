@@ -1,4 +1,5 @@
 import FilerClients
+import Glibc
 import NFSv4
 import Support
 import Synchronization
@@ -27,8 +28,8 @@ final class FilerInode: Sendable {
   }
 
   struct State: Sendable {
-    /// The number of the MDS's own changes in progress.
-    var changeCount = 0
+    /// The `Ticket.serial`s of the MDS's own changes in progress, in the order of their beginnings.
+    var running: [UInt64] = []
     /// The `Ticket.serial` from which replies include all of those that have ended.
     var changedSerial: UInt64
     /// The same for the changes of its contents that have succeeded.
@@ -40,9 +41,12 @@ final class FilerInode: Sendable {
     var objects: [Weak<FilerObject>] = []
 
     func includesOwnChanges(_ ticket: Ticket) -> Bool {
-      changeCount == 0 && ticket.serial >= changedSerial
+      running.isEmpty && ticket.serial >= changedSerial
     }
   }
+
+  /// The longest time for which a change waits for those that it has overtaken.
+  private static let overtakingTime: Duration = .milliseconds(100)
 
   let key: Key
   let state: Mutex<State>
@@ -62,8 +66,21 @@ final class FilerInode: Sendable {
 
   /// Starts a change. Nothing that is cached of the file is used from now on.
   func beginChange() -> Ticket {
-    state.withLock { $0.changeCount += 1 }
-    return Ticket()
+    state.withLock { state in
+      let begun: Ticket = Ticket()
+      state.running.append(begun.serial)
+      return begun
+    }
+  }
+
+  /// Waits a short while for the end of the changes that have begun before a moment.
+  func awaitChanges(begunBefore moment: Ticket) {
+    let deadline: Instant = MonotonicClock.now() + Self.overtakingTime
+    while state.withLock({ $0.running.first ?? .max }) < moment.serial,
+      MonotonicClock.now() < deadline
+    {
+      usleep(200)
+    }
   }
 
   /// Ends a change, whether or not it has succeeded.
@@ -71,7 +88,7 @@ final class FilerInode: Sendable {
   @discardableResult
   func endChange(_ begun: Ticket, isModified: Bool) -> Ticket? {
     state.withLock { state in
-      state.changeCount -= 1
+      state.running.removeAll { $0 == begun.serial }
       let isAlone = state.includesOwnChanges(begun)
       state.changedSerial = Ticket.next()
       state.ownSerial = state.changedSerial

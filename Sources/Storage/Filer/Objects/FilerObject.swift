@@ -63,7 +63,7 @@ package final class FilerObject: FileObject {
     var accessTimeSetAt: Instant?
     /// For a directory, the latest point of consistency of a client that has used it.
     var pointAt = Instant.distantPast
-    /// The newest attributes in the replies to changes that have overlapped.
+    /// The newest attributes in the replies to the last change and those that it has overlapped.
     var overlapped: Snapshot?
     /// Whether a client has read it since it was last settled. Nothing protects those bytes from a
     /// change that leaves the attributes as they are.
@@ -152,7 +152,7 @@ package final class FilerObject: FileObject {
   /// New attributes would probably be out of date when they arrive.
   var isBusy: Bool {
     let seen = lastSeen.ticket.serial
-    return type == .NF4DIR && inode.state.withLock { $0.changeCount > 0 || $0.ownSerial > seen }
+    return type == .NF4DIR && inode.state.withLock { !$0.running.isEmpty || $0.ownSerial > seen }
   }
 
   /// Returns the cached attributes if they are no older than `since` or the MDS's last change.
@@ -373,21 +373,24 @@ package final class FilerObject: FileObject {
     if type == .NF4REG { export.versions.delegations.release(self) }
     let begun = inode.beginChange()
     let result = Result(catching: body)
+    if case .success(let reply) = result { recordReply(reply.1, toChangeBegun: begun) }
     let ticket = inode.endChange(begun, isModified: modifies && (try? result.get()) != nil)
     let (value, found) = try result.get()
     if let ticket, let found { _ = try? absorb(found, ticket) }
-    let reply = ticket == nil ? found.flatMap(FilerStatus.init) : nil
+    return value
+  }
+
+  private func recordReply(_ found: FileAttributes?, toChangeBegun begun: Ticket) {
     state.withLock { state in
-      guard var status = reply else { return state.overlapped = nil }
+      guard var status = found.flatMap(FilerStatus.init) else { return state.overlapped = nil }
       if let other = state.overlapped, other.ticket.serial > begun.serial,
-        (other.status.packedChangeTime, other.status.size) > (status.packedChangeTime, status.size)
+        other.status.isNewer(than: status)
       {
         status = other.status
       }
       state.overlapped = Snapshot(
         status: status, ticket: Ticket(), isAnticipated: mayAnticipate(status, state))
     }
-    return value
   }
 
   /// Returns attributes for the reply to a WRITE. Like any server's, they may lack the effects of

@@ -60,6 +60,11 @@ struct FilerStatus: Sendable {
       | UInt64(changed.nseconds & 0x3fff_ffff)
   }
 
+  /// Whether it seems to follow another state of a file that is being written.
+  func isNewer(than other: FilerStatus) -> Bool {
+    (packedChangeTime, size, change) > (other.packedChangeTime, other.size, other.change)
+  }
+
   /// Whether the filer's clock seems to count in whole seconds.
   var isCoarse: Bool { changed.nseconds == 0 }
 }
