@@ -131,7 +131,7 @@ let package = Package(
     .library(
       "Tools/Operator/Assessment",
       [
-        "BlockCache", "ClusterWire", "Linux", "PeerDirectories", "Settings", "Terminal",
+        "BlockCache", "ClusterWire", "Linux", "PeerDirectories", "Settings", "Swarm", "Terminal",
         .subprocess,
       ]),
     .library("Tools/Operator/Benchmarks", ["Simulation"]),

@@ -24,7 +24,7 @@ package struct ListingDemand: Sendable {
   private static let usualEntryCount = 32
   private static let smallEntryCount = 256
   /// The bytes for one entry in the size of a directory, as on ext4 and XFS.
-  private static let usualEntryBytes: UInt64 = 32
+  package static let usualEntryBytes: UInt64 = 32
   /// What one call is worth. Higher values load a directory sooner, and waste more on a job that
   /// then leaves it. At far storage, a relayed call also costs a round trip.
   private static let callWorth = (near: 2, far: 4)

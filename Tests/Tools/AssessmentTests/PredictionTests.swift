@@ -132,6 +132,45 @@ extension Prediction {
     #expect(try site.predict().saved(.server).savedAtLeast.bytes < 0.55)
   }
 
+  @Test(
+    "nodes that read scattered pages of one file may get whole blocks, unless the pages are equal",
+    arguments: Deployment.allCases)
+  func crowdedFile(deployment: Deployment) throws {
+    func saved(areEqual: Bool) throws -> Double {
+      var site = Site(nodes: 4)
+      for step: UInt64 in 0..<64 {
+        for node: UInt64 in 0..<4 {
+          let offset = (step * 37 % 64) << 18 + (areEqual ? 1 : node) << 16
+          site.call(.read, by: Int(node)) {
+            ($0.file, $0.attributes.size, $0.range) = (10, 16 << 20, offset..<offset + 1 << 15)
+            $0.byteCount += 1 << 15
+          }
+        }
+      }
+      return try site.predict().saved(deployment).savedAtLeast.bytes
+    }
+    #expect(try saved(areEqual: false) < -0.5)
+    #expect(try saved(areEqual: true) > 0.4)
+  }
+
+  @Test("what peers prefetch beyond the end of a run leaves the server", arguments: [true, false])
+  func unusedPrefetch(readsToEnd: Bool) throws {
+    var site = Site(nodes: 2)
+    for node in 0..<2 {
+      for offset in stride(from: 0 as UInt64, to: 8 << 20, by: 1 << 16) {
+        site.call(.read, by: node) {
+          ($0.file, $0.attributes.size) = (10, readsToEnd ? 8 << 20 : 48 << 20)
+          $0.range = offset..<offset + (1 << 16)
+          $0.byteCount += 1 << 16
+        }
+      }
+    }
+    for deployment in Deployment.allCases {
+      let least = try site.predict().saved(deployment).savedAtLeast.bytes
+      #expect(readsToEnd ? least > 0.4 : least < 0, "\(deployment): \(least)")
+    }
+  }
+
   @Test("a filer is asked about each file of a node that keeps taking locks")
   func recurringLocks() throws {
     func saved(mayLock: Bool) throws -> Double {

@@ -2,10 +2,6 @@ import Support
 
 /// Sizes a sequential reader's window of outstanding blocks by the bandwidth-delay product.
 struct FetchWindow: Sendable {
-  /// The window that keeps a chain busy while its members take turns feeding other racks. It does
-  /// not depend on the link speed, because those delays are multiples of a block's transfer time.
-  /// It does not grow with the blocks: on slow links, 64 MiB made a simulated storm 60% longer.
-  private static let chainBytes = Double(16 << 20)
   /// A large chunk for each of 32 connections. A longer lead only takes more memory.
   private static let leadLimitBytes = Double(128 << 20)
   private static let limits = Double(4 << 20)...Double(256 << 20)
@@ -43,8 +39,9 @@ struct FetchWindow: Sendable {
     let delay = min(min(latency.current, latency.last) * 4, Timing.recentRate / blockScale)
     let lead = min(bytesPerSecond * ReadAhead.leadTime.inSeconds, Self.leadLimitBytes)
     let product = max(bytesPerSecond * delay.inSeconds, lead)
+    let chainBytes: Double = Double(ReadAhead.usualWindowBytes)
     // On a slow link, a longer window would commit other members to this one for too long.
-    let bytes = min(max(Self.chainBytes, product), bytesPerSecond * Timing.recentRate.inSeconds)
+    let bytes = min(max(chainBytes, product), bytesPerSecond * Timing.recentRate.inSeconds)
     return Int(min(max(bytes, Self.limits.lowerBound), Self.limits.upperBound))
   }
 }

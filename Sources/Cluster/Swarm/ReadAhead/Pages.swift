@@ -16,8 +16,8 @@ public struct Pages: Sendable {
   private static let windowBytes = 128 << 10
   /// A part of a file of `span` blocks is crowded if other nodes have read pages in `crowdedBlocks`
   /// of them. A lower number spares the MDS requests sooner, and makes it send more unused bytes.
-  private static let span = 64
-  private static let crowdedBlocks = 16
+  public static let span = 64
+  public static let crowdedBlocks = 16
   /// The number of holders that are examined for each size. The caller holds the exchange's lock.
   private static let holderLimit = 64
 

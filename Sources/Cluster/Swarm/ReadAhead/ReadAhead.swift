@@ -25,6 +25,10 @@ public struct ReadAhead: Sendable {
   /// A window lasts at least this long at the rate at which blocks are loaded. One thread receives
   /// and verifies a chunk, so only a longer window uses more threads. It also takes more memory.
   public static let leadTime = Duration.milliseconds(40)
+  /// The window that keeps a chain busy while its members take turns feeding other racks. It does
+  /// not depend on the link speed, because those delays are multiples of a block's transfer time.
+  /// It does not grow with the blocks: on slow links, 64 MiB made a simulated storm 60% longer.
+  public static let usualWindowBytes: Int = 16 << 20
 
   /// Files up to this size are loaded whole at their first READ.
   static let smallFileBytes = 1 << 20

@@ -12,8 +12,8 @@ struct AssessCommand: BenchmarkCommand {
     abstract: "Compare the savings that 'p2pnfs-tune assess' predicts with those of real peers.",
     discussion: """
       All nodes run each workload at once: on the kernel's server, and through empty peers with an \
-      MDS in its place and in front of it. The prediction sees only a capture of the first run. \
-      Tools/bench also accepts --kernel VERSION.
+      MDS in its place and in front of it. The prediction sees only a capture of the run on the \
+      kernel's server. Tools/bench also accepts --kernel VERSION.
       """)
 
   @Option(parsing: .upToNextOption, help: "The workloads, as for 'import'.")

@@ -58,6 +58,11 @@ struct ClusterCache {
 
   init(capacity: Int) { blocks = BoundedCache(capacity: capacity) }
 
+  /// Returns the indices of the blocks that a range of a file touches. It must not be empty.
+  static func blocks(of range: Range<UInt64>) -> ClosedRange<UInt64> {
+    range.lowerBound / blockBytes...(range.upperBound - 1) / blockBytes
+  }
+
   /// Returns the bits of the pages that a range of a file has in one block.
   static func pages(of range: Range<UInt64>, inBlock index: UInt64) -> UInt64 {
     let start = index * blockBytes

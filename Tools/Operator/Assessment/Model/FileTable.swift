@@ -1,4 +1,5 @@
 import NFSv4
+import PeerDirectories
 import Support
 
 /// What a capture has revealed about files and directories.
@@ -176,8 +177,6 @@ extension FileTable.File {
   private static let lockedSuffixes: [String] = [
     ".h5", ".hdf5", ".nc", ".nc4", ".db", ".duckdb", ".sqlite", ".sqlite3",
   ]
-  /// The size of a directory over its number of entries, on common file systems.
-  private static let bytesPerEntry: UInt64 = 32
   /// The estimate for a directory of one block, whose size says little.
   private static let usualEntryCount: Int = 48
 
@@ -197,7 +196,7 @@ extension FileTable.File {
     guard listedCount == 0 else { return listedCount }
     guard let size else { return Self.usualEntryCount }
     guard size > 4096 else { return min(Int(size), Self.usualEntryCount) }
-    return Int(min(size / Self.bytesPerEntry, 1 << 24))
+    return Int(min(size / ListingDemand.usualEntryBytes, 1 << 24))
   }
 
   fileprivate mutating func learn(_ attributes: Call.Attributes, from call: Call, isChange: Bool) {

@@ -15,6 +15,7 @@ struct FilerModel {
   private final class Node {
     var demand: ListingDemand = ListingDemand()
     var points: NodePoints = NodePoints()
+    var pointCount: Int = 0
     /// When it has last had each directory listed.
     var listedAt: BoundedCache<Call.FileKey, Double> = BoundedCache(capacity: 4096)
   }
@@ -25,12 +26,9 @@ struct FilerModel {
     /// One entry of a listing.
     static let entry: Span = Span(Load(bytes: 260.0, requests: 0.004), times: 0.7...1.4)
     /// The first READ of a file, with the delegation and the rights that it needs.
-    static let file: Span = .calls(1.4...2.9)
+    static let file: Span = .calls(1.4...3.2)
     /// The further questions about rights to a file that is too large for a pack.
     static let ownRights: Span = .calls(0...3)
-    /// The share of a bundle's unread files that the MDS has read at most. Packs are smaller at a
-    /// filer than on a disk.
-    static let unreadShare: Double = 0.25
     /// The attributes that the MDS asks for along with a relayed call.
     static let attributes: Span = Span(Load(bytes: 200.0, requests: 0), times: 0...1)
     /// Opening a file at the server. That can take a lookup and a question about rights too.
@@ -48,6 +46,8 @@ struct FilerModel {
 
   /// Only this many nodes are followed. Each further one is assumed to decide like one of them.
   private static let nodeLimit: Int = 64
+  /// The number of locks from which a node is expected to go on taking them.
+  private static let steadyPointCount: Int = 4
   private static let checkSeconds: Double = Double(ExportSettings.defaultRevalidateSeconds)
 
   private var nodes: [Node] = []
@@ -68,6 +68,7 @@ struct FilerModel {
     let now: Instant = Self.instant(call.seconds)
     if call.mayLock, call.hasSucceeded, node < Self.nodeLimit {
       nodes[node].points.record(in: nil, now: now)
+      nodes[node].pointCount += 1
     }
     // While a node keeps taking locks, the MDS checks each file that it uses.
     let isChecked: Bool = nodes[node % Self.nodeLimit].points[0].map { $0 > now } == true
@@ -79,6 +80,8 @@ struct FilerModel {
     if isChecked {
       if call.kind != .read { served += relayed }
       if call.kind == .read, handling.opens { served += Price.checkedOpen }
+      // After few locks, the checks may end before the job gets here.
+      if nodes[node % Self.nodeLimit].pointCount < Self.steadyPointCount { served.least = .zero }
     } else if let directory = call.kind == .read ? file.parent : handling.directory {
       let listing: Span? = use(directory, files[directory], for: call, by: node)
       served += listing ?? (call.kind == .read ? .zero : relayed)
@@ -95,13 +98,11 @@ struct FilerModel {
     // peer then fetches the pages around a record again.
     if file.isLocked && file.isOpenForWriting { return Span(call.load, times: 0.9...1.02) }
     var cost: Span = Price.byte * handling.fetchedBytes
+    if let fetch = handling.largeFetches[.filer] { cost = Self.cost(of: fetch) }
     if handling.isFirstFetch {
       cost += Price.file
       if file.size ?? 0 > DirectoryObject.Pack.fileLimitBytes { cost += Price.ownRights }
     }
-    let unread: SmallFiles.Unread = handling.unread
-    cost.most +=
-      (Price.byte.most * unread.bytes + Price.file.most * unread.count) * Price.unreadShare
     let mayLock: Bool = file.isLocked || file.mayHideLocks
     if mayLock || file.isOpenForWriting || isChecked {
       let bytes: Double = call.load.bytes * (mayLock && file.isRecord(call.range) ? 4.5 : 1)
@@ -109,6 +110,13 @@ struct FilerModel {
         bytes: max(cost.most.bytes, bytes), requests: max(cost.most.requests, 1))
     }
     return handling.opens && !file.isSmall ? cost + Price.open : cost
+  }
+
+  private static func cost(of fetch: LargeFiles.Fetch) -> Span {
+    let (least, most) = fetch.byteRange
+    let data: Span = Span(least: Price.byte.least * least, most: Price.byte.most * most)
+    // What a client waits for is a READ of its own, whereas prefetched blocks share one.
+    return fetch.bytes > fetch.prefetchedBytes ? data + .calls(0.6...1.1) : data
   }
 
   /// Returns the cost of a call that the MDS carries out itself.

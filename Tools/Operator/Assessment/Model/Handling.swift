@@ -8,6 +8,8 @@ struct Handling {
   var opens: Bool = false
   /// The file's data that the cluster fetches for the call, before compression.
   var fetchedBytes: Double = 0
+  /// For a large file, what the peers' read-ahead makes of that in each deployment.
+  var largeFetches: [Deployment: LargeFiles.Fetch] = [:]
   /// Whether those are the first data of the file.
   var isFirstFetch: Bool = false
   /// By how much the files grow that bundles have brought and no node has read.

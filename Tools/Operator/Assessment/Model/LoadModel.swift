@@ -30,12 +30,6 @@ struct LoadModel {
     var hadMountedEarlier = false
   }
 
-  /// What a node has last done with a file.
-  private struct Use {
-    var seconds: Double
-    var end: UInt64 = 0
-  }
-
   private enum Price {
     /// Half of the cost of a referral to a peer, because Linux sends two mount calls.
     static let mount = Load(bytes: 8000, requests: 21)
@@ -64,8 +58,6 @@ struct LoadModel {
     static func fetches(ofBlock index: UInt64) -> Double { index < 16 ? 1.25 : 0.45 }
   }
 
-  /// A larger file is opened at the MDS, and a smaller one is loaded whole.
-  private static let smallFileBytes: UInt64 = PROXY_REOPEN.fileLimitBytes
   /// Files up to this size travel in bundles.
   private static let bundledFileBytes: UInt64 = UInt64(DirectoryObject.Pack.fileLimitBytes)
   /// With layouts, the MDS itself serves a file up to this size.
@@ -100,16 +92,21 @@ struct LoadModel {
   private var defaultCosts: [Deployment: Span] = [:]
   private var filer: FilerModel = FilerModel()
   private var smallFiles: SmallFiles = SmallFiles()
+  private var largeFiles: [Deployment: LargeFiles] = [:]
   /// What is being done for the current call.
   private var handling: Handling = Handling()
   private var relayed: [Reason: Load] = [:]
   private var nodes: BoundedCache<IPAddress, Node>
-  private var uses = BoundedCache<Int, Use>(capacity: 65_536)
+  /// When each node has last read each file, and when each part of a changing file was last read.
+  private var readAt: BoundedCache<Int, Double> = BoundedCache(capacity: 65_536)
 
   init(_ limits: Limits = Limits()) {
     files = FileTable(capacity: limits.files)
     cache = ClusterCache(capacity: limits.blocks)
     nodes = BoundedCache(capacity: limits.nodes)
+    for deployment in Deployment.allCases {
+      largeFiles[deployment] = LargeFiles(in: deployment, capacity: limits.blocks)
+    }
   }
 
   /// The nodes that run a job, unlike those that only keep a mount or monitor the server.
@@ -165,7 +162,7 @@ struct LoadModel {
 
   private mutating func addCosts(of call: Call, on key: Call.FileKey?, by node: Int) {
     let file: FileTable.File = files[key]
-    let isPrivate: Bool = key.map(files.isPrivate) == true
+    let isPrivate: Bool = !handling.isRelayed && key.map(files.isPrivate) == true
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.hiddenLock : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += .calls(0...1) }
     if call.kind == .delegationReturn, file.version > 0 { hidden += Price.writeDelegation }
@@ -175,9 +172,7 @@ struct LoadModel {
       .server: (handling.cost + hidden, handling.maintenance + relayed + hidden),
       .filer: filer.costs(of: call, handling, on: key, in: files, by: node),
     ]
-    let needsPrivate: Bool =
-      !handling.isRelayed
-      && (isPrivate || files[handling.directory].hidesNames)
+    let needsPrivate: Bool = isPrivate || files[handling.directory].hidesNames
     for (deployment, cost) in all {
       costs[deployment, default: .zero] += cost.served
       defaultCosts[deployment, default: .zero] += needsPrivate ? cost.unserved : cost.served
@@ -299,16 +294,21 @@ struct LoadModel {
     -> Load
   {
     let load = Self.relayed(call)
-    let file = files[key]
+    var file = files[key]
     guard call.seconds - file.changedAt >= Self.settlingSeconds else {
+      // A file on the MDS's own disk settles sooner once it is closed, so one copy may suffice.
+      let part: Int = [key, Int(file.version), Int(clamping: call.range.lowerBound)].hashValue
+      if exchange(&readAt[part], with: call.seconds) != nil {
+        handling.cost.least -= load * Price.relayError.lowerBound
+      }
       return relay(load, .changing)
     }
     handling.isRelayed = false
     let size = max(file.size ?? .max, call.range.upperBound)
+    file.size = size
     let useKey = [key, Int(node.id)].hashValue
-    let previous = uses[useKey]
-    uses[useKey] = Use(seconds: call.seconds, end: call.range.upperBound)
-    let isOpen = call.seconds - (previous?.seconds ?? -.infinity) > Self.reopenSeconds
+    let isOpen = call.seconds - (readAt[useKey] ?? -.infinity) > Self.reopenSeconds
+    readAt[useKey] = call.seconds
     handling.opens = isOpen && call.isVersion3
     var cost = Load()
     if call.usesKerberos {
@@ -316,18 +316,18 @@ struct LoadModel {
       // The client gets and returns a layout, and the peer asks for the file.
       if isOpen { cost += relay(Load.call * 2, .kerberos) }
     }
-    if isOpen, call.isVersion3, size > Self.smallFileBytes {
+    if isOpen, call.isVersion3, !file.isSmall {
       cost += relay(Load.call * 2, .largeOpens)
     }
     guard !call.range.isEmpty else { return cost }
     let blockBytes = ClusterCache.blockBytes
-    let isSmall = size <= Self.smallFileBytes
-    // A peer fetches only the pages of a short READ that continues no other.
-    let isSparse =
-      !isSmall && call.range.count <= 64 << 10 && call.range.lowerBound != previous?.end
-    let span = isSmall ? 0..<size : call.range
+    for deployment in Deployment.allCases where !file.isSmall {
+      handling.largeFetches[deployment] = largeFiles[deployment]?.read(
+        call.range, of: [key, Int(file.version)].hashValue, size: size, by: Int(node.id))
+    }
+    let isSparse: Bool = handling.largeFetches[.server]?.isSparse == true
     var fetched: Load = Load()
-    for index in span.lowerBound / blockBytes...(span.upperBound - 1) / blockBytes {
+    for index in ClusterCache.blocks(of: file.isSmall ? 0..<size : call.range) {
       let whole = ClusterCache.pages(of: 0..<size, inBlock: index)
       let pages = ClusterCache.pages(of: call.range, inBlock: index)
       let part = call.range.clamped(to: index * blockBytes..<(index + 1) * blockBytes)
@@ -371,10 +371,14 @@ struct LoadModel {
     }
     handling.isFirstFetch = bytes > 0 && !exchange(&file.isFetched, with: true)
     files.update(key) { [file] in $0 = file }
+    let sent: (least: Double, most: Double) =
+      handling.largeFetches[.server]?.byteRange ?? (bytes, bytes)
+    let least: Double = load.bytes + (sent.least - bytes) * call.compressedShare
+    let most: Double = load.bytes + (sent.most - bytes) * call.compressedShare
     handling.cost += Span(
-      least: Load(bytes: load.bytes * 0.95, requests: load.requests * (file.isSmall ? 0.7 : 0.35)),
+      least: Load(bytes: least * 0.95, requests: load.requests * (file.isSmall ? 0.7 : 0.35)),
       most: Load(
-        bytes: load.bytes * 1.05 + direct + handling.unread.bytes * handling.unread.compressedShare,
+        bytes: most * 1.03 + direct + handling.unread.bytes * handling.unread.compressedShare,
         requests: load.requests * (file.isSmall ? 1.2 : 1) + direct / Double(1 << 20)))
   }
 }
