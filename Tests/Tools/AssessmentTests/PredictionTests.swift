@@ -171,6 +171,26 @@ extension Prediction {
     }
   }
 
+  @Test("a write delegation may hide the reading of a file, and the locks of a database")
+  func writeDelegations() throws {
+    func saved(name: String, kinds: [Call.Kind]) throws -> [Load] {
+      var site = storm()
+      for file in 100..<140 {
+        site.call(.changeName, by: 0) {
+          $0.entries = [.init(file: file, name: name, attributes: .init(size: 1 << 20))]
+        }
+        for kind in kinds + [.delegationReturn] { site.call(kind, by: 0) { $0.file = file } }
+      }
+      return try Deployment.allCases.map { try site.predict().saved($0).savedAtLeast }
+    }
+    let plain = try saved(name: "out", kinds: [.write, .write, .close])
+    for (plain, linked) in try zip(plain, saved(name: "out", kinds: [.write, .close, .write])) {
+      #expect(isNear(plain.bytes - linked.bytes, 0.25))
+    }
+    let journal = try saved(name: "tiles-journal", kinds: [.write, .write, .close])
+    for (plain, journal) in zip(plain, journal) { #expect(plain.requests - journal.requests > 0.2) }
+  }
+
   @Test("a filer is asked about each file of a node that keeps taking locks")
   func recurringLocks() throws {
     func saved(mayLock: Bool) throws -> Double {

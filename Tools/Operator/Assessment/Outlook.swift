@@ -19,7 +19,8 @@ public struct Outlook: Codable, Sendable {
 extension Outlook {
   /// What a range allows for the model's remaining errors, as shares of today's load. The larger
   /// one is at the low end, because a site should not get less than it was promised.
-  private static let margin: Span = Span(Load(bytes: 0.01, requests: 0.01), times: 1...4)
+  private static let margin: Span = Span(
+    least: Load(bytes: 0.01, requests: 0.01), most: Load(bytes: 0.04, requests: 0.07))
 
   /// Returns the outlook for each deployment, without `serve.private` and with it.
   /// - Parameter hidden: the traffic that could not be decoded, of which nothing or all may remain.

@@ -75,6 +75,11 @@ struct Call {
   /// Whether the client has got a pNFS layout.
   var hasLayout = false
 
+  /// Whether it begins a transaction of SQLite, whose locks a capture may lack.
+  var createsJournal: Bool {
+    kind == .changeName && entries.first?.name?.hasSuffix("-journal") == true
+  }
+
   /// What the call has cost the server.
   var load: Load { Load(bytes: byteCount, requests: 1) }
 }

@@ -32,13 +32,15 @@ struct FilerModel {
     /// The attributes that the MDS asks for along with a relayed call.
     static let attributes: Span = Span(Load(bytes: 200.0, requests: 0), times: 0...1)
     /// Opening a file at the server. That can take a lookup and a question about rights too.
-    static let open: Span = .calls(1...2.5)
+    static let open: Span = .calls(1...3)
     /// The same if the MDS may trust nothing that it has cached.
     static let checkedOpen: Span = .calls(1.5...4)
     /// The lock and the unlock around the READ of a record, with their open and close.
     static let lockedRead: Span = .calls(0...2.5)
     /// An open with a lock and an unlock.
     static let lockedOpen: Span = .calls(0...8)
+    /// The locks of one of SQLite's transactions, and the checks that follow them.
+    static let hiddenTransaction: Span = .calls(0...22)
     /// A byte of data with its share of a READ.
     static let byte: Span = Span(
       least: Load(bytes: 1.0, requests: 1e-6), most: Load(bytes: 1.02, requests: 2e-6))
@@ -74,6 +76,8 @@ struct FilerModel {
     let isChecked: Bool = nodes[node % Self.nodeLimit].points[0].map { $0 > now } == true
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += Price.lockedRead }
+    if call.createsJournal { hidden += Price.hiddenTransaction }
+    hidden += file.hiddenRead(before: call)
     let relayed: Span = relayed(call, isChecked: isChecked, opens: handling.opens)
     guard !handling.isRelayed else { return (relayed + hidden, relayed + hidden) }
     var served: Span = hidden

@@ -41,6 +41,8 @@ struct LoadModel {
     static let entryBytes: Double = 90
     /// A lock and an unlock, and the calls that the peer relays because of them.
     static let hiddenLock: Span = .calls(0...6)
+    /// The locks of one of SQLite's transactions.
+    static let hiddenTransaction: Span = .calls(0...12)
     /// The calls that a client has saved with a write delegation, which the MDS does not grant.
     static let writeDelegation: Span = .calls(0...2.2)
     /// A peer's requests for the right to store a private file, which many files can share.
@@ -166,6 +168,8 @@ struct LoadModel {
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.hiddenLock : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += .calls(0...1) }
     if call.kind == .delegationReturn, file.version > 0 { hidden += Price.writeDelegation }
+    if call.createsJournal { hidden += Price.hiddenTransaction }
+    hidden += file.hiddenRead(before: call)
     if isPrivate, handling.isFirstFetch { handling.cost += Price.permit }
     let relayed: Span = Span(Self.relayed(call), times: Price.relayError)
     let all: [Deployment: (served: Span, unserved: Span)] = [
@@ -351,34 +355,35 @@ struct LoadModel {
           requests: isSparse ? 1 : Price.fetches(ofBlock: index) * share)
       }
     }
-    addFetch(fetched, for: call, of: key, by: node.id)
+    addFetch(fetched, for: call, of: key)
     return cost + fetched
   }
 
   /// Records how far the cost of a READ's fetches can be off.
-  private mutating func addFetch(_ load: Load, for call: Call, of key: Call.FileKey, by node: Int32)
-  {
+  private mutating func addFetch(_ load: Load, for call: Call, of key: Call.FileKey) {
     var file: FileTable.File = files[key]
     let bytes: Double = handling.fetchedBytes
-    // The MDS sends a lone reader of a large file a copy of its own, which no peer keeps.
-    file.loneReader = file.loneReader == -1 || file.loneReader == node ? node : nil
+    // Until a second node arrives, the MDS sends a large file's reader a copy that no peer keeps.
     var direct: Double = 0
     if bytes == 0 {
       direct = min(file.directBytes, Double(call.range.count))
       file.directBytes -= direct
-    } else if file.loneReader != nil, file.size ?? 0 >= LoneReaders.fileBytes {
+    } else if file.size ?? 0 >= LoneReaders.fileBytes {
       file.directBytes += bytes
     }
     handling.isFirstFetch = bytes > 0 && !exchange(&file.isFetched, with: true)
     files.update(key) { [file] in $0 = file }
     let sent: (least: Double, most: Double) =
       handling.largeFetches[.server]?.byteRange ?? (bytes, bytes)
+    // The MDS also redirects the FETCHes for pages that gossip has not announced yet.
+    let isSparse: Bool = handling.largeFetches[.server]?.isSparse == true
+    let mostRequests: Double = load.requests * (file.isSmall ? 1.2 : isSparse ? 1.6 : 1)
     let least: Double = load.bytes + (sent.least - bytes) * call.compressedShare
     let most: Double = load.bytes + (sent.most - bytes) * call.compressedShare
     handling.cost += Span(
       least: Load(bytes: least * 0.95, requests: load.requests * (file.isSmall ? 0.7 : 0.35)),
       most: Load(
         bytes: most * 1.03 + direct + handling.unread.bytes * handling.unread.compressedShare,
-        requests: load.requests * (file.isSmall ? 1.2 : 1) + direct / Double(1 << 20)))
+        requests: mostRequests + direct / Double(1 << 20)))
   }
 }
