@@ -244,6 +244,13 @@ package protocol FilerExtensions: Sendable {
 
   func deallocate(at offset: UInt64, count: UInt64, through open: any FilerOpen) throws(Nfsstat4)
 
+  /// Returns the number of bytes that the filer has copied. They are stable only after a commit.
+  /// - Parameter count: greater than zero.
+  func copy(
+    from source: any FilerOpen, at sourceOffset: UInt64, to target: any FilerOpen,
+    at targetOffset: UInt64, count: UInt64
+  ) throws(Nfsstat4) -> UInt64
+
   func clone(
     from source: any FilerOpen, at sourceOffset: UInt64, to target: any FilerOpen,
     at targetOffset: UInt64, count: UInt64

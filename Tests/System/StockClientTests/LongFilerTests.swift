@@ -324,6 +324,22 @@ struct LongFilerTests {
     }
   }
 
+  @Test("a file that a node copies does not leave the filer, as on a direct mount")
+  func copying() async throws {
+    let shares = filerShares().filter { $0.version != .v3 }
+    try await withBed(shares, files: "head -c 30000000 /dev/urandom > source") { bed in
+      try await bed.start()
+      for share in bed.shares {
+        for guest in [bed.login, bed.clients[0]] {
+          let counts = try await bed.cost(of: "cp source $(uname -n)", on: [guest], in: share)
+            .counts
+          #expect(counts.bytes + counts.receivedBytes < 1 << 20, "\(share), \(guest.name)")
+          _ = try await bed.run("cmp source \(guest.name)", on: bed.login, in: share)
+        }
+      }
+    }
+  }
+
   @Test(
     "caches, and a working directory that root cannot reach, survive a reboot of the MDS's host")
   func reboot() async throws {

@@ -13,6 +13,8 @@ import VFS
 package struct FilerContents {
   /// How much later than its bytes a file's delegation may arrive. It is read again otherwise.
   private static let protectionLag = Duration.milliseconds(100)
+  /// The most that one call copies. A longer call would make a slow filer look unresponsive.
+  private static let copyLimitBytes: UInt64 = 4 << 20
 
   let export: FilerExport
 
@@ -241,7 +243,6 @@ package struct FilerContents {
     guard offset <= Int64.max, count > 0 else { return ByteBuffer() }
     let object = file.object
     func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
-      let open = file.open.flatMap { $0.access.contains(.read) && $0.user == user ? $0 : nil }
       object.state.withLock { if !$0.snapshot.isSettled { $0.wasReadUnsettled = true } }
       if isExposed(object),
         let error = export.versions.delegations.protect(
@@ -251,7 +252,7 @@ package struct FilerContents {
       }
       let ticket = Ticket()
       let range = FilerRange(
-        file: object.remote, open: open is AnonymousOpen ? nil : open, offset: offset, count: count)
+        file: object.remote, open: file.openForReading(as: user), offset: offset, count: count)
       let data = try export.client.read([range], as: user)[0].get()
       if let found = data.attributes { try object.absorb(found, ticket) }
       export.accessTimes.recordRead(of: object)
@@ -476,7 +477,8 @@ package struct FilerContents {
     }
   }
 
-  /// Copies through the MDS, which saves the client both transfers.
+  /// Has the filer copy a range. If it cannot, the bytes pass through the MDS, which still saves
+  /// the client both transfers.
   /// - Throws: the errors of `ServerSideCopy.copy`.
   package func copy(
     from source: FilerFile, at sourceOffset: UInt64, to target: FilerFile, at targetOffset: UInt64,
@@ -486,8 +488,18 @@ package struct FilerContents {
     guard source.object.inode !== target.object.inode || distance >= count else {
       throw .NFS4ERR_INVAL
     }
+    guard count > 0 else { return 0 }
+    // The READ and the WRITE report any error that is not particular to COPY.
+    let copied: UInt64? = try? transfer(from: source, to: target) {
+      extensions, reading, writing throws(Nfsstat4) in
+      defer { target.hasUnstableData.store(true, ordering: .releasing) }
+      return try extensions.copy(
+        from: reading, at: sourceOffset, to: writing, at: targetOffset,
+        count: min(count, Self.copyLimitBytes))
+    }
+    if let copied, copied > 0 { return copied }
     let data = try source.export.contents.read(
-      source, at: sourceOffset, count: Int(min(count, 4 << 20)))
+      source, at: sourceOffset, count: Int(min(count, Self.copyLimitBytes)))
     guard data.readableBytes > 0 else { return 0 }
     return UInt64(try write(target, at: targetOffset, data, stability: .UNSTABLE4).count)
   }
@@ -497,15 +509,30 @@ package struct FilerContents {
     from source: FilerFile, at sourceOffset: UInt64, to target: FilerFile, at targetOffset: UInt64,
     count: UInt64
   ) throws(Nfsstat4) {
+    try transfer(from: source, to: target) { extensions, reading, writing throws(Nfsstat4) in
+      try extensions.clone(
+        from: reading, at: sourceOffset, to: writing, at: targetOffset, count: count)
+    }
+  }
+
+  /// Runs a change of `target` for which the filer reads `source`.
+  private func transfer<Value>(
+    from source: FilerFile, to target: FilerFile,
+    _ body: (any FilerExtensions, _ reading: any FilerOpen, _ writing: any FilerOpen)
+      throws(Nfsstat4) -> Value
+  ) throws(Nfsstat4) -> Value {
     let (writing, extensions) = (try target.writing(), try extensions())
     guard source.object.export === export else { throw .NFS4ERR_XDEV }
     guard source.access.contains(.read) else { throw .NFS4ERR_OPENMODE }
-    let reading = try export.client.open(
-      source.object.remote, access: .read, as: source.user ?? writing.user)
-    try target.object.changing(modifies: true) { () throws(Nfsstat4) in
-      try extensions.clone(
-        from: reading, at: sourceOffset, to: writing, at: targetOffset, count: count)
-      return ((), nil)
+    guard source.holder?.isLost != true else { throw .NFS4ERR_IO }
+    try export.requireReach()
+    let user: AuthsysParms = source.user ?? writing.user
+    let reading: any FilerOpen =
+      if let open = source.openForReading(as: user) { open } else {
+        try export.client.open(source.object.remote, access: .read, as: user)
+      }
+    return try target.object.changing(modifies: true) { () throws(Nfsstat4) in
+      (try body(extensions, reading, writing), nil)
     }
   }
 

@@ -52,6 +52,12 @@ package final class FilerFile: Sendable {
   /// Whether it is known to have no name. Never blocks.
   package var isRemoved: Bool { object.isRemoved }
 
+  /// Returns its open at the filer, if a user can read through that.
+  func openForReading(as user: AuthsysParms) -> (any FilerOpen)? {
+    guard let open, !(open is AnonymousOpen), open.access.contains(.read) else { return nil }
+    return open.user == user ? open : nil
+  }
+
   /// Returns the open through which it is written.
   /// - Throws: NFS4ERR_OPENMODE if it is not open for writing; NFS4ERR_IO if its locks are lost.
   func writing() throws(Nfsstat4) -> any FilerOpen {

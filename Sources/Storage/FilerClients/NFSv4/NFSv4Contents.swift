@@ -288,24 +288,50 @@ final class NFSv4Contents: FilerExtensions {
     }.result(Op.self, at: 1)
   }
 
+  func copy(
+    from source: any FilerOpen, at sourceOffset: UInt64, to target: any FilerOpen,
+    at targetOffset: UInt64, count: UInt64
+  ) throws(Nfsstat4) -> UInt64 {
+    let response: WriteResponse4 = try perform(COPY.self, from: source, to: target) {
+      COPY4args(
+        srcStateid: $0, dstStateid: $1, srcOffset: sourceOffset, dstOffset: targetOffset,
+        count: count, consecutive: true, synchronous: true, sourceServer: [])
+    }.response
+    guard response.callbackId == nil, response.count <= count else {
+      throw session.invalid("COPY has not copied a part of its range synchronously")
+    }
+    writeVerifier.record(response.writeverf)
+    return response.count
+  }
+
   func clone(
     from source: any FilerOpen, at sourceOffset: UInt64, to target: any FilerOpen,
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) {
+    try perform(CLONE.self, from: source, to: target) {
+      CLONE4args(
+        srcStateid: $0, dstStateid: $1, srcOffset: sourceOffset, dstOffset: targetOffset,
+        count: count)
+    }
+  }
+
+  /// - Parameter arguments: gets the stateids of the source and the target.
+  @discardableResult
+  private func perform<Op: NfsOperation & SendableMetatype>(
+    _: Op.Type, from source: any FilerOpen, to target: any FilerOpen,
+    _ arguments: (Stateid4, Stateid4) -> Op.Arguments
+  ) throws(Nfsstat4) -> Op.Resok {
     var states = [try Self.state(of: source), try Self.state(of: target)]
     if states[0].table !== states[1].table {
       // Both stateids must belong to one client ID, so the locks are checked just before.
       for state in states where state.table !== table { try state.repair() }
       states = [try Self.plain(source).state, try Self.plain(target).state]
     }
-    try states[0].table.call(.change, using: states) { view throws(Nfsstat4) in
-      let arguments = CLONE4args(
-        srcStateid: try states[0].stateid(in: view), dstStateid: try states[1].stateid(in: view),
-        srcOffset: sourceOffset, dstOffset: targetOffset, count: count)
+    return try states[0].table.call(.change, using: states) { view throws(Nfsstat4) in
+      let arguments = arguments(try states[0].stateid(in: view), try states[1].stateid(in: view))
       return NFSv4Job(
-        [.put(source.file), .save, .put(target.file), .init(CLONE.self, arguments)], as: target.user
-      )
-    }.result(CLONE.self, at: 3)
+        [.put(source.file), .save, .put(target.file), .init(Op.self, arguments)], as: target.user)
+    }.result(Op.self, at: 3)
   }
 
   @discardableResult
