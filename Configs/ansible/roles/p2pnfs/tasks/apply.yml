@@ -32,6 +32,14 @@
         state: >-
           {{ 'restarted' if p2pnfs_restarts else 'reloaded' if p2pnfs_reloads else 'started' }}
 
+    # The MDS admits the peer only when this service has reported the node's rights.
+    - name: Serve the node's mounts of the filer through the peer
+      ansible.builtin.systemd:
+        name: p2pnfs-adopt.service
+        enabled: true
+        state: started
+      when: p2pnfs_role == 'peer' and p2pnfs_adopt | bool
+
     # A peer that an operator has drained stays so.
     - name: Wait until the daemon serves with this configuration
       ansible.builtin.shell: p2pnfs config diff {{ p2pnfs_file }} >&2 && p2pnfs status --json

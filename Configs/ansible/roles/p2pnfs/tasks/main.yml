@@ -45,13 +45,6 @@
   ansible.builtin.include_tasks: mounts.yml
   when: p2pnfs_mounts | length > 0
 
-- name: Serve the node's mounts of the filer through the peer
-  ansible.builtin.systemd:
-    name: p2pnfs-adopt.service
-    enabled: true
-    state: started
-  when: p2pnfs_role == 'peer' and p2pnfs_adopt | bool and not ansible_check_mode
-
 - name: Find out whether failover needs fencing
   ansible.builtin.include_tasks: fencing.yml
   when: p2pnfs_role == 'mds' and p2pnfs_fails_over and not ansible_check_mode
