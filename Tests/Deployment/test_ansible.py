@@ -161,8 +161,12 @@ def test_an_invalid_setting_replaces_nothing_and_the_next_run_reloads_the_rest(s
 
 
 def test_a_changed_export_restarts_the_mds_only_if_it_becomes_writable(site):
-    mds, before = site.servers[0], site.processes()
+    mds = site.servers[0]
     write = "nsenter -m -t $(systemctl show -P MainPID p2pnfs-mds) touch /srv/images/new"
+    # An export that updates access times is writable for the unit already.
+    site.mds["exports"][0]["atime"] = "noatime"
+    site.play("--limit mds")
+    before = site.processes()
     site.mds["exports"][0]["clients"].append("192.0.2.1")
     assert changed(site.play("--limit mds"), "Run the service") == ["mds"]
     assert site.processes() == before and not mds.succeeds(write)
