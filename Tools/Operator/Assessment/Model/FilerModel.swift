@@ -41,6 +41,8 @@ struct FilerModel {
     static let lockedOpen: Span = .calls(0...8)
     /// The locks of one of SQLite's transactions, and the checks that follow them.
     static let hiddenTransaction: Span = .calls(0...22)
+    /// A lock and an unlock that a client has taken under a write delegation.
+    static let hiddenLock: Span = .calls(0...5)
     /// A byte of data with its share of a READ.
     static let byte: Span = Span(
       least: Load(bytes: 1.0, requests: 1e-6), most: Load(bytes: 1.02, requests: 2e-6))
@@ -78,6 +80,11 @@ struct FilerModel {
     if file.mayHideLocks, file.isRecord(call.range) { hidden += Price.lockedRead }
     if call.createsJournal { hidden += Price.hiddenTransaction }
     hidden += file.hiddenRead(before: call)
+    if call.kind == .delegationReturn, file.version > 0,
+      nodes[node % Self.nodeLimit].pointCount >= Self.steadyPointCount
+    {
+      hidden += Price.hiddenLock
+    }
     let relayed: Span = relayed(call, isChecked: isChecked, opens: handling.opens)
     guard !handling.isRelayed else { return (relayed + hidden, relayed + hidden) }
     var served: Span = hidden
@@ -143,7 +150,7 @@ struct FilerModel {
     case .lookup, .attributes, .list:
       return Span(call.load, times: isRepeated ? 0...0.5 : 0.8...1.5)
     case .lock: return same + .calls(0...0.7)
-    case .changeName: return same + .calls(0...2)
+    case .changeName: return same + .calls(0...(isChecked ? 6 : 2))
     case .read, .write: return same + .calls(0...0.1) + (opens ? Price.open : .zero)
     }
   }
