@@ -17,6 +17,8 @@ package struct OpenPolicy: Sendable {
     case answer
     case notRegular
     case tooLarge
+    /// The client has written the file and probably still has it, so a pin would be a waste.
+    case written
     /// A delegation from the MDS saves the client more calls than it costs.
     case wantsDelegation
   }
@@ -25,9 +27,17 @@ package struct OpenPolicy: Sendable {
   /// and empties the page cache.
   private var locked = BoundedCache<FileID, Bool>(capacity: 4096)
 
+  /// The files that clients have written, with the number of OPENs that the MDS is yet to get.
+  private var written: BoundedCache<FileID, Int> = BoundedCache(capacity: 16_384)
+
+  /// After this many OPENs of a written file, fetching it costs less than relaying further ones.
+  private static let relayedOpenCount: Int = 4
+  /// For how long a client is assumed to keep an unused file that it has written.
+  private static let writeMemory: Duration = .seconds(600)
+
   package init() {}
 
-  package var count: Int { locked.count }
+  package var count: Int { locked.count + written.count }
 
   /// Returns nil unless an OPEN only reads an existing file, and denies nothing to others.
   package static func target(of arguments: OPEN4args) -> Target? {
@@ -45,9 +55,13 @@ package struct OpenPolicy: Sendable {
   }
 
   /// Decides who answers an OPEN of a file.
-  package func decide(on file: ListedFile) -> Decision {
+  package mutating func decide(on file: ListedFile) -> Decision {
     guard file.type == .NF4REG else { return .notRegular }
     guard file.size <= PROXY_REOPEN.fileLimitBytes else { return .tooLarge }
+    if let count = written[file.id] {
+      written[file.id] = count > 1 ? count - 1 : nil
+      return .written
+    }
     return locked[file.id] == nil ? .answer : .wantsDelegation
   }
 
@@ -62,6 +76,12 @@ package struct OpenPolicy: Sendable {
   /// Records that the MDS has granted a lock on a file.
   package mutating func recordLock(on file: FileID) { locked[file] = true }
 
+  /// Records that a client has written to a file.
+  package mutating func recordWrite(to file: FileID) { written[file] = Self.relayedOpenCount }
+
   /// Call it about once a second.
-  package mutating func expire(now: Instant) { locked.expire(now: now) }
+  package mutating func expire(now: Instant) {
+    locked.expire(now: now)
+    written.expire(unusedFor: Self.writeMemory, now: now)
+  }
 }

@@ -31,11 +31,19 @@ import Testing
   }
 
   @Test("a peer opens only regular files that it can pin")
-  func kinds() throws {
+  mutating func kinds() throws {
     let limit = PROXY_REOPEN.fileLimitBytes
     let files = try [file(size: limit), file(size: limit + 1), file(.NF4LNK)]
     let decisions = files.map { policy.decide(on: $0) }
     #expect(decisions == [.answer, .tooLarge, .notRegular])
+  }
+
+  @Test("the MDS opens a file that a client has written, until it is opened often")
+  mutating func written() throws {
+    let file = try file()
+    policy.recordWrite(to: file.id)
+    let decisions = (0..<6).map { _ in policy.decide(on: file) }
+    #expect(decisions == [.written, .written, .written, .written, .answer, .answer])
   }
 
   @Test("the MDS opens a file that has been locked")

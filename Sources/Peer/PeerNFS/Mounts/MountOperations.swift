@@ -65,6 +65,11 @@ final class MountOperations: Sendable {
     if hasWriter { relayReads(of: handle, for: Self.writerMemory) }
   }
 
+  /// Records that the MDS has taken a client's WRITE.
+  func recordWrite(to handle: NfsFh4) {
+    policy.withLock { $0.recordWrite(to: FileID(hashing: handle.bytes)) }
+  }
+
   /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
   func perform(
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: Call.Context,

@@ -87,6 +87,7 @@ struct ReplyRecorder {
     if operation.opnum == .OP_REMOVE || operation.opnum == .OP_RENAME { postpone(handle) }
     // An incomplete object outlasts new names, so it is worth asking for in an old directory.
     if operation.addsName { postpone(handle, onlyFurther: true) }
+    if operation.opnum == .OP_WRITE, let handle { forwarder.operations.recordWrite(to: handle) }
     if operation.mayTakeLock { forwarder.lease.reach(statement.lock, in: handle?.exportID) }
     switch operation.opnum {
     case .OP_SEQUENCE:

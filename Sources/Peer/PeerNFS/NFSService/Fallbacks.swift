@@ -52,7 +52,7 @@ package enum RelayReason: String, CaseIterable, Sendable {
     case .answer: return nil
     case .notRegular: self = .operation
     case .tooLarge: self = .largeFile
-    case .wantsDelegation: self = .openAtMDS
+    case .wantsDelegation, .written: self = .openAtMDS
     }
   }
 
