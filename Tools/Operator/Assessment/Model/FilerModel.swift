@@ -42,7 +42,7 @@ struct FilerModel {
     /// The locks of one of SQLite's transactions, and the checks that follow them.
     static let hiddenTransaction: Span = .calls(0...22)
     /// A lock and an unlock that a client has taken under a write delegation.
-    static let hiddenLock: Span = .calls(0...5)
+    static let hiddenLock: Span = .calls(0...9)
     /// A byte of data with its share of a READ.
     static let byte: Span = Span(
       least: Load(bytes: 1.0, requests: 1e-6), most: Load(bytes: 1.02, requests: 2e-6))

@@ -16,6 +16,15 @@ struct LargeFiles {
     /// Whether the peer asks for pages instead of whole blocks.
     var isSparse: Bool = false
 
+    /// The FETCHes that it may take beyond those of a sequential reader. What is not prefetched
+    /// may come in chunks of pages, because a peer's mount can divide a READ differently. The MDS
+    /// also redirects the FETCHes for pages that gossip has not announced yet.
+    var extraRequests: Double {
+      let demanded: Double = bytes - prefetchedBytes
+      let chunkBytes: Double = Double(Pages.windowPageBytes * Int(Chunk.blockCount))
+      return demanded > 0 ? max(0.6, demanded / chunkBytes) : 0
+    }
+
     /// The bytes that the storage sends. How many are never read depends on the order of the nodes
     /// and on the speed of their links.
     var byteRange: (least: Double, most: Double) {

@@ -375,14 +375,9 @@ struct LoadModel {
     files.update(key) { [file] in $0 = file }
     let sent: (least: Double, most: Double) =
       handling.largeFetches[.server]?.byteRange ?? (bytes, bytes)
-    var mostRequests: Double = load.requests * (file.isSmall ? 1.2 : 1)
-    if let fetch = handling.largeFetches[.server] {
-      // A block that was not prefetched shares its FETCH with no other.
-      let blockCount: Double =
-        (fetch.bytes - fetch.prefetchedBytes) / Double(ClusterCache.blockBytes)
-      // The MDS also redirects the FETCHes for pages that gossip has not announced yet.
-      mostRequests += fetch.isSparse ? load.requests * 0.6 : blockCount * 1.6
-    }
+    let mostRequests: Double =
+      load.requests * (file.isSmall ? 1.2 : 1)
+      + (handling.largeFetches[.server]?.extraRequests ?? 0)
     let least: Double = load.bytes + (sent.least - bytes) * call.compressedShare
     let most: Double = load.bytes + (sent.most - bytes) * call.compressedShare
     handling.cost += Span(
