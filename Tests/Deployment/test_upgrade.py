@@ -7,6 +7,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -105,8 +106,9 @@ class Cluster:
                 program = f"/opt/{release.version}/p2pnfs"
                 host.copy(release.root / "usr/bin/p2pnfs", program, mode="755")
         self.storage.run(FILES)
-        # Peers do not serve a filer's files in their first seconds, so those are created ahead.
-        self.unread = [self.create_file() for _ in range(2)]
+        # The versions of a filer's files do not last in their first minute.
+        self.unread = [self.create_file() for _ in range(24 if self.storage_is_filer else 2)]
+        time.sleep(60 if self.storage_is_filer else 0)
 
     def create_file(self):
         name = os.urandom(4).hex()
@@ -233,9 +235,10 @@ class Cluster:
 
         before, served = traffic(), counter(node, "read_bytes")
         self.read(node, self.cached)
+        print(f"{node.name} fetched {traffic() - before} bytes of {len(self.cached)} cached files")
         # Version 0.2.0 fetches the start of a filer's file in pages, and later in whole blocks.
-        has_old = self.storage_is_filer and self.old.version in self.versions.values()
-        assert traffic() - before < ((len(self.cached) if has_old else 0) + 1) * FILE_BYTES / 2
+        is_old = self.storage_is_filer and self.versions[node] == self.old.version
+        assert traffic() - before < (len(self.cached) / 2 if is_old else 1 / 16) * FILE_BYTES
         assert counter(node, "read_bytes") - served >= len(self.cached) * FILE_BYTES
         assert counter(node, "fetch_errors") == 0 == status(node)["detail"]["cache"]["corrupt"]
 

@@ -256,8 +256,9 @@ package final class ObjectReader: Sendable {
     }
   }
 
-  /// Returns the size of the pages in which peers have some bytes at the start of a filer's file,
-  /// if no peer has one of their blocks. The filer would have to send those bytes again.
+  /// Returns the size of the pages in which this node has some bytes at the start of a filer's
+  /// file. Other peers' pages count if no peer has one of the blocks, because the filer would have
+  /// to send those bytes again.
   private func pageBytes(holding bytes: Range<UInt64>, of file: BlockFile, for keys: [BlockKey])
     -> Int?
   {
@@ -266,8 +267,10 @@ package final class ObjectReader: Sendable {
     }
     let pages = pages(of: file)
     return exchange.state.withLock { state in
-      let availability = state.exchange.availability
-      guard keys.contains(where: { availability.holders(of: $0).isEmpty }) else { return nil }
+      var availability = state.exchange.availability
+      if keys.allSatisfy({ !availability.holders(of: $0).isEmpty }) {
+        availability = AvailabilityView(local: availability.local)
+      }
       return pages.heldSize(
         for: Int(bytes.lowerBound)..<Int(bytes.upperBound), holdings: state.holdings,
         availability: availability)
