@@ -38,6 +38,9 @@ def hosts(network, deb):
     server.run(f"echo {filer.address} filer >>/etc/hosts")
     for host in server, *nodes:
         host.install(deb)
+    # The version of a file that is read in its first minute does not outlast a restart of the MDS.
+    is_old = "test $(($(date +%s) - $(stat -c %Z /data/sample))) -gt 60"
+    wait_until(lambda: filer.succeeds(is_old), "the end of the sample's first minute", 120)
     return hosts
 
 
@@ -130,7 +133,8 @@ def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reboots
     filer.run("systemctl start nfs-server")
     wait_until(lambda: filer.succeeds("cksum </data/sample | cmp - /data/out/sum"), "the job")
     assert "export_waiting" not in problems(server)
-    assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, "the peer lost its cache"
+    detours = "curl -s 127.0.0.1:9701/metrics | grep 'reason=.* [1-9]'; journalctl -u p2pnfs-peer"
+    assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, reader.output(detours)
 
 
 def test_a_host_that_leaves_the_filers_list_is_refused(hosts):
