@@ -21,8 +21,10 @@ program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode uv)
 mixed_workloads=(inference variants sweep restart log-report solver-build checkout crossmatch
   archive-run sky-survey)
 # The workloads that `--workloads unseen` stands for. They are built in unseen-jobs.sh.
-unseen_workloads=(seismic classify render pipeline-rerun word-count feature-cache event-analysis
-  regression shard-training ensemble)
+unseen_workloads=(speech-alignment neutron-transport pulsar-search manual-build record-linkage
+  fuzz-campaign vehicle-crash gene-bootstrap click-embeddings retail-rollup weight-quantization
+  grid-contingency matched-filter dependency-install page-recognition peptide-search ocean-drifters
+  static-analysis photo-matching epidemic-scenarios)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 

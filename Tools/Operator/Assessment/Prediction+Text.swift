@@ -8,7 +8,7 @@ extension Prediction {
     "Locks with NFSv3, and the opens and locks of a client that holds a delegation.",
     "Files that are private because of an ACL, or of a directory above the mount.",
     "Changes by machines that the capture does not show.",
-    "Files that a node writes and then reads from its own memory. A filer may have to send them.",
+    "Files that a node writes and then reads from its own memory, which it may have to fetch.",
     "Caches that are too small for the job.",
   ]
 
