@@ -385,7 +385,7 @@ END
 }
 
 # A test runner installs its dependencies: under a shared flock on a package cache, it reads 45
-# descriptions, and verifies and unpacks 14 archives. It then imports one module from each package.
+# descriptions, and verifies and extracts 14 archives. It then imports one module from each package.
 workload_dependency_install() {
   need_packages python3
   mkdir -p cache/archives cache/metadata
@@ -556,8 +556,8 @@ print(vocabulary, cameras, size)
 END
 }
 
-# Epidemiology: every node unpacks a common population of 12 MiB onto the export and reads 90 common
-# contact tables. After eight scenarios of its own, it packs the results and removes its copy.
+# Epidemiology: every node extracts a common population of 12 MiB onto the export and reads 90
+# common contact tables. After its eight scenarios, it packs the results and deletes the copy.
 workload_epidemic_scenarios() {
   need_packages gzip tar
   random_files 16 $((768 << 10)) population/county
