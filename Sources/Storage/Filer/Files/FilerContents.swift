@@ -243,7 +243,9 @@ package struct FilerContents {
     guard offset <= Int64.max, count > 0 else { return ByteBuffer() }
     let object = file.object
     func read(as user: AuthsysParms) throws(Nfsstat4) -> ByteBuffer {
-      object.state.withLock { if !$0.snapshot.isSettled { $0.wasReadUnsettled = true } }
+      if object.cached(since: .distantPast)?.isSettled != true {
+        object.state.withLock { $0.wasReadUnsettled = true }
+      }
       if isExposed(object),
         let error = export.versions.delegations.protect(
           [object], as: user, isOpen: file.user != nil)[0]

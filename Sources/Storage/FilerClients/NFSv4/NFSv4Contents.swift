@@ -292,6 +292,10 @@ final class NFSv4Contents: FilerExtensions {
     from source: any FilerOpen, at sourceOffset: UInt64, to target: any FilerOpen,
     at targetOffset: UInt64, count: UInt64
   ) throws(Nfsstat4) -> UInt64 {
+    // Without its lock's stateid, a repeated COPY could write after that lock has been lost.
+    guard try Self.state(of: source).table === Self.state(of: target).table else {
+      throw .NFS4ERR_NOTSUPP
+    }
     let response: WriteResponse4 = try perform(COPY.self, from: source, to: target) {
       COPY4args(
         srcStateid: $0, dstStateid: $1, srcOffset: sourceOffset, dstOffset: targetOffset,
