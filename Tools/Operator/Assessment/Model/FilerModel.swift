@@ -76,15 +76,12 @@ struct FilerModel {
     }
     // While a node keeps taking locks, the MDS checks each file that it uses.
     let isChecked: Bool = nodes[node % Self.nodeLimit].points[0].map { $0 > now } == true
+    let isSteady: Bool = nodes[node % Self.nodeLimit].pointCount >= Self.steadyPointCount
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += Price.lockedRead }
     if call.createsJournal { hidden += Price.hiddenTransaction }
     hidden += file.hiddenRead(before: call)
-    if call.kind == .delegationReturn, file.version > 0,
-      nodes[node % Self.nodeLimit].pointCount >= Self.steadyPointCount
-    {
-      hidden += Price.hiddenLock
-    }
+    if call.kind == .delegationReturn, file.version > 0, isSteady { hidden += Price.hiddenLock }
     let relayed: Span = relayed(call, isChecked: isChecked, opens: handling.opens)
     guard !handling.isRelayed else { return (relayed + hidden, relayed + hidden) }
     var served: Span = hidden
@@ -92,7 +89,7 @@ struct FilerModel {
       if call.kind != .read { served += relayed }
       if call.kind == .read, handling.opens { served += Price.checkedOpen }
       // After few locks, the checks may end before the job gets here.
-      if nodes[node % Self.nodeLimit].pointCount < Self.steadyPointCount { served.least = .zero }
+      if !isSteady { served.least = .zero }
     } else if let directory = call.kind == .read ? file.parent : handling.directory {
       let listing: Span? = use(directory, files[directory], for: call, by: node)
       served += listing ?? (call.kind == .read ? .zero : relayed)

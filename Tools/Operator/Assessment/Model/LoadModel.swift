@@ -373,11 +373,10 @@ struct LoadModel {
     }
     handling.isFirstFetch = bytes > 0 && !exchange(&file.isFetched, with: true)
     files.update(key) { [file] in $0 = file }
-    let sent: (least: Double, most: Double) =
-      handling.largeFetches[.server]?.byteRange ?? (bytes, bytes)
+    let large: LargeFiles.Fetch? = handling.largeFetches[.server]
+    let sent: (least: Double, most: Double) = large?.byteRange ?? (bytes, bytes)
     let mostRequests: Double =
-      load.requests * (file.isSmall ? 1.2 : 1)
-      + (handling.largeFetches[.server]?.extraRequests ?? 0)
+      load.requests * (file.isSmall ? 1.2 : 1) + (large?.extraRequests ?? 0)
     let least: Double = load.bytes + (sent.least - bytes) * call.compressedShare
     let most: Double = load.bytes + (sent.most - bytes) * call.compressedShare
     handling.cost += Span(
