@@ -268,8 +268,10 @@ public struct ServerSetup {
 
       Firewalls must allow TCP port \(server.listen.port)\(second) and UDP port \
       \(server.gossip.listen.port) to this server.
-      The nodes need their own ports open too. With firewalld, add the service p2pnfs everywhere.
-      Back up /etc/p2pnfs. Without its mds.secrets, each node needs a repair after a rebuild.
+      They must allow each node's ports too, which are usually TCP 2049 and UDP 7946.
+      With firewalld, add the service p2pnfs everywhere.
+      Back up /etc/p2pnfs. The nodes accept a reinstalled server only if it has the directory
+      mds.secrets, which the daemon creates there.
       'p2pnfs peers' lists the nodes that have joined, and 'p2pnfs init' prints this again.
       """)
   }
