@@ -24,8 +24,8 @@ def test_each_client_keeps_its_access_and_the_job_continues(network, deb):
         host.install(deb)
 
     filer.run(commands("Admit the MDS", "start/existing-server.md").replace("10.42.0.10", server.address))
-    server.write("/root/exports", filer.output("cat /etc/exports"))
-    output = server.output("cd /root; " + commands("Import its clients", "start/existing-server.md"))
+    server.write("/etc/p2pnfs/exports", filer.output("cat /etc/exports"))
+    output = server.output(commands("Import its clients", "start/existing-server.md"))
     print(output)
     for node in writer, reader:
         # Doctor may fail, because this kernel cannot load the peer's nftables rules.
