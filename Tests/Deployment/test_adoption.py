@@ -66,6 +66,7 @@ def test_a_dry_run_names_each_mount_and_changes_nothing(site):
     for node, before in zip(site.nodes, site.before, strict=True):
         plan = node.output(site.join + " --dry-run")
         print(plan)
+        assert "Nothing has been changed" in plan
         for path in "/data", "/sw", "/scratch", r"/homes/\*":
             assert re.search(f"^{path} .* adopted$", plan, re.M)
         assert re.search("^/kerberos .*left alone: .*sec=krb5p", plan, re.M)
@@ -242,7 +243,10 @@ def test_bypass_works_for_one_node_and_for_all(site):
     for host in site.nodes:
         wait_until(lambda host=host: "run on the MDS" in host.output("p2pnfs status"))
         wait_for_route(host, "filer")
+    notice = "p2pnfs status | grep 'bypass this MDS'"
+    wait_until(lambda: site.server.succeeds(notice), "the MDS's notice")
     site.server.run("p2pnfs bypass --off")
+    assert not site.server.succeeds(notice)
     for host in site.nodes:
         wait_for_route(host, "p2pnfs")
 

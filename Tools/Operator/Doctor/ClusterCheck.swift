@@ -172,8 +172,8 @@ public struct ClusterCheck: Sendable {
     Finding(
       .bad, "the metadata server \(mds) cannot be used: \(fault.text)",
       remedy: fault.remedy
-        ?? "check that it is running, that 'mds' is its address, and that firewalls allow TCP "
-        + "to port \(mds.port)")
+        ?? "check that it is running, that the key 'mds' has its address, and that firewalls "
+        + "allow TCP to port \(mds.port)")
   }
 
   // MARK: From this node to others

@@ -58,6 +58,7 @@ public struct PeerSetup: Sendable {
   public func printPlan() async throws {
     _ = try await verify()
     try await Adoption.printPlan(server: server, keys: keys)
+    LocalHost.report("Nothing has been changed. To carry out this plan, leave out --dry-run.")
   }
 
   /// Verifies the server and the key, writes the files, starts the peer and mounts the export.

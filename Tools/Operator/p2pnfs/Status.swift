@@ -56,6 +56,9 @@ struct Status: AsyncParsableCommand {
       print(String(decoding: try report.json(adoption: adoption), as: UTF8.self))
     } else {
       print(counters ? report.summary + "\n\n" + report.counters : report.summary)
+      if !node.isGiven, Adoption.isServerBypassed {
+        print("\nAll adopted nodes bypass this MDS. To end that, run 'p2pnfs bypass --off'.")
+      }
     }
     if healthy, report.health != .healthy { throw Exit.failed }
   }

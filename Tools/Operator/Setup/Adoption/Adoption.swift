@@ -144,6 +144,14 @@ public enum Adoption {
     try await printOutcome { ($0.bypassed == RoutePolicy.nodeBypass) == isOn }
   }
 
+  /// Whether this machine is an MDS on which `bypass` has sent all nodes back to the filer.
+  public static var isServerBypassed: Bool {
+    guard case .mds(let server) = try? NodeSettings.load(file: ServerFile.path) else {
+      return false
+    }
+    return access(RightsCall.bypassFile(in: server.stateDirectory), F_OK) == 0
+  }
+
   /// The adopted mounts that `remove` must change.
   private static func leftovers(_ policy: RoutePolicy) -> [Exchange] {
     let stacks: [String: MountStack] = MountStack.visible()
