@@ -41,6 +41,8 @@ def hosts(network, deb):
     # The version of a file that is read in its first minute does not outlast a restart of the MDS.
     is_old = "test $(($(date +%s) - $(stat -c %Z /data/sample))) -gt 60"
     wait_until(lambda: filer.succeeds(is_old), "the end of the sample's first minute", 120)
+    # A restarted MDS serves a file itself for two seconds, unless it sees a later ctime.
+    filer.run("touch /data")
     return hosts
 
 
@@ -133,8 +135,9 @@ def test_a_filer_that_is_down_at_the_start_delays_only_its_export(hosts, reboots
     filer.run("systemctl start nfs-server")
     wait_until(lambda: filer.succeeds("cksum </data/sample | cmp - /data/out/sum"), "the job")
     assert "export_waiting" not in problems(server)
-    detours = "curl -s 127.0.0.1:9701/metrics | grep 'reason=.* [1-9]'; journalctl -u p2pnfs-peer"
-    assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, reader.output(detours)
+    detours = "curl -s 127.0.0.1:9701/metrics | grep -E '^p2pnfs.*(reason=|errors_).* [1-9]'"
+    print(server.output(detours, check=False), reader.output(detours, check=False), sep="\n")
+    assert sum(status(server)["bytes_by_source"].values()) < SIZE / 4, "the peer lost its cache"
 
 
 def test_a_host_that_leaves_the_filers_list_is_refused(hosts):

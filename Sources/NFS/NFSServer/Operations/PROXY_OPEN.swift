@@ -33,6 +33,8 @@ extension MetadataOperations {
     kerberosReaders.recordArrival(of: caller.principal, on: reader, file: handle)
     let export = fileSystem.exportID(of: handle)
     let holder = servePolicy.holder(member, at: context.caller.address, in: export)
+    // No PUTFH has done this, and the reader's stateid may be one that was only promised.
+    try completeReclaims(on: handle, mayBlock: context.mayBlock)
     let object = try object(handle, for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
     guard servePolicy.mayBeServed(object, byPeerAt: context.caller.address) else {

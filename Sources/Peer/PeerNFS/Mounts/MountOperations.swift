@@ -533,6 +533,9 @@ final class MountOperations: Sendable {
     unavailable.withLock { $0[handle.detached()] = max(end, $0[handle] ?? end) }
   }
 
+  /// Ends that period, because the MDS cannot serve the file either.
+  func stopRelayingReads(of handle: NfsFh4) { unavailable.withLock { $0[handle] = nil } }
+
   /// Records `RelayStatement1.isDirect`.
   func setDirect(_ isDirect: Bool, isRead: Bool, for handle: NfsFh4) {
     let waiters = direct.withLock { $0.record(isDirect: isDirect, isRead: isRead, for: handle) }

@@ -159,6 +159,13 @@ struct ReplyRecorder {
     if isFirst, let id = compound.sessionid { forwarder.registry.session(id)?.doubt() }
     // The client will look the name up again, and must not get the same file.
     if status == .NFS4ERR_STALE { forwarder.lease.recordConsistencyPoint() }
+    // After an outage, all nodes would otherwise read from the MDS for some seconds. An export
+    // that has not started delays PUTFH.
+    if status == .NFS4ERR_DELAY, [.OP_PUTFH, .OP_READ, .OP_READ_PLUS].contains(operation.opnum),
+      let file = operation.arguments(PUTFH.self)?.object ?? handle
+    {
+      forwarder.operations.stopRelayingReads(of: file)
+    }
     if status == .NFS4ERR_STALE_CLIENTID,
       let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid
     {
