@@ -148,15 +148,19 @@ public struct LoneReaders: Sendable {
   }
 
   /// Records a READ that the MDS has served.
+  /// - Parameter hasLayouts: whether the client asks for a layout before each READ. A short READ
+  ///   then counts towards `smallReadLimit` even if it is a seek.
   public mutating func recordRead(
-    _ byteCount: Int, at offset: UInt64, of file: File, host: HostAddress, now: Instant
+    _ byteCount: Int, at offset: UInt64, of file: File, host: HostAddress, now: Instant,
+    hasLayouts: Bool = false
   ) {
     count(byteCount, to: host, now: now)
     streams.update(file) { stream in
       if stream.byteCount <= Self.headerBytes { stream.since = now }
       stream.byteCount += byteCount
       let isSeek = max(offset, stream.end) - min(offset, stream.end) > Self.seekBytes
-      if isSeek { stream.seekCount += 1 } else { stream.sequentialCount += 1 }
+      let isCostly: Bool = hasLayouts && byteCount < Self.leastReadBytes
+      if isSeek, !isCostly { stream.seekCount += 1 } else { stream.sequentialCount += 1 }
       stream.end = offset + UInt64(byteCount)
     }
   }

@@ -34,11 +34,14 @@ private struct Origin {
   }
 
   /// Reads 4 KiB at random places, and returns how many of the READs were direct.
-  mutating func scatter(_ count: Int, of number: UInt64 = 0, each: Duration) -> Int {
+  mutating func scatter(
+    _ count: Int, of number: UInt64 = 0, each: Duration, hasLayouts: Bool = false
+  ) -> Int {
     for done in 0..<count {
       guard ask(number) == .direct else { return done }
       let offset = mix64(UInt64(done)) % LoneReaders.fileBytes
-      readers.recordRead(4096, at: offset, of: file(number), host: [10, 0, 0, 1], now: now)
+      readers.recordRead(
+        4096, at: offset, of: file(number), host: [10, 0, 0, 1], now: now, hasLayouts: hasLayouts)
       now += each
     }
     return count
@@ -92,6 +95,11 @@ private struct Origin {
     #expect(origin.scatter(20_000, each: .milliseconds(1)) == 16_384)
     #expect(origin.scatter(5000, of: 1, each: .milliseconds(10)) < 400)
     #expect([origin.ask(), origin.ask(1)] == [.repeated, .slow])
+  }
+
+  @Test("a reader with layouts that seeks in small pieces goes to its peer")
+  mutating func seeksWithLayouts() {
+    #expect(origin.scatter(300, each: .milliseconds(1), hasLayouts: true) < 20)
   }
 
   @Test("an open with O_DIRECT leaves a file to the peers, also after its header was read")

@@ -28,8 +28,10 @@ extension MetadataOperations {
     guard policy.grantsLayouts else { return }
     context.isDirect = readsDirectly(handle, version, context)
     let now = now()
-    loneReaders.withLock { [node = context.node] in
-      $0.recordRead(byteCount, at: offset, of: .init(handle, version), host: node, now: now)
+    loneReaders.withLock { [node = context.node, hasLayouts = context.caller.relay == nil] in
+      $0.recordRead(
+        byteCount, at: offset, of: .init(handle, version), host: node, now: now,
+        hasLayouts: hasLayouts)
     }
   }
 }
