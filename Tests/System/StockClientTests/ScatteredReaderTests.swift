@@ -27,8 +27,8 @@ extension StockClients {
       """
     }
 
-    /// Without `--long`, the fourth node also takes the next five turns. The first reads
-    /// directly, so only the others leave pages.
+    /// The last node but one takes all turns for which there is no node. The first may read
+    /// directly and leave no pages, so the tenth reader that uses a peer has the eleventh turn.
     @Test(
       "no node costs the MDS much more than without peers, and the tenth costs far less",
       arguments: TestLength.isLong ? [true, false] : [true])
@@ -75,7 +75,7 @@ extension StockClients {
 
         var guest = try await boot(0)
         try await mds.start { $0.grantsLayouts = false }
-        let plain = Double(try await cost(ofTurn: 10, on: guest).requests)
+        let plain = Double(try await cost(ofTurn: 11, on: guest).requests)
         try await mds.stop()
         try await mds.start {
           $0.grantsLayouts = true
@@ -84,8 +84,8 @@ extension StockClients {
         try await cluster.startPeers()
         try await Task.sleep(until: settled)
         let last = cluster.nodes.count - 1
-        for turn in 0..<10 {
-          let index = turn == 9 ? last : min(turn, last - 1)
+        for turn in 0...10 {
+          let index = turn == 10 ? last : min(turn, last - 1)
           if guest.node.name != cluster.nodes[index].name {
             await guest.powerOff()
             guest = try await boot(index)
@@ -93,7 +93,7 @@ extension StockClients {
           let (requests, bytes) = try await cost(ofTurn: turn, on: guest)
           print("cost of turn \(turn): \(requests) requests of \(plain), \(bytes >> 10) KiB")
           // With layouts, the first reader asks for one before each of its direct READs.
-          let limit = turn == 9 ? 0.3 : turn == 0 && !mountsPeers ? 1.2 : 1.1
+          let limit = turn == 10 ? 0.3 : turn == 0 && !mountsPeers ? 1.2 : 1.1
           // A peer's reports of reads, for the access times, take a few further requests.
           #expect(Double(requests) <= limit * plain + 8, "[cost] turn \(turn)")
           if turn < 2 { #expect(bytes < 4 * Self.rowCount * Self.rowBytes) }
