@@ -171,6 +171,22 @@ extension Prediction {
     }
   }
 
+  @Test("prefetched bytes do not count as compressing like the READ that has asked for them")
+  func compressibleHead() throws {
+    var site = Site(nodes: 2)
+    for node in 0..<2 {
+      for offset in stride(from: 0 as UInt64, to: 12 << 20, by: 1 << 16) {
+        site.compressedShare = offset < 4 << 20 ? 0.01 : 1
+        site.call(.read, by: node) {
+          ($0.file, $0.attributes.size, $0.range) = (10, 12 << 20, offset..<offset + 1 << 16)
+          $0.byteCount += 1 << 16
+        }
+      }
+    }
+    let outlook = try site.predict().saved(.server)
+    #expect(outlook.savedAtLeast.bytes < 2 / 3 && outlook.savedAtMost.bytes > 0.65)
+  }
+
   @Test("a write delegation may hide the reading of a file, and the locks of a database")
   func writeDelegations() throws {
     func saved(name: String, kinds: [Call.Kind]) throws -> [Load] {

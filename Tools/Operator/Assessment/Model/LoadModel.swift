@@ -377,8 +377,10 @@ struct LoadModel {
     let sent: (least: Double, most: Double) = large?.byteRange ?? (bytes, bytes)
     let mostRequests: Double =
       load.requests * (file.isSmall ? 1.2 : 1) + (large?.extraRequests ?? 0)
-    let least: Double = load.bytes + (sent.least - bytes) * call.compressedShare
-    let most: Double = load.bytes + (sent.most - bytes) * call.compressedShare
+    // How well bytes compress shows only when they are read, so the others count in full.
+    let needed: Double = large?.neededBytes ?? bytes
+    let read: Double = load.bytes + (needed - bytes) * call.compressedShare
+    let (least, most): (Double, Double) = (read + sent.least - needed, read + sent.most - needed)
     handling.cost += Span(
       least: Load(bytes: least * 0.95, requests: load.requests * (file.isSmall ? 0.7 : 0.35)),
       most: Load(
