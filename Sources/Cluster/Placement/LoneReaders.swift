@@ -46,7 +46,8 @@ public struct LoneReaders: Sendable {
     var verdict: ReadPath
     var client: UInt64 = 0
     var byteCount = 0
-    /// The READs that began near the end of the previous one, and the others.
+    /// The READs that began near the end of the previous one, and the others. With layouts, every
+    /// short READ counts as one of the first kind.
     var sequentialCount = 0
     var seekCount = 0
     var end: UInt64 = 0
