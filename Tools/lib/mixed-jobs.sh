@@ -296,3 +296,127 @@ with open('flat-field', 'rb') as flat:
 print(total)
 END
 }
+
+# Power grid planning: for each of 12 outages of its own, a node starts awk on the same 18 areas of
+# the network. grep then collects the overloads from the results. Only the group may read, and the
+# export has default settings.
+workload_grid_contingency() {
+  local node
+  mkdir areas
+  awk 'BEGIN { srand(3); for (n = 0; n < 18000; n++)
+    printf "line %d %d %d\n", n, rand() * 900, 500 + rand() * 500 }' |
+    split -l 1000 -d - areas/area
+  for node in 0 1 2 3; do
+    mkdir -p "outages/$node"
+    seq -f 'outage %g' $((node * 4000)) 100 $((node * 4000 + 3500)) |
+      split -l 3 -d - "outages/$node/case"
+  done
+  cat >flow.awk <<'END'
+$1 == "outage" { lost[$2]; next }
+$2 in lost { print "open", $2; next }
+$3 > $4 { print "overload", $2, $3 - $4 }
+END
+  close_to_others
+  options user writable
+  job_directory
+  cat <<'END'
+for outage in "outages/$node"/*; do
+  awk -f flow.awk "$outage" areas/* >"$out/${outage##*/}"
+done
+grep -h ^overload "$out"/case* | sort -u | tee "$out/summary" | cksum
+grep -h ^open "$out"/case* | wc -l
+END
+}
+
+# Oceanography: every node follows drifters of its own through 16 of 22 days of currents, and starts
+# two days after the previous node. It appends their positions to five track files every day.
+workload_ocean_drifters() {
+  head -c 5M /dev/urandom >bathymetry
+  random_files 22 900000 currents/east
+  random_files 22 900000 currents/north
+  random_files 22 40000 winds/
+  node_files 5 16000 releases
+  options user writable
+  job_directory
+  python_command <<'END'
+grid, size = zlib.crc32(read('bathymetry')), 0
+groups = [unzip(f'releases/{node}/{n:03}.gz') for n in range(5)]
+for day in range(2 * node, 2 * node + 16):
+  drift = 0
+  for field in 'currents/east', 'currents/north', 'winds/':
+    values = read(f'{field}{day:03}')
+    size, drift = size + len(values), zlib.crc32(values, drift)
+  for n, positions in enumerate(groups):
+    with open(f'{out}/track{n}', 'ab') as track: track.write(drift.to_bytes(4, 'big') + positions)
+print(grid, size, sum(entry.stat().st_size for entry in os.scandir(out)))
+END
+}
+
+# Static analysis: gcc checks five of a group's 20 source files on every node. Each includes 35 of
+# 140 headers from two directories. The lists of dependencies and the warnings go to the export.
+workload_static_analysis() {
+  need_packages gcc
+  local number header directory
+  mkdir -p include/public include/internal source
+  for number in $(seq 0 139); do
+    directory=public
+    [ $((number % 3)) != 0 ] || directory=internal
+    {
+      echo '#pragma once'
+      seq -f "int function${number}_%g(const char *name, long count);" 60
+    } >"include/$directory/header$number.h"
+  done
+  for number in $(seq 0 19); do
+    {
+      for header in $(seq 0 14); do echo "#include <header$header.h>"; done
+      for header in $(seq 0 19); do
+        echo "#include <header$((15 + (number * 29 + header * 3) % 125)).h>"
+      done
+      echo "int unit$number(void) { int unused; return function0_1(\"unit\", $number); }"
+    } >"source/unit$number.c"
+  done
+  close_to_others
+  options user private writable
+  job_directory
+  cat <<'END'
+for n in 0 1 2 3 4; do
+  unit=unit$((n * 4 + node))
+  gcc -fsyntax-only -Wall -nostdinc -I include/public -I include/internal -MD -MF "$out/$unit.d" \
+    "source/$unit.c" 2>>"$out/warnings"
+done
+grep -c Wunused-variable "$out/warnings"
+cat "$out"/*.d | grep -o 'header[0-9]*\.h' | wc -l
+END
+}
+
+# Epidemiology: every node extracts a common population of 12 MiB onto the export and reads 90
+# common contact tables. After its eight scenarios, it packs the results and deletes the copy.
+workload_epidemic_scenarios() {
+  need_packages gzip tar
+  random_files 16 $((768 << 10)) population/county
+  tar -czf population.tar.gz population
+  rm -r population
+  random_files 90 3000 contacts/
+  node_files 8 2000 scenarios
+  options user writable
+  job_directory
+  cat <<'END'
+tar -C "$out" -xzf population.tar.gz
+mkdir "$out/results"
+END
+  python_command <<'END'
+contacts, size = zlib.crc32(b''.join(read(f'contacts/{n:03}') for n in range(90))), 0
+for scenario in range(8):
+  size += len(unzip(f'scenarios/{node}/{scenario:03}.gz'))
+  with open(f'{out}/results/{scenario}.csv', 'w') as result:
+    for county in range(scenario % 2, 16, 2):
+      cases = zlib.crc32(read(f'{out}/population/county{county:03}'), contacts)
+      for day in range(120): print(county, day, cases % (day + 100), file=result)
+print(contacts, size)
+END
+  cat <<'END'
+tar -C "$out" --sort=name -czf "$out/results.tar.gz" results
+rm -r "$out/population" "$out/results"
+tar -xzOf "$out/results.tar.gz" | cksum
+END
+}
