@@ -245,6 +245,7 @@ def test_bypass_works_for_one_node_and_for_all(site):
         wait_for_route(host, "filer")
     notice = "p2pnfs status | grep 'bypass this MDS'"
     wait_until(lambda: site.server.succeeds(notice), "the MDS's notice")
+    assert json.loads(site.server.output("p2pnfs status --json"))["bypassed"]
     site.server.run("p2pnfs bypass --off")
     assert not site.server.succeeds(notice)
     for host in site.nodes:

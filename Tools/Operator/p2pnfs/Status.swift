@@ -52,11 +52,13 @@ struct Status: AsyncParsableCommand {
     defer { if let adoption, !json { print("\n" + adoption.lines.joined(separator: "\n")) } }
     let document = try await node.status()
     let report = StatusReport(document, notReadyReason: try await node.notReadyReason())
+    let isBypassed: Bool = !node.isGiven && Adoption.isServerBypassed
     if json {
-      print(String(decoding: try report.json(adoption: adoption), as: UTF8.self))
+      let bytes: [UInt8] = try report.json(adoption: adoption, isBypassed: isBypassed)
+      print(String(decoding: bytes, as: UTF8.self))
     } else {
       print(counters ? report.summary + "\n\n" + report.counters : report.summary)
-      if !node.isGiven, Adoption.isServerBypassed {
+      if isBypassed {
         print("\nAll adopted nodes bypass this MDS. To end that, run 'p2pnfs bypass --off'.")
       }
     }

@@ -33,12 +33,15 @@ public struct StatusReport: Sendable {
   }
 
   /// The status document with the additional key `health`.
-  /// - Parameter adoption: the value of the key `adoption`; nil to omit it.
+  /// - Parameters:
+  ///   - adoption: the value of the key `adoption`; nil to omit it.
+  ///   - isBypassed: whether to add the key `bypassed`, for an MDS that all nodes bypass.
   /// - Throws: `EncodingError` if it contains a number that is not finite.
-  public func json(adoption: (any Encodable)? = nil) throws -> [UInt8] {
+  public func json(adoption: (any Encodable)? = nil, isBypassed: Bool = false) throws -> [UInt8] {
     let bytes = try document.json()
     guard case .object(var members)? = JSONText.value(bytes) else { return bytes }
     members["health"] = .string(health.rawValue)
+    if isBypassed { members["bypassed"] = .bool(true) }
     if let adoption { members["adoption"] = JSONText.value(try JSONText.encoded(adoption)) }
     return try JSONText.encoded(members, isPretty: true)
   }
