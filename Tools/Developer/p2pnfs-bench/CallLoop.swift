@@ -17,9 +17,10 @@ final class CallLoop {
   }
 
   /// The kinds that take turns. READ and CLOSE need the opens of OPEN. A peer tells the MDS of
-  /// opens that last, and that work can fall into each READ between the two, so READ comes again.
+  /// opens that last, and that work can fall into the same kind in each round of a cycle. Each of
+  /// the three is therefore also measured in a cycle of another length.
   static let cycles: [[Kind]] = [
-    [.lookup], [.missing], [.getattr], [.access], [.open, .read, .close], [.read],
+    [.lookup], [.missing], [.getattr], [.access], [.open, .close], [.open, .read, .close], [.read],
   ]
 
   /// The files are named 0, 1 and so on.
