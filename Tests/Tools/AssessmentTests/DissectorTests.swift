@@ -45,6 +45,19 @@ import Testing
     #expect(names == ["données.bin", "données.bin"])
   }
 
+  @Test("an OPEN has the delegation that its reply grants", arguments: [true, false])
+  func delegation(isGranted: Bool) async throws {
+    let stateid = words(1, 2, 3, 4)
+    let open = words(22, 4, 7) + words(18, 0, 1, 0, 0, 9, 4, 5, 0, 4)
+    let delegation = isGranted ? words(1) + stateid + words(0, 0, 0, 0, 0) : words(0)
+    let result = words(22, 0) + words(18, 0) + stateid + words(0, 0, 0, 0, 0, 0, 0) + delegation
+    let calls = try await decode(
+      marked(words(1, 0, 2, 100_003, 4, 1, 0, 0, 0, 0) + words(0, 2, 2) + open),
+      marked(words(1, 1, 0, 0, 0, 0) + words(0, 0, 2) + result)
+    ).calls
+    #expect(calls.map(\.kind) == [.open] && calls.map(\.hasReadDelegation) == [isGranted])
+  }
+
   @Test("a call with krb5p is counted as encrypted")
   func privacy() async throws {
     let credential = words(6, 24, 1, 0, 1, 3, 4, 9)

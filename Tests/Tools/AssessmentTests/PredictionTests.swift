@@ -82,7 +82,7 @@ extension Prediction {
   @Test("a range contains one copy of four", arguments: Deployment.allCases)
   func range(deployment: Deployment) throws {
     let outlook = try storm().predict().saved(deployment)
-    #expect((0.65..<0.75).contains(outlook.savedAtLeast.bytes))
+    #expect((0.6..<0.75).contains(outlook.savedAtLeast.bytes))
     #expect((0.75..<0.8).contains(outlook.savedAtMost.bytes))
   }
 
@@ -91,7 +91,7 @@ extension Prediction {
     var site = Site(nodes: 2)
     site.compressedShare = 0.2
     for node in 0..<2 { site.read(10..<20, by: node) }
-    #expect(try site.predict().saved(.server).savedAtLeast.bytes > 0.8)
+    #expect(try site.predict().saved(.server).savedAtLeast.bytes > 0.75)
     #expect(try site.predict().saved(.filer).savedAtMost.bytes < 0.52)
   }
 
@@ -99,7 +99,7 @@ extension Prediction {
   func privateByDefault(deployment: Deployment) throws {
     let prediction = storm(mode: 0o640).predict()
     #expect(try prediction.saved(deployment).savedAtMost.bytes < 0.07)
-    #expect(try prediction.saved(deployment, withPrivate: true).savedAtLeast.bytes > 0.65)
+    #expect(try prediction.saved(deployment, withPrivate: true).savedAtLeast.bytes > 0.6)
     #expect(prediction.headline.hasSuffix("with serve.private."))
   }
 
@@ -167,7 +167,7 @@ extension Prediction {
     }
     for deployment in Deployment.allCases {
       let least = try site.predict().saved(deployment).savedAtLeast.bytes
-      #expect(readsToEnd ? least > 0.4 : least < 0, "\(deployment): \(least)")
+      #expect(readsToEnd ? least > 0.3 : least < 0, "\(deployment): \(least)")
     }
   }
 
@@ -187,24 +187,72 @@ extension Prediction {
     #expect(outlook.savedAtLeast.bytes < 2 / 3 && outlook.savedAtMost.bytes > 0.65)
   }
 
-  @Test("a write delegation may hide the reading of a file, and the locks of a database")
-  func writeDelegations() throws {
-    func saved(name: String, kinds: [Call.Kind]) throws -> [Load] {
+  enum Step { case write, append, setAttributes, close }
+
+  /// Returns by how much delegations raise the most that each deployment's server may have to do,
+  /// if a node also creates 40 files.
+  private func hiddenByWriter(_ steps: [Step], name: String = "out") -> [Load] {
+    func costs(isDelegated: Bool) -> [Load] {
       var site = storm()
       for file in 100..<140 {
         site.call(.changeName, by: 0) {
-          $0.entries = [.init(file: file, name: name, attributes: .init(size: 1 << 20))]
+          $0.entries = [.init(file: file, name: isDelegated ? name : "out")]
+          ($0.isForWriting, $0.hasDelegation) = (true, isDelegated)
         }
-        for kind in kinds + [.delegationReturn] { site.call(kind, by: 0) { $0.file = file } }
+        for step in steps {
+          site.call(step == .close ? .close : .write, by: 0) {
+            ($0.file, $0.setsAttributes) = (file, step == .setAttributes)
+            if step == .write { $0.byteCount = 1 << 20 }
+          }
+        }
       }
-      return try Deployment.allCases.map { try site.predict().saved($0).savedAtLeast }
+      return Deployment.allCases.map { site.model.cost(in: $0, servesPrivate: false).most }
     }
-    let plain = try saved(name: "out", kinds: [.write, .write, .close])
-    for (plain, linked) in try zip(plain, saved(name: "out", kinds: [.write, .close, .write])) {
-      #expect(isNear(plain.bytes - linked.bytes, 0.25))
+    return zip(costs(isDelegated: true), costs(isDelegated: false)).map(-)
+  }
+
+  @Test(
+    "a write delegation may hide the reading of a file whose pages Linux would have dropped",
+    arguments: [
+      ([Step.setAttributes, .write, .close], 0), ([.write, .close, .setAttributes], 40),
+      ([.write, .setAttributes, .close, .setAttributes], 40),
+    ])
+  func hiddenReads(steps: [Step], mebibytes: Int) {
+    for load in hiddenByWriter(steps) { #expect(Int(load.bytes) >> 20 == mebibytes) }
+  }
+
+  @Test("a write delegation hides the opens of appends, and the locks of a database")
+  func hiddenCalls() {
+    let appends = Array(repeating: Step.append, count: 10)
+    for load in hiddenByWriter(appends + [.close]) { #expect(load.requests < 40 * 3) }
+    for load in hiddenByWriter([.close] + appends) { #expect(load.requests > 40 * 20) }
+    for load in hiddenByWriter([.close], name: "tiles-journal") { #expect(load.requests > 40 * 12) }
+  }
+
+  @Test("a read delegation may hide further opens, which count unless peers answer them")
+  func hiddenOpens() {
+    func requests(mode: UInt64, isDelegated: Bool) -> [Double] {
+      var site = Site(nodes: 1)
+      for file in 100..<200 {
+        site.call(.open, by: 0) {
+          $0.entries = [.init(file: file, name: "\(file)", attributes: .init(size: 9, mode: mode))]
+          $0.hasDelegation = isDelegated
+        }
+      }
+      return Deployment.allCases.map { site.model.cost(in: $0, servesPrivate: false).most.requests }
     }
-    let journal = try saved(name: "tiles-journal", kinds: [.write, .write, .close])
-    for (plain, journal) in zip(plain, journal) { #expect(plain.requests - journal.requests > 0.2) }
+    for (mode, expected) in [(0o644 as UInt64, [0, 0]), (0o640, [3, 10])] {
+      let all = [true, false].map { requests(mode: mode, isDelegated: $0) }
+      #expect(zip(all[0], all[1]).map { Int((($0 - $1) / 100).rounded()) } == expected)
+    }
+  }
+
+  @Test("a COPY can take three requests at a filer", arguments: [true, false])
+  func copy(copies: Bool) {
+    var site = Site(nodes: 1)
+    for _ in 0..<1000 { site.call(.write, by: 0) { ($0.file, $0.copies) = (10, copies) } }
+    let requests = site.model.cost(in: .filer, servesPrivate: false).most.requests
+    #expect(Int(requests / 1000) == (copies ? 3 : 1))
   }
 
   @Test("a filer is asked about each file of a node that keeps taking locks")
@@ -236,7 +284,7 @@ extension Prediction {
       }
       site.read(10..<20, by: node)
     }
-    #expect(try site.predict().saved(.server).savedAtLeast.bytes > 0.65)
+    #expect(try site.predict().saved(.server).savedAtLeast.bytes > 0.6)
     #expect(try site.predict().saved(.filer).savedAtMost.bytes < 0.15)
   }
 
@@ -271,7 +319,7 @@ extension Prediction {
       }
     }
     #expect(try site.predict().saved(.server).savedAtLeast.bytes < 0)
-    #expect(try site.predict().saved(.filer).savedAtLeast.bytes > 0.4)
+    #expect(try site.predict().saved(.filer).savedAtLeast.bytes > 0.3)
   }
 
   @Test(

@@ -20,7 +20,14 @@ extension Outlook {
   /// What a range allows for the model's remaining errors, as shares of today's load. The larger
   /// one is at the low end, because a site should not get less than it was promised.
   private static let margin: Span = Span(
-    least: Load(bytes: 0.01, requests: 0.01), most: Load(bytes: 0.04, requests: 0.07))
+    least: Load(bytes: 0.01, requests: 0.01), most: Load(bytes: 0.06, requests: 0.1))
+
+  /// Returns the share that may be promised of one that the model has computed. The model is least
+  /// exact where peers save about half, so up to ten more points are held back there.
+  private static func promise(_ saved: Load) -> Load {
+    func reduced(_ share: Double) -> Double { share - 0.4 * max(0, share * (1 - share)) }
+    return Load(bytes: reduced(saved.bytes), requests: reduced(saved.requests)) - margin.most
+  }
 
   /// Returns the outlook for each deployment, without `serve.private` and with it.
   /// - Parameter hidden: the traffic that could not be decoded, of which nothing or all may remain.
@@ -31,7 +38,7 @@ extension Outlook {
         let cost: Span = model.cost(in: deployment, servesPrivate: servesPrivate)
         return Outlook(
           deployment: deployment, servesPrivate: servesPrivate,
-          savedAtLeast: (model.withoutPeers - cost.most).share(of: before) - margin.most,
+          savedAtLeast: promise((model.withoutPeers - cost.most).share(of: before)),
           savedAtMost: ((before - cost.least).share(of: before) + margin.least)
             .limited(to: Load(bytes: 1.0, requests: 1)))
       }

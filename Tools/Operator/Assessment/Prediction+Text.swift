@@ -5,10 +5,11 @@ extension Prediction {
 
   /// What the ranges leave out, even for a complete capture.
   private static let blindSpots: [String] = [
-    "Locks with NFSv3, and the opens and locks of a client that holds a delegation.",
+    "Locks with NFSv3, and the locks of a client that holds a delegation.",
+    "More than ten opens of a delegated file that peers do not open, such as a private one.",
     "Files that are private because of an ACL, or of a directory above the mount.",
     "Changes by machines that the capture does not show.",
-    "Files that a node writes and then reads from its own memory, which it may have to fetch.",
+    "More than one open, for reading, of a file that the same node has written.",
     "Caches that are too small for the job.",
   ]
 

@@ -6,6 +6,9 @@ extension Call {
   private static let gssFlavor: UInt64 = 6
   private static let directoryType: UInt64 = 2
 
+  /// `OPEN_DELEGATE_READ` and `OPEN_DELEGATE_WRITE`, and their forms with timestamps (RFC 9754).
+  private static let delegationTypes: Set<UInt64> = [1, 2, 4, 5]
+
   /// MKDIR, SYMLINK and LINK.
   private static let lockingProcedures3: Set<UInt64> = [9, 10, 15]
 
@@ -120,12 +123,16 @@ extension Call {
     switch kind {
     case .open:
       isForWriting = call.number(.shareAccess).map { $0 & 2 != 0 } ?? false
+      hasDelegation = reply.number(.delegationType).map(Self.delegationTypes.contains) == true
       if call.number(.openType) == 1 { kind = .changeName }
     case .lock:
       let isExclusive = call.number(.lockType).map { $0 % 2 == 0 } ?? false
       isForWriting = isExclusive && operations.contains(.OP_LOCK)
     case .changeName: otherDirectory = call.handles.dropFirst().first
-    case .write: file = call.handles.last
+    case .write:
+      file = call.handles.last
+      setsAttributes = operations.contains(.OP_SETATTR)
+      copies = operations.contains(.OP_COPY)
     case .read:
       let limit = min(replyBytes, call.number(.count4) ?? .max)
       return setRange(call.number(.offset4), reply.number(.dataLength), limit: limit)

@@ -72,6 +72,12 @@ struct Call {
   var isForWriting = false
   /// Whether it takes a lock, or creates a name in one of the ways with which programs lock.
   var mayLock: Bool = false
+  /// Whether the client has got a delegation of the file that it has opened.
+  var hasDelegation: Bool = false
+  /// Whether it changes a file's attributes instead of its data.
+  var setsAttributes: Bool = false
+  /// Whether the server copies the data from another file.
+  var copies: Bool = false
   /// Whether the client has got a pNFS layout.
   var hasLayout = false
 
@@ -79,6 +85,9 @@ struct Call {
   var createsJournal: Bool {
     kind == .changeName && entries.first?.name?.hasSuffix("-journal") == true
   }
+
+  /// Whether the client can from now on open the file for reading without a call.
+  var hasReadDelegation: Bool { hasDelegation && !isForWriting }
 
   /// What the call has cost the server.
   var load: Load { Load(bytes: byteCount, requests: 1) }

@@ -5,7 +5,7 @@ struct DissectedMessage {
     case frame, flavor, gssService, status, handle
     case procedure, offset3, count3, size3, type3, mode3, inode3, ctimeSeconds, ctimeNanoseconds
     case operation, operationCount, offset4, count4, dataLength, openType, shareAccess, lockType
-    case createMode3, createMode4
+    case createMode3, createMode4, delegationType
     case size4, type4, mode4, inode4, change, name4, entryName4
 
     /// The field's name in Wireshark 4.
@@ -33,6 +33,7 @@ struct DissectedMessage {
       case .openType: "nfs.open.opentype"
       case .createMode3: "nfs.createmode"
       case .createMode4: "nfs.createmode4"
+      case .delegationType: "nfs.open.delegation_type"
       case .shareAccess: "nfs.open4.share_access"
       case .lockType: "nfs.locktype4"
       case .size4: "nfs.fattr4.size"

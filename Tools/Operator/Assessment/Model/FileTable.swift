@@ -24,10 +24,8 @@ struct FileTable {
     var isOpenForWriting: Bool = false
     /// Whether peers have fetched any of its data, or a directory's object.
     var isFetched: Bool = false
-    /// Whether a node has closed it after a change, and whether it has changed since, as when a
-    /// linker sets its mode.
-    fileprivate var wasClosed: Bool = false
-    fileprivate var isChangedAfterClose: Bool = false
+    /// What a write delegation of it may have hidden.
+    var writer: DelegatedWriter = DelegatedWriter()
     /// The bytes that a first reader may have read directly from the MDS, and no node has read
     /// again.
     var directBytes: Double = 0
@@ -188,14 +186,6 @@ extension FileTable.File {
     !isLocked && Self.lockedSuffixes.contains { name?.hasSuffix($0) == true }
   }
 
-  /// Returns the READs that a write delegation may have saved, if a call returns one. Without it,
-  /// Linux drops the pages of a file that changes after it was closed.
-  func hiddenRead(before call: Call) -> Span {
-    guard call.kind == .delegationReturn, isChangedAfterClose else { return .zero }
-    let bytes: Double = Double(size ?? 0)
-    return Span(Load(bytes: bytes, requests: 1 + bytes / Double(128 << 10)), times: 0...1)
-  }
-
   /// Whether a peer opens it without the MDS, and loads it whole.
   var isSmall: Bool { size ?? 0 <= PROXY_REOPEN.fileLimitBytes }
 
@@ -214,8 +204,6 @@ extension FileTable.File {
     size = attributes.size ?? size
     isLocked = isLocked || call.kind == .lock
     isOpenForWriting = isOpenForWriting || call.kind == .open && call.isForWriting
-    wasClosed = wasClosed || call.kind == .close && version > 0
-    isChangedAfterClose = isChangedAfterClose || wasClosed && call.kind == .write
     inode = attributes.inode ?? inode
     isDirectory = attributes.isDirectory ?? isDirectory
     if let mode = attributes.mode {

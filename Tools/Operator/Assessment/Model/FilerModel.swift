@@ -43,6 +43,13 @@ struct FilerModel {
     static let hiddenTransaction: Span = .calls(0...22)
     /// A lock and an unlock that a client has taken under a write delegation.
     static let hiddenLock: Span = .calls(0...9)
+    /// An open and a close that a client has saved with a write delegation.
+    static let hiddenOpen: Span = .calls(0...2.5)
+    /// The opens that a read delegation hides. Each that reaches the MDS takes a question about
+    /// rights. A capture says nothing about their number, so the output names this limit.
+    static let reopens: Span = .calls(0...10)
+    /// The COMMIT that Linux sends along with a COPY, and the open of the file that is copied.
+    static let copy: Span = .calls(0...2)
     /// A byte of data with its share of a READ.
     static let byte: Span = Span(
       least: Load(bytes: 1.0, requests: 1e-6), most: Load(bytes: 1.02, requests: 2e-6))
@@ -80,13 +87,14 @@ struct FilerModel {
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += Price.lockedRead }
     if call.createsJournal { hidden += Price.hiddenTransaction }
-    hidden += file.hiddenRead(before: call)
+    hidden += handling.writerSavings.reads + Price.hiddenOpen * handling.writerSavings.openCount
     if call.kind == .delegationReturn, file.version > 0, isSteady { hidden += Price.hiddenLock }
     let relayed: Span = relayed(call, isChecked: isChecked, opens: handling.opens)
-    guard !handling.isRelayed else { return (relayed + hidden, relayed + hidden) }
+    let unserved: Span = relayed + hidden + (call.hasReadDelegation ? Price.reopens : .zero)
+    guard !handling.isRelayed else { return (unserved, unserved) }
     var served: Span = hidden
     if isChecked {
-      if call.kind != .read { served += relayed }
+      if call.kind != .read { served = unserved }
       if call.kind == .read, handling.opens { served += Price.checkedOpen }
       // After few locks, the checks may end before the job gets here.
       if !isSteady { served.least = .zero }
@@ -95,7 +103,7 @@ struct FilerModel {
       served += listing ?? (call.kind == .read ? .zero : relayed)
     }
     if call.kind == .read { served += Self.read(call, handling, of: file, isChecked: isChecked) }
-    return (served, relayed + hidden)
+    return (served, unserved)
   }
 
   /// Returns the cost of the data of a READ that a peer answers.
@@ -148,6 +156,7 @@ struct FilerModel {
       return Span(call.load, times: isRepeated ? 0...0.5 : 0.8...1.5)
     case .lock: return same + .calls(0...0.7)
     case .changeName: return same + .calls(0...(isChecked ? 6 : 2))
+    case .write where call.copies: return same + Price.copy
     case .read, .write: return same + .calls(0...0.1) + (opens ? Price.open : .zero)
     }
   }

@@ -14,6 +14,8 @@ struct Handling {
   var isFirstFetch: Bool = false
   /// By how much the files grow that bundles have brought and no node has read.
   var unread: SmallFiles.Unread = SmallFiles.Unread()
+  /// What a write delegation has saved the client.
+  var writerSavings: DelegatedWriter.Savings = DelegatedWriter.Savings()
   /// The peer's reports and renewals since its previous call.
   var maintenance: Span = .zero
   /// The load of the MDS, including that.

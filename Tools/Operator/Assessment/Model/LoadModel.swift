@@ -43,8 +43,10 @@ struct LoadModel {
     static let hiddenLock: Span = .calls(0...6)
     /// The locks of one of SQLite's transactions.
     static let hiddenTransaction: Span = .calls(0...12)
-    /// The calls that a client has saved with a write delegation, which the MDS does not grant.
-    static let writeDelegation: Span = .calls(0...2.2)
+    /// An open and a close that a client has saved with a write delegation.
+    static let hiddenOpen: Span = .calls(0...2.2)
+    /// The further opens of a file that the MDS gets until it has delegated the file too.
+    static let reopens: Span = .calls(0...3)
     /// A peer's requests for the right to store a private file, which many files can share.
     static let permit: Span = .calls(0...0.3)
     /// The factors by which the cost of a relayed call, and that of maintenance, can be off.
@@ -145,6 +147,11 @@ struct LoadModel {
     let subject = call.kind == .open ? call.entries.first?.file ?? call.file : call.file
     let cost = cost(of: call, on: subject, by: &node.reader)
     nodes[call.client] = node
+    var savings: DelegatedWriter.Savings = DelegatedWriter.Savings()
+    files.update(call.hasDelegation ? call.entries.first?.file ?? call.file : call.file) {
+      savings = $0.writer.add(call)
+    }
+    handling.writerSavings = savings
     addCosts(of: call, on: subject, by: Int(node.reader.id))
     files.update(subject) {
       $0.withoutPeers += load
@@ -167,13 +174,14 @@ struct LoadModel {
     let isPrivate: Bool = !handling.isRelayed && key.map(files.isPrivate) == true
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.hiddenLock : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += .calls(0...1) }
-    if call.kind == .delegationReturn, file.version > 0 { hidden += Price.writeDelegation }
     if call.createsJournal { hidden += Price.hiddenTransaction }
-    hidden += file.hiddenRead(before: call)
+    hidden += handling.writerSavings.reads + Price.hiddenOpen * handling.writerSavings.openCount
+    let reopens: Span = call.hasReadDelegation ? Price.reopens : .zero
+    if handling.isRelayed { handling.cost += reopens }
     if isPrivate, handling.isFirstFetch { handling.cost += Price.permit }
     let relayed: Span = Span(Self.relayed(call), times: Price.relayError)
     let all: [Deployment: (served: Span, unserved: Span)] = [
-      .server: (handling.cost + hidden, handling.maintenance + relayed + hidden),
+      .server: (handling.cost + hidden, handling.maintenance + relayed + reopens + hidden),
       .filer: filer.costs(of: call, handling, on: key, in: files, by: node),
     ]
     let needsPrivate: Bool = isPrivate || files[handling.directory].hidesNames
