@@ -420,3 +420,73 @@ rm -r "$out/population" "$out/results"
 tar -xzOf "$out/results.tar.gz" | cksum
 END
 }
+
+# A render farm draws three frames of one shot on each node. Every frame looks for its assets along
+# a search path, loads the set, reads the texture tiles that it can see and writes an image.
+workload_frame_render() {
+  random_files 50 12000 library/materials/
+  random_files 8 14000 show/materials/
+  random_files 2 15000 shot/materials/
+  random_files 16 4194304 library/textures/
+  head -c 22M /dev/urandom >show/set
+  node_files 3 900000 shot/animation
+  options user writable
+  job_directory
+  python_command <<'END'
+def resolve(name):
+  return next(path for level in ('shot', 'show', 'library')
+              if os.path.exists(path := f'{level}/{name}'))
+for frame in range(3):
+  scene = zlib.crc32(read(resolve('set')))
+  for n in range(50): scene = zlib.crc32(read(resolve(f'materials/{n:03}')), scene)
+  animation = unzip(f'shot/animation/{node}/{frame:03}.gz')
+  camera, shade = random.Random(node * 3 + frame), 0
+  for n in range(16):
+    with open(resolve(f'textures/{n:03}'), 'rb', buffering=0) as texture:
+      texture.read(4096)
+      for tile in [63] + camera.sample(range(n * 3, n * 3 + 10), 4):
+        shade = zlib.crc32(os.pread(texture.fileno(), 65536, tile << 16), shade)
+  with open(f'{out}/frame.part', 'wb') as image:
+    for bucket in range(24): image.write(animation[bucket << 15:(bucket + 2) << 15])
+  os.rename(f'{out}/frame.part', f'{out}/frame{frame}.exr')
+  with open(f'{out}/render.log', 'a') as log: print(frame, shade, file=log)
+  print(scene, len(animation))
+END
+}
+
+# The regression run of a chip design. Each node compiles the same sources while it holds a shared
+# lock on the cell library, then simulates its own tests. Every test has a directory with a log and
+# a waveform, and the waveform is removed when the test passes.
+# The pipe keeps cat from sending a large COPY, whose end Linux 7.2's server reports with a stateid
+# for which a Linux 6.1 client does not wait.
+workload_chip_regression() {
+  local block
+  for block in core cache bus memory io; do random_files 36 9000 "rtl/$block/"; done
+  find rtl -type f | sort >sources.list
+  random_files 20 2500 include/
+  random_files 3 3000000 cells/corner
+  touch cells/lock
+  node_files 10 30000 tests
+  close_to_others
+  options user private writable
+  need_packages util-linux
+  job_directory
+  cat <<'END'
+set -e
+mkdir "$out/work"
+for block in core cache bus memory io; do
+  cat include/* $(grep "^rtl/$block/" sources.list) >"$out/work/$block.o"
+done
+(flock -s 9; cat cells/corner001 "$out"/work/*.o | cat >"$out/simulator") 9<cells/lock
+for test in "tests/$node"/*.gz; do
+  run=$out/run-${test##*/}
+  mkdir "$run"
+  cksum <"$out/simulator" >"$run/log"
+  gzip -dc "$test" >"$run/waves"
+  echo PASSED >>"$run/log"
+  rm "$run/waves"
+done
+cksum <"$out/simulator"
+grep -l PASSED "$out"/run-*/log | wc -l
+END
+}

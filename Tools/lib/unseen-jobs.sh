@@ -2,325 +2,353 @@
 # Ten more short cluster jobs, written without knowledge of the model of `p2pnfs-tune assess`.
 # They use the helpers of mixed-jobs.sh and follow its rules.
 
-# Seismic imaging on a licensed survey. Each node migrates its own shots through the part of a
-# shared velocity model that lies under them, and saves its partial image every eight shots.
-workload_seismic_migration() {
-  random_files 4 2000 survey/geometry
-  head -c 48M /dev/urandom >survey/velocity
-  random_files 48 60000 survey/traveltimes/
-  node_files 24 400000 shots
+# Trains a speech model for two epochs on licensed recordings that are packed in tar shards. The
+# shards are dealt to the nodes anew in each epoch, which ends with a validation on loose clips and
+# a checkpoint.
+workload_speech_training() {
+  need_packages tar
+  local shard
+  mkdir shards
+  for shard in 0 1 2 3 4 5 6 7; do
+    random_files 90 64000 clips/utterance
+    tar -cf "shards/train-$shard.tar" --format=ustar --sort=name -C clips .
+    rm -r clips
+  done
+  random_files 70 48000 validation/utterance
+  head -c 240K /dev/urandom >tokenizer.model
+  head -c 22M /dev/urandom >encoder.pt
   close_to_others
   options user private writable
   job_directory
   python_command <<'END'
-geometry = sum(zlib.crc32(read(f'survey/geometry{n:03}')) for n in range(4))
-image, samples = bytearray(2 << 20), 0
-with open('survey/velocity', 'rb') as velocity, open(f'{out}/log', 'w') as log:
-  for shot in range(24):
-    traces = unzip(f'shots/{node}/{shot:03}.gz')
-    station = node * 8 + shot * 21 // 23
-    velocity.seek(station << 20)
-    value = zlib.crc32(velocity.read(3 << 20))
-    for n in range(station, station + 3):
-      value = zlib.crc32(read(f'survey/traveltimes/{n:03}'), value)
-    image[shot << 16:(shot + 1) << 16] = traces[:1 << 16]
-    samples += len(traces) // 4
-    print('shot', shot, value, file=log, flush=True)
-    if shot % 8 == 7:
-      with open(f'{out}/image.new', 'wb') as file:
-        file.write(image)
-        file.flush()
-        os.fsync(file.fileno())
-      os.replace(f'{out}/image.new', f'{out}/image')
-print(geometry, samples)
+import tarfile
+vocabulary, weights, clips = zlib.crc32(read('tokenizer.model')), read('encoder.pt'), 0
+for epoch in range(2):
+  shards = sorted(os.listdir('shards'))
+  random.Random(epoch).shuffle(shards)
+  state = vocabulary
+  with open(f'{out}/train.log', 'a') as log:
+    for shard in shards[node::4]:
+      with tarfile.open(f'shards/{shard}', 'r|', bufsize=1 << 18) as archive:
+        for member in archive:
+          if not member.isfile(): continue
+          state = zlib.crc32(archive.extractfile(member).read(), state)
+          clips += 1
+          if clips % 30 == 0: print(epoch, clips, state, file=log, flush=True)
+  loss = sum(zlib.crc32(read(f'validation/{name}')) for name in os.listdir('validation'))
+  with open(f'{out}/adapter.tmp', 'wb') as file:
+    file.write(weights[:2 << 20] + state.to_bytes(4, 'little'))
+    file.flush()
+    os.fsync(file)
+  os.replace(f'{out}/adapter.tmp', f'{out}/adapter.pt')
+print(zlib.crc32(weights), loss, clips)
 END
 }
 
-# Virtual screening of a company's compound library. Each node docks a quarter of the ligands into
-# the same receptor and keeps the best poses. It adds each batch to a common table under flock.
-workload_ligand_docking() {
-  random_files 12 900000 receptor/map
-  random_files 1 250000 receptor/structure
-  local tranche
-  for tranche in 0 1 2 3 4 5; do random_files 120 3500 "ligands/$tranche/"; done
+# Corrects electron microscope movies with the detector's gain reference and picks particles by
+# matching templates. Each node takes its own movies and appends its picks to the project's table
+# under a lock.
+workload_cryoem_picking() {
+  mkdir detector
+  head -c 23M /dev/urandom >detector/gain.mrc
+  head -c 4K /dev/urandom >detector/defects
+  random_files 80 16384 templates/class
+  node_files 14 1500000 movies
   close_to_others
+  options user writable
+  job_directory
+  python_command <<'END'
+os.umask(0)
+os.makedirs('../home/cryoem-project', exist_ok=True)
+gain = zlib.crc32(read('detector/gain.mrc'), zlib.crc32(read('detector/defects')))
+templates = [zlib.crc32(read(f'templates/{name}')) for name in sorted(os.listdir('templates'))]
+movies = sorted(os.listdir(f'movies/{node}'))
+for name in movies:
+  frames = unzip(f'movies/{node}/{name}')
+  picks = ''.join(f'{node}/{name} {zlib.crc32(frames[:4096], t ^ gain)}\n' for t in templates)
+  with open(f'{out}/{name[:3]}.mrc', 'wb') as file: file.write(frames[::8])
+  with open(f'{out}/{name[:3]}.star', 'w') as file: file.write(picks)
+  with open('../home/cryoem-project/particles.star', 'a') as table:
+    fcntl.flock(table, fcntl.LOCK_EX)
+    table.write(picks)
+    table.flush()
+print(gain, sum(templates), len(movies))
+END
+}
+
+# Measures correlators on three gauge configurations of a public lattice QCD ensemble. Each node
+# reads its own time slices and their two neighbours, checks them against the ensemble's checksums
+# and writes a small result for each slice.
+workload_lattice_correlators() {
+  need_packages python3
+  random_files 3 $((64 * 589824)) ensemble/gauge
+  random_files 24 1200 operators/meson
+  /usr/bin/python3 -IBS - <<'END'
+import zlib
+for n in range(3):
+  with open(f'ensemble/gauge{n:03}', 'rb') as file, open(f'ensemble/sums{n:03}', 'w') as sums:
+    while links := file.read(589824): print(zlib.crc32(links), file=sums)
+END
+  options user writable
+  job_directory
+  python_command <<'END'
+operators = [zlib.crc32(read(f'operators/{name}')) for name in sorted(os.listdir('operators'))]
+size, measured = 589824, 0
+for n in range(3):
+  sums = [int(word) for word in read(f'ensemble/sums{n:03}').split()]
+  with open(f'ensemble/gauge{n:03}', 'rb') as file:
+    for time in range(16 * node - 1, 16 * node + 17):
+      assert zlib.crc32(os.pread(file.fileno(), size, time % 64 * size)) == sums[time % 64]
+  os.mkdir(f'{out}/{n}')
+  for time in range(16 * node, 16 * node + 16):
+    with open(f'{out}/{n}/t{time:02}.dat', 'w') as file:
+      for operator in operators: print(operator ^ sums[time], file=file)
+    measured += 1
+  with open(f'{out}/progress', 'a') as file: print(n, 'done', file=file)
+print(sum(operators), measured)
+END
+}
+
+# Computes travel times for a regional transport model from a timetable in SQLite and a tiled street
+# map. Each node routes the trips of its own district and commits them in batches to a results
+# database that all nodes share.
+workload_transit_routing() {
+  need_packages python3
+  random_files 240 40000 streets/tile
+  node_files 6 2000 demand
+  /usr/bin/python3 -IBS - <<'END'
+import os, sqlite3
+db = sqlite3.connect('timetable.db')
+db.execute('create table departures (stop integer primary key, times blob)')
+db.executemany('insert into departures values (?, ?)', ((n, os.urandom(900)) for n in range(28000)))
+db.commit()
+db.close()
+END
+  options user writable
+  job_directory
+  python_command <<'END'
+import functools, sqlite3
+os.umask(0)
+os.makedirs('../home/transit-model', exist_ok=True)
+open('../home/transit-model/times.db', 'a').close()
+results = sqlite3.connect('../home/transit-model/times.db', timeout=120, isolation_level=None)
+results.execute('create table if not exists times (trip integer primary key, seconds)')
+timetable = sqlite3.connect('file:timetable.db?mode=ro', uri=True)
+@functools.cache
+def tile(n): return zlib.crc32(read(f'streets/tile{n:03}'))
+def departures(stop):
+  rows = timetable.execute('select times from departures where stop = ?', (stop,)).fetchall()
+  return zlib.crc32(rows[0][0])
+centre = sum(map(tile, range(40))) + sum(map(departures, range(12)))
+choice, trips = random.Random(node), 0
+for name in sorted(os.listdir(f'demand/{node}')):
+  demand, rows = unzip(f'demand/{node}/{name}'), []
+  timetable.execute('begin')
+  for n in range(20):
+    origin, destination = 40 + 50 * node + choice.randrange(50), choice.randrange(240)
+    cost = tile(origin) + tile(destination) + departures(choice.randrange(28000)) + demand[n]
+    rows.append((1000 * node + trips, cost % 5400))
+    trips += 1
+  timetable.commit()
+  results.execute('begin immediate')
+  results.executemany('insert or replace into times values (?, ?)', rows)
+  results.execute('commit')
+  with open(f'{out}/log', 'a') as log: print(name, trips, file=log)
+print(centre, trips)
+END
+}
+
+# Assembles a firmware image for one board on each node from a common root file system, a package
+# feed and the board's own drivers. It verifies the packages, packs the image and adds it to the
+# release's list under a lock.
+workload_firmware_images() {
+  need_packages tar gzip util-linux
+  local directory package
+  for directory in bin etc lib lib/modules usr/share www; do
+    random_files 30 7000 "rootfs/$directory/file"
+  done
+  mkdir feed
+  for package in dropbear dnsmasq firewall hostapd uhttpd ntpd; do
+    random_files 4 50000 "stage/opt/$package/part"
+    tar -czf "feed/$package.ipk" -C stage opt
+    rm -r stage
+  done
+  sha256sum feed/*.ipk >SHA256SUMS
+  node_files 8 90000 boards
+  options user writable
+  job_directory
+  cat <<'END'
+set -e; umask 0
+sha256sum --quiet -c SHA256SUMS
+mkdir -p "$out/stage" ../home/firmware-release
+for package in feed/*.ipk; do tar -xzf "$package" --no-same-owner -C "$out/stage"; done
+gzip -dc boards/$node/*.gz >"$out/stage/drivers.bin"
+tar -cf "$out/image.tar" rootfs -C "$out" stage
+gzip -1 "$out/image.tar"
+rm -r "$out/stage"
+(flock 9; sha256sum "$out/image.tar.gz" >&9) 9>>../home/firmware-release/images
+tar -tzf "$out/image.tar.gz" | LC_ALL=C sort | cksum
+END
+}
+
+# Screens candidate crystals with a short relaxation each. Every calculation gets a directory of
+# its own with the structure and the pseudopotentials of its elements, which are licensed to the
+# group, and removes its scratch file when it has converged.
+workload_crystal_screening() {
+  random_files 36 220000 potentials/element
+  random_files 3 800 settings/stage
+  node_files 24 2500 candidates
+  close_to_others
+  options user private writable
+  job_directory
+  python_command <<'END'
+import shutil
+choice, names = random.Random(node), sorted(os.listdir(f'candidates/{node}'))
+for name in names:
+  run = f'{out}/{name[:3]}'
+  os.mkdir(run)
+  shutil.copyfile('settings/stage000', f'{run}/INCAR')
+  with open(f'{run}/POSCAR', 'wb') as file: file.write(unzip(f'candidates/{node}/{name}'))
+  with open(f'{run}/POTCAR', 'wb') as file:
+    for element in [0] + choice.sample(range(1, 36), 2):
+      file.write(read(f'potentials/element{element:03}'))
+  energy = sum(zlib.crc32(read(f'{run}/{part}')) for part in ('INCAR', 'POSCAR', 'POTCAR'))
+  with open(f'{run}/WAVECAR', 'wb') as file: file.write(choice.randbytes(100000))
+  with open(f'{run}/OSZICAR', 'w') as log:
+    for step in range(4): print(step, energy >> step, file=log, flush=True)
+  os.remove(f'{run}/WAVECAR')
+print(sum(zlib.crc32(read(f'settings/stage{n:03}')) for n in range(3)), len(names))
+END
+}
+
+# Tabulates confidential census returns, one region on each node. The returns of each district are
+# weighted with the national tables and sorted with temporary files in the job's directory.
+workload_census_tables() {
+  need_packages gzip
+  mkdir -p codebook returns/{0,1,2,3}
+  awk 'BEGIN {
+    for (n = 0; n < 40000; n++) print n, 50 + int(rand() * 100) >"weights.txt"
+    for (n = 0; n < 45; n++) {
+      file = sprintf("codebook/occupation%02d.txt", n)
+      for (k = 0; k < 20; k++) print n * 20 + k, "group" n >file
+      close(file)
+    }
+    for (region = 0; region < 4; region++) for (n = 0; n < 110; n++) {
+      file = sprintf("returns/%d/district%03d", region, n)
+      for (k = 0; k < 400; k++) print int(rand() * 40000), int(rand() * 900), k % 90 >file
+      close(file)
+    }
+  }'
+  gzip -nr returns
+  close_to_others
+  options user writable
+  job_directory
+  cat <<'END'
+set -e; export LC_ALL=C
+gzip -dc returns/$node/*.gz >"$out/persons"
+awk 'FILENAME ~ /^codebook/ { group[$1] = $2; next }
+  FILENAME == "weights.txt" { weight[$1] = $2; next }
+  { print group[$2], int($3 / 10), weight[$1] }' codebook/*.txt weights.txt "$out/persons" |
+  sort -S 256K -T "$out" -o "$out/weighted"
+awk '{ sum[$1 " " $2] += $3 } END { for (cell in sum) print cell, sum[cell] }' "$out/weighted" |
+  sort >"$out/table"
+wc -l <"$out/weighted"
+rm "$out/persons" "$out/weighted"
+cksum weights.txt
+END
+}
+
+# Evaluates a search engine's ranking on a common set of queries, with different parameters on each
+# node. It maps the index into memory, holds a shared lock that keeps the indexer from replacing
+# it, and fetches the best document of each query.
+workload_search_evaluation() {
+  mkdir index
+  head -c 96M /dev/urandom >index/postings
+  head -c 2M /dev/urandom >index/terms
+  head -c 30M /dev/urandom >index/documents
+  : >index/lock
+  random_files 120 600 judgements/topic
+  options user
+  python_command <<'END'
+import mmap
+with open('index/lock') as lock, open('index/postings', 'rb') as file, \
+    open('index/documents', 'rb') as documents:
+  fcntl.flock(lock, fcntl.LOCK_SH)
+  postings = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+  postings.madvise(mmap.MADV_RANDOM)
+  total, fetched = zlib.crc32(read('index/terms')), 0
+  for topic, name in enumerate(sorted(os.listdir('judgements'))):
+    total = zlib.crc32(read(f'judgements/{name}'), total)
+    query = random.Random(topic)
+    for _ in range(3):
+      start = int(query.random() ** 3 * (len(postings) - 12000))
+      total = zlib.crc32(postings[start:start + query.randrange(500, 12000)], total)
+    ranking = [query.randrange(3840) for _ in range(3)]
+    best = random.Random(4 * topic + node).choice(ranking)
+    fetched += len(os.pread(documents.fileno(), 8192, best * 8192))
+print(total, fetched)
+END
+}
+
+# Identifies peptides in the mass spectra of a clinical study. The first node to take the lock
+# builds an index of the public protein database, and the others wait for it. Each node then
+# searches its own spectra, which only the group may read.
+workload_peptide_search() {
+  node_files 75 120000 spectra
+  random_files 12 2000 methods/modification
+  close_to_others
+  mkdir reference
+  head -c 34M /dev/urandom >reference/proteins.fasta
+  chmod 644 reference/proteins.fasta
+  options user private writable
+  job_directory
+  python_command <<'END'
+os.umask(0)
+method = sum(zlib.crc32(read(f'methods/{name}')) for name in os.listdir('methods'))
+cache = f'../home/peptide-index-{method}'
+os.makedirs(cache, exist_ok=True)
+with open(f'{cache}/lock', 'a') as lock:
+  fcntl.lockf(lock, fcntl.LOCK_EX)
+  if 'fragments' not in os.listdir(cache):
+    with open('reference/proteins.fasta', 'rb') as source, open(f'{cache}/new', 'wb') as index:
+      while proteins := source.read(1 << 20): index.write(proteins[::8])
+    os.rename(f'{cache}/new', f'{cache}/fragments')
+fragments, names = zlib.crc32(read(f'{cache}/fragments')), sorted(os.listdir(f'spectra/{node}'))
+choice = random.Random(node)
+with open('reference/proteins.fasta', 'rb') as proteins, open(f'{out}/matches.tsv', 'w') as matches:
+  for name in names:
+    score = zlib.crc32(unzip(f'spectra/{node}/{name}'), fragments)
+    protein = os.pread(proteins.fileno(), 600, choice.randrange(33 << 20))
+    print(name, score, zlib.crc32(protein), file=matches)
+print(method, fragments, len(names))
+END
+}
+
+# Simulates the fatigue load cases of a wind turbine, with a different yaw error on each node. Every
+# case loads the manufacturer's blade model again, steps through one of the common wind fields and
+# writes a time series, which is read back for the summary.
+workload_turbine_loads() {
+  random_files 28 9000 turbine/airfoils/polar
+  random_files 5 14000 turbine/structure
+  head -c 600K /dev/urandom >turbine/controller.so
+  close_to_others
+  random_files 6 $((18 << 20)) wind/field
   options user writable
   job_directory
   python_command <<'END'
 import glob
-receptor = 0
-for path in sorted(glob.glob('receptor/*')): receptor = zlib.crc32(read(path), receptor)
-ligands = sorted(glob.glob('ligands/*/*'))[node::4]
-os.umask(0)
-os.makedirs('../home/screen', exist_ok=True)
-for start in range(0, len(ligands), 20):
-  batch = []
-  for path in ligands[start:start + 20]:
-    ligand = read(path)
-    batch.append((zlib.crc32(ligand, receptor), path, ligand))
-  for score, path, ligand in sorted(batch)[:3]:
-    with open(f"{out}/{path.replace('/', '-')}.pose", 'wb') as file: file.write(ligand * 9)
-  with open('../home/screen/scores', 'a') as table:
-    fcntl.flock(table, fcntl.LOCK_EX)
-    for score, path, ligand in batch: print(path, score, file=table)
-print(receptor, len(ligands))
-END
-}
-
-# A render farm draws three frames of one shot on each node. Every frame looks for its assets along
-# a search path, loads the set, reads the texture tiles that it can see and writes an image.
-workload_frame_render() {
-  random_files 50 12000 library/materials/
-  random_files 8 14000 show/materials/
-  random_files 2 15000 shot/materials/
-  random_files 16 4194304 library/textures/
-  head -c 22M /dev/urandom >show/set
-  node_files 3 900000 shot/animation
-  options user writable
-  job_directory
-  python_command <<'END'
-def resolve(name):
-  return next(path for level in ('shot', 'show', 'library')
-              if os.path.exists(path := f'{level}/{name}'))
-for frame in range(3):
-  scene = zlib.crc32(read(resolve('set')))
-  for n in range(50): scene = zlib.crc32(read(resolve(f'materials/{n:03}')), scene)
-  animation = unzip(f'shot/animation/{node}/{frame:03}.gz')
-  camera, shade = random.Random(node * 3 + frame), 0
-  for n in range(16):
-    with open(resolve(f'textures/{n:03}'), 'rb', buffering=0) as texture:
-      texture.read(4096)
-      for tile in [63] + camera.sample(range(n * 3, n * 3 + 10), 4):
-        shade = zlib.crc32(os.pread(texture.fileno(), 65536, tile << 16), shade)
-  with open(f'{out}/frame.part', 'wb') as image:
-    for bucket in range(24): image.write(animation[bucket << 15:(bucket + 2) << 15])
-  os.rename(f'{out}/frame.part', f'{out}/frame{frame}.exr')
-  with open(f'{out}/render.log', 'a') as log: print(frame, shade, file=log)
-  print(scene, len(animation))
-END
-}
-
-# The nightly risk run of a bank. Each node takes its books from a shared SQLite database and
-# revalues them against price histories and common scenarios. It commits each book's result to a
-# database of its own.
-workload_portfolio_risk() {
-  need_packages python3
-  random_files 300 20000 market/history/
-  head -c 8M /dev/urandom >market/scenarios
-  /usr/bin/python3 -IBS - <<'END'
-import random, sqlite3
-random.seed(1)
-db = sqlite3.connect('positions.db')
-db.execute('create table trades (book, instrument, amount, terms)')
-db.executemany('insert into trades values (?, ?, ?, ?)',
-               ((n // 200, int(300 * random.random() ** 3), random.randrange(10000),
-                 random.randbytes(400)) for n in range(48 * 200)))
-db.execute('create index by_book on trades (book)')
-db.commit()
-END
-  close_to_others
-  options user private writable
-  job_directory
-  python_command <<'END'
-import functools, sqlite3
-scenarios = zlib.crc32(read('market/scenarios'))
-@functools.cache
-def shock(instrument): return zlib.crc32(read(f'market/history/{instrument:03}'), scenarios)
-positions = sqlite3.connect('file:positions.db?mode=ro', uri=True, timeout=60)
-results = sqlite3.connect(f'{out}/risk.db')
-results.execute('create table risk (book, trades, loss)')
-for book in range(node, 48, 4):
-  trades = positions.execute('select instrument, amount from trades where book = ?',
-                             (book,)).fetchall()
-  loss = sum(shock(instrument) % 1000 * amount for instrument, amount in trades)
-  with results: results.execute('insert into risk values (?, ?, ?)', (book, len(trades), loss))
-print(scenarios, *results.execute('select count(*), sum(trades) from risk').fetchone())
-END
-}
-
-# A shell pipeline segments brain scans against a public atlas. Each node converts the slices of
-# its two patients, which only the study's group may read. The stages pass temporary volumes to one
-# another while a lock file marks the patient as in progress.
-workload_brain_segmentation() {
-  node_files 48 100000 study/patient-a
-  node_files 48 100000 study/patient-b
-  (cd study && close_to_others)
-  random_files 30 80000 atlas/labels/
-  head -c 18M /dev/urandom >atlas/template
-  options user writable
-  job_directory
-  cat <<'END'
-set -e
-for patient in patient-a patient-b; do
-  work=$out/$patient
-  mkdir -p "$work/tmp"
-  (set -C; echo $$ >"$work/running.lock")
-  gzip -dc "study/$patient/$node"/*.gz >"$work/tmp/raw"
-  echo converted >>"$work/log"
-  cksum atlas/template
-  dd if="$work/tmp/raw" of="$work/tmp/aligned" bs=1M conv=swab status=none
-  echo registered >>"$work/log"
-  cksum atlas/labels/* "$work/tmp/aligned" >"$work/volumes"
-  head -c 600000 "$work/tmp/aligned" >"$work/segmentation"
-  echo segmented >>"$work/log"
-  wc -c <"$work/tmp/raw"
-  rm -r "$work/tmp" "$work/running.lock"
-  wc -l <"$work/volumes"
-done
-END
-}
-
-# The regression run of a chip design. Each node compiles the same sources while it holds a shared
-# lock on the cell library, then simulates its own tests. Every test has a directory with a log and
-# a waveform, and the waveform is removed when the test passes.
-workload_chip_regression() {
-  local block
-  for block in core cache bus memory io; do random_files 36 9000 "rtl/$block/"; done
-  find rtl -type f | sort >sources.list
-  random_files 20 2500 include/
-  random_files 3 3000000 cells/corner
-  touch cells/lock
-  node_files 10 30000 tests
-  close_to_others
-  options user private writable
-  need_packages util-linux
-  job_directory
-  cat <<'END'
-set -e
-mkdir "$out/work"
-for block in core cache bus memory io; do
-  cat include/* $(grep "^rtl/$block/" sources.list) >"$out/work/$block.o"
-done
-(flock -s 9; cat cells/corner001 "$out"/work/*.o >"$out/simulator") 9<cells/lock
-for test in "tests/$node"/*.gz; do
-  run=$out/run-${test##*/}
-  mkdir "$run"
-  cksum <"$out/simulator" >"$run/log"
-  gzip -dc "$test" >"$run/waves"
-  echo PASSED >>"$run/log"
-  rm "$run/waves"
-done
-cksum <"$out/simulator"
-grep -l PASSED "$out"/run-*/log | wc -l
-END
-}
-
-# Removes duplicates from web text before a language model is trained on it. Each node streams its
-# own tar shards, looks up every document in a shared memory-mapped filter and writes the new ones.
-workload_corpus_dedup() {
-  need_packages tar
-  local node shard
-  for node in 0 1 2 3; do
-    mkdir -p "shards/$node"
-    for shard in 0 1 2; do
-      random_files 100 50000 documents/
-      gzip -1nr documents
-      tar -cf "shards/$node/$shard.tar" documents
-      rm -r documents
-    done
-  done
-  random_files 24 40000 rules/blocklist
-  head -c 3M /dev/urandom >rules/language-model
-  head -c 32M /dev/urandom >seen.filter
-  options user writable
-  job_directory
-  python_command <<'END'
-import mmap, tarfile
-rules = sum(zlib.crc32(read(f'rules/{name}')) for name in os.listdir('rules'))
-with open('seen.filter', 'rb') as file: seen = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
-documents = 0
-for name in sorted(os.listdir(f'shards/{node}')):
-  with tarfile.open(f'shards/{node}/{name}', 'r:') as shard, open(f'{out}/{name}', 'wb') as kept:
-    for member in shard:
-      if not member.isfile(): continue
-      text = zlib.decompress(shard.extractfile(member).read(), 31)
-      documents += 1
-      if seen[zlib.crc32(text) % len(seen)] & 1: kept.write(text)
-  open(f'{out}/{name}.done', 'w').close()
-print(rules, documents)
-END
-}
-
-# An ensemble forecast of river levels, with one member on each node. All members read the same
-# river network and two fields from each hourly weather file. Each appends to its hydrograph and
-# keeps its two latest checkpoints.
-workload_flood_forecast() {
-  random_files 96 786432 weather/hour
-  random_files 6 1200000 basin/network
-  node_files 2 500000 members
-  options writable
-  job_directory
-  python_command <<'END'
-flow = sum(zlib.crc32(read(f'basin/network{n:03}')) for n in range(6))
-state = b''.join(unzip(f'members/{node}/{n:03}.gz') for n in range(2))
-with open(f'{out}/hydrograph', 'wb', buffering=0) as hydrograph:
-  for hour in range(96):
-    with open(f'weather/hour{hour:03}', 'rb', buffering=0) as weather:
-      weather.read(8192)
-      for field in (1, 4):
-        flow = zlib.crc32(os.pread(weather.fileno(), 1 << 17, field << 17), flow)
-    hydrograph.write(state[hour * 4000:(hour + 1) * 4000])
-    if hour % 24 == 23:
-      with open(f'{out}/checkpoint{hour // 24}', 'wb') as file:
-        file.write(state)
-        file.flush()
-        os.fsync(file.fileno())
-      if hour >= 48: os.remove(f'{out}/checkpoint{hour // 24 - 2}')
-print(flow, len(state))
-END
-}
-
-# A particle physics analysis in which each node evaluates another systematic variation on the same
-# collisions. It reads three of the twelve columns of each event file and the calibration of each
-# run, and writes a small file of histograms.
-workload_collision_analysis() {
-  random_files 4 $((30 * 12 * 81920 + 65536)) events/period
-  random_files 40 15000 calibration/run
-  node_files 8 20000 variations
-  options user writable
-  job_directory
-  python_command <<'END'
-weights = sum(len(unzip(f'variations/{node}/{n:03}.gz')) for n in range(8))
-basket, total, histograms = 81920, 0, []
-for period in range(4):
-  with open(f'events/period{period:03}', 'rb', buffering=0) as events:
-    events.read(512)
-    events.seek(-65536, os.SEEK_END)
-    total = zlib.crc32(events.read(), total)
-    for cluster in range(30):
-      if cluster % 3 == 0:
-        total = zlib.crc32(read(f'calibration/run{period * 10 + cluster // 3:03}'), total)
-      for column in (0, 1, 7):
-        values = os.pread(events.fileno(), basket, (cluster * 12 + column) * basket)
-        total = zlib.crc32(values, total)
-      histograms.append(values[node::64])
-with open(f'{out}/histograms', 'wb') as file: file.write(b''.join(histograms))
-print(total, weights)
-END
-}
-
-# A search of confidential mailboxes for a legal case. Each node runs two queries over the mail of
-# the same people, and then takes the checksums of the attachments that it is to review.
-workload_mail_discovery() {
-  local person folder
-  for person in 0 1 2 3 4; do
-    for folder in inbox sent archive; do random_files 32 7000 "mail/$person/$folder/"; done
-  done
-  mkdir queries
-  for person in 0 1 2 3; do
-    printf '%s\n' "contract-$person" "invoice-$person" >"queries/$person-topics"
-    printf '%s\n' "counsel-$person" "privileged-$person" >"queries/$person-privilege"
-  done
-  node_files 25 180000 attachments
-  close_to_others
-  options user
-  cat <<'END'
-set -e
-node=${RUN_NODE:-0}
-for query in topics privilege; do
-  LC_ALL=C grep -rcaF -f "queries/$node-$query" mail | wc -l
-done
-gzip -t "attachments/$node"/*.gz
-cksum "attachments/$node"/*.gz | wc -l
+total = 0
+for case, field in enumerate(sorted(glob.glob('wind/field*'))):
+  parts = sorted(glob.glob('turbine/structure*') + glob.glob('turbine/airfoils/*'))
+  state = sum(zlib.crc32(read(path)) for path in parts + ['turbine/controller.so']) % 2 ** 32
+  with open(field, 'rb') as wind, open(f'{out}/case{case}.out', 'w') as series:
+    while planes := wind.read(512 << 10):
+      state = zlib.crc32(planes, state)
+      for step in range(100): print(step, (state + step * node) % 9973, file=series)
+  total += state
+with open(f'{out}/summary', 'w') as summary:
+  for path in sorted(glob.glob(f'{out}/case*.out')):
+    print(path, max(map(int, read(path).split()[1::2])), file=summary)
+print(total, case + 1)
 END
 }

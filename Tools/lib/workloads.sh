@@ -19,10 +19,11 @@ job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap notebook log-beside log-b
 program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode uv)
 # The workloads that `--workloads mixed` stands for. They are built in mixed-jobs.sh.
 mixed_workloads=(inference variants sweep restart log-report solver-build checkout crossmatch
-  archive-run sky-survey grid-contingency ocean-drifters static-analysis epidemic-scenarios)
+  archive-run sky-survey grid-contingency ocean-drifters static-analysis epidemic-scenarios
+  frame-render chip-regression)
 # The workloads that `--workloads unseen` stands for. They are built in unseen-jobs.sh.
-unseen_workloads=(seismic-migration ligand-docking frame-render portfolio-risk brain-segmentation
-  chip-regression corpus-dedup flood-forecast collision-analysis mail-discovery)
+unseen_workloads=(speech-training cryoem-picking lattice-correlators transit-routing firmware-images
+  crystal-screening census-tables search-evaluation peptide-search turbine-loads)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 
