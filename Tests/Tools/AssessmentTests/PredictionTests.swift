@@ -247,6 +247,14 @@ extension Prediction {
     }
   }
 
+  @Test("a node may read a large file that it has written from a filer again")
+  func ownLargeFile() {
+    var site = Site(nodes: 1)
+    for _ in 0..<10 { site.call(.write, by: 0) { ($0.file, $0.byteCount) = (10, 2 << 20) } }
+    let cost = site.model.cost(in: .filer, servesPrivate: false)
+    #expect([cost.least, cost.most].map { Int($0.bytes) >> 20 } == [20, 40])
+  }
+
   @Test("a COPY can take three requests at a filer", arguments: [true, false])
   func copy(copies: Bool) {
     var site = Site(nodes: 1)

@@ -86,6 +86,10 @@ struct FilerModel {
     let isSteady: Bool = nodes[node % Self.nodeLimit].pointCount >= Self.steadyPointCount
     var hidden: Span = handling.opens && file.mayHideLocks ? Price.lockedOpen : .zero
     if file.mayHideLocks, file.isRecord(call.range) { hidden += Price.lockedRead }
+    // The writer of a large file loses its pages if its last WRITE overtakes the others.
+    if call.kind == .write, !file.isSmall || call.byteCount > PROXY_REOPEN.fileLimitBytes {
+      hidden += Span(call.load, times: 0...1)
+    }
     if call.createsJournal { hidden += Price.hiddenTransaction }
     hidden += handling.writerSavings.reads + Price.hiddenOpen * handling.writerSavings.openCount
     if call.kind == .delegationReturn, file.version > 0, isSteady { hidden += Price.hiddenLock }
