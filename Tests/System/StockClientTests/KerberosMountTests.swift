@@ -106,7 +106,9 @@ extension StockClients {
           }
         }
         try await bed.guest.wait(for: "/tmp/expired")
-        try await bed.alice("echo secret | kinit")
+        // The restart below needs a cached ticket for the MDS. kvno stores one for certain, whereas
+        // the writer's calls to rpc.gssd race with kinit.
+        try await bed.alice("echo secret | kinit && kvno \(KerberosRealm.service("mds"))")
         try await expectProgress()
         #expect(try await bed.read("krb5p/data") == fileBytes)
 
