@@ -473,11 +473,11 @@ workload_chip_regression() {
   job_directory
   cat <<'END'
 set -e
-mkdir "$out/work"
+mkdir "$out/objects"
 for block in core cache bus memory io; do
-  cat include/* $(grep "^rtl/$block/" sources.list) >"$out/work/$block.o"
+  cat include/* $(grep "^rtl/$block/" sources.list) >"$out/objects/$block.o"
 done
-(flock -s 9; cat cells/corner001 "$out"/work/*.o | cat >"$out/simulator") 9<cells/lock
+(flock -s 9; cat cells/corner001 "$out"/objects/*.o | cat >"$out/simulator") 9<cells/lock
 for test in "tests/$node"/*.gz; do
   run=$out/run-${test##*/}
   mkdir "$run"
