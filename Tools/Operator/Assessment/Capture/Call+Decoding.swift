@@ -6,9 +6,6 @@ extension Call {
   private static let gssFlavor: UInt64 = 6
   private static let directoryType: UInt64 = 2
 
-  /// `OPEN_DELEGATE_READ` and `OPEN_DELEGATE_WRITE`, and their forms with timestamps (RFC 9754).
-  private static let delegationTypes: Set<UInt64> = [1, 2, 4, 5]
-
   /// MKDIR, SYMLINK and LINK.
   private static let lockingProcedures3: Set<UInt64> = [9, 10, 15]
 
@@ -123,7 +120,10 @@ extension Call {
     switch kind {
     case .open:
       isForWriting = call.number(.shareAccess).map { $0 & 2 != 0 } ?? false
-      hasDelegation = reply.number(.delegationType).map(Self.delegationTypes.contains) == true
+      let delegation: OpenDelegationType4? = reply.number(.delegationType).flatMap {
+        OpenDelegationType4(rawValue: UInt32(clamping: $0))
+      }
+      hasDelegation = ![nil, .OPEN_DELEGATE_NONE, .OPEN_DELEGATE_NONE_EXT].contains(delegation)
       if call.number(.openType) == 1 { kind = .changeName }
     case .lock:
       let isExclusive = call.number(.lockType).map { $0 % 2 == 0 } ?? false
